@@ -2,13 +2,13 @@
 
 import multiprocessing
 import os
+import threading
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import ProcessPoolExecutor
 from dataclasses import dataclass, field
 from functools import partial
 
-from hourglass.testing.process_group import group_of_this_process
 from hourglass.testing.simulation.plan import Plan
 from hourglass.testing.simulation.simulate import SeedResult, simulate
 
@@ -76,7 +76,7 @@ def run_seeds(plan: Plan, seeds: Sequence[int], jobs: int = 0) -> Iterator[SeedR
     if workers == 1 or len(seeds) == 1:
         yield from map(run, seeds)
         return
-    with ProcessPoolExecutor(workers, initializer=os.setpgid, initargs=(0, group_of_this_process())) as pool:
+    with ProcessPoolExecutor(workers, initializer=_end_with_parent) as pool:
         try:
             yield from pool.map(run, seeds, chunksize=CHUNK)
         except BaseException:
@@ -84,6 +84,22 @@ def run_seeds(plan: Plan, seeds: Sequence[int], jobs: int = 0) -> Iterator[SeedR
             for worker in multiprocessing.active_children():
                 worker.terminate()
             raise
+
+
+def _end_with_parent() -> None:
+    """Have this worker end with its parent, also one that is gone already. A terminal's Ctrl-C does not reach it.
+
+    `group_of_this_process` can't do that: a worker may join the group after all its members were killed.
+    """
+    os.setpgid(0, 0)
+    parent = multiprocessing.parent_process()
+    assert parent is not None
+
+    def watch() -> None:
+        parent.join()
+        os._exit(1)
+
+    threading.Thread(target=watch, daemon=True).start()
 
 
 def shortened(outcome: SeedResult) -> SeedResult:

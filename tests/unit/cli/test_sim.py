@@ -7,6 +7,7 @@ import sys
 from contextlib import suppress
 from pathlib import Path
 
+import pytest
 from effort import PATIENCE
 from typer.testing import CliRunner
 
@@ -37,6 +38,17 @@ sys.argv = ["hourglass", "sim", "--seeds", "9", "--jobs", "2"]
 main()
 """
 
+SECOND_PROCESS_IS_LATE = """
+import os, time
+import hourglass.testing.simulation.campaign
+command, forks = os.getpid(), []
+def wait_for_the_kill():
+    while len(forks) == 2 and os.getppid() == command:
+        time.sleep(0.01)
+    time.sleep(0.1 * (len(forks) - 1))
+os.register_at_fork(before=lambda: forks.append(1), after_in_child=wait_for_the_kill)
+"""
+
 
 def test_ctrl_c_ends_it_with_one_word() -> None:
     result = subprocess.run([sys.executable, "-c", INTERRUPTED], capture_output=True, text=True)
@@ -57,13 +69,15 @@ def test_ctrl_c_ends_many_seeds_at_once_too() -> None:
                 os.killpg(many.pid, signal.SIGKILL)
 
 
-def test_its_processes_end_also_when_it_is_killed() -> None:
-    command = [sys.executable, "-c", MANY_SEEDS]
+@pytest.mark.parametrize("before", ["", SECOND_PROCESS_IS_LATE], ids=["at work", "one still starting"])
+def test_its_processes_end_also_when_it_is_killed(before: str) -> None:
+    command = [sys.executable, "-c", before + MANY_SEEDS]
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True, start_new_session=True) as many:
         assert many.stdout is not None
         assert many.stdout.readline() == "begun\n"
         many.kill()
-        many.stdout.read()  # Until none of them is left that could write there.
+        many.communicate(timeout=20 * PATIENCE)  # Until none of them is left that could write there.
+    assert many.returncode == -signal.SIGKILL
 
 
 def test_a_file_that_could_not_be_written_is_refused_before_the_work(tmp_path: Path) -> None:
