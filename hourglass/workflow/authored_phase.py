@@ -7,13 +7,13 @@ import inspect
 from collections import OrderedDict
 from collections.abc import Awaitable, Callable, Coroutine
 from dataclasses import dataclass, field
-from datetime import timedelta
 from typing import Any, TypeVar
 
 from hourglass.errors import DefinitionError
 from hourglass.workflow.context import Context, PhaseReference
 from hourglass.workflow.definition import Consumer, TriggerMode
 from hourglass.workflow.identifiers import Address, BasisPoints
+from hourglass.workflow.phase_arguments import Duration
 from hourglass.workflow.phases import PhaseType
 from hourglass.workflow.reducers import Reducer
 from hourglass.workflow.schedules import seconds_in
@@ -70,9 +70,7 @@ MOST_LOOK_S = 3_600
 """The longest pause. With longer ones operators would rarely find the condition true at the same time."""
 
 
-def look_every_s(
-    given: str | int | timedelta | None, mode: TriggerMode, timeout_s: int, where: str
-) -> int | None:
+def look_every_s(given: Duration | None, mode: TriggerMode, timeout_s: int, where: str) -> int | None:
     """Whole seconds; None: as often as they are asked. Raises DefinitionError."""
     if given is None:
         return None

@@ -3,7 +3,6 @@
 import inspect
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from datetime import timedelta
 from typing import Any, Literal, TypedDict, TypeVar, Unpack, overload
 
 from hourglass.errors import DefinitionError
@@ -22,6 +21,7 @@ from hourglass.workflow.context import Context, TaskHandler
 from hourglass.workflow.definition import Consumer, TriggerMode, WorkflowDefinition
 from hourglass.workflow.identifiers import Address, PhaseIndex, StakeWeight
 from hourglass.workflow.phase_arguments import (
+    Duration,
     avs_address,
     basis_points,
     consumers,
@@ -77,7 +77,7 @@ class Workflow(AutomaticStarts):
     - `operator_set`: the number of the operator set, within the AVS, that works this phase;
     - `threshold`: the stake that must sign, as "66.67%" or in basis points (6667); CONTINUOUS and CONDITIONAL phases
       also take "none": any positive stake;
-    - `timeout`: seconds, or a timedelta, from the phase's start to its deadline on the chain's clock;
+    - `timeout`: seconds, "1h30m" or a timedelta, from the phase's start to its deadline on the chain's clock;
     - `after`: the phases that must end first, as the decorated handlers or their names;
     - `avs`: another AVS's address, if its operator set works the phase;
     - `required_stake`: the least stake weight that the operator set must hold when the phase starts;
@@ -97,7 +97,7 @@ class Workflow(AutomaticStarts):
     """
 
     name: str
-    timeout: int | timedelta = 0
+    timeout: Duration = 0
     phases: list[Phase[Any]] = field(default_factory=list)
     task_handler: TaskHandler | None = None
     """Runs plain TaskMailbox tasks. Not part of the definition: the mailbox does not know workflows."""
@@ -119,7 +119,7 @@ class Workflow(AutomaticStarts):
         *,
         operator_set: int,
         threshold: str | int,
-        timeout: int | timedelta,
+        timeout: Duration,
         metadata: bytes = b"",
         **common: Unpack[Common],
     ) -> Callable[[Handler[T]], Phase[T]]:
@@ -136,7 +136,7 @@ class Workflow(AutomaticStarts):
         *,
         operator_set: int,
         threshold: str | int,
-        timeout: int | timedelta,
+        timeout: Duration,
         reduce: Reducer[T],
         **common: Unpack[Common],
     ) -> Callable[[Handler[T]], Phase[T]]:
@@ -155,8 +155,8 @@ class Workflow(AutomaticStarts):
         *,
         operator_set: int,
         threshold: str | int,
-        timeout: int | timedelta,
-        interval: int | timedelta,
+        timeout: Duration,
+        interval: Duration,
         updates: int = 0,
         keep: Literal["all"] = "all",
         **common: Unpack[Common],
@@ -168,8 +168,8 @@ class Workflow(AutomaticStarts):
         *,
         operator_set: int,
         threshold: str | int,
-        timeout: int | timedelta,
-        interval: int | timedelta,
+        timeout: Duration,
+        interval: Duration,
         updates: int = 0,
         reduce: Reducer[T],
         keep: Literal["all"] = "all",
@@ -182,8 +182,8 @@ class Workflow(AutomaticStarts):
         *,
         operator_set: int,
         threshold: str | int,
-        timeout: int | timedelta,
-        interval: int | timedelta,
+        timeout: Duration,
+        interval: Duration,
         keep: Literal["latest"],
         **common: Unpack[Common],
     ) -> Callable[[Handler[int]], Phase[Latest[int]]]: ...
@@ -194,8 +194,8 @@ class Workflow(AutomaticStarts):
         *,
         operator_set: int,
         threshold: str | int,
-        timeout: int | timedelta,
-        interval: int | timedelta,
+        timeout: Duration,
+        interval: Duration,
         reduce: Reducer[T],
         keep: Literal["latest"],
         **common: Unpack[Common],
@@ -206,8 +206,8 @@ class Workflow(AutomaticStarts):
         *,
         operator_set: int,
         threshold: str | int,
-        timeout: int | timedelta,
-        interval: int | timedelta,
+        timeout: Duration,
+        interval: Duration,
         updates: int = 0,
         reduce: Reducer[Any] = stake_weighted_median,
         keep: str = "all",
@@ -234,7 +234,7 @@ class Workflow(AutomaticStarts):
                     f'phase {made.name!r}: a phase with keep="latest" can\'t wait for others, since its values prove '
                     "themselves by the payload alone: leave out `after`."
                 )
-            interval_s = seconds(interval, f"phase {made.name!r}", "interval")
+            interval_s = seconds(interval, f"phase {made.name!r}", "its interval")
             try:
                 metadata = encode_continuous(interval_s, updates, reduce.name, keeps_latest)
             except ValueError as error:
@@ -259,11 +259,11 @@ class Workflow(AutomaticStarts):
         *,
         operator_set: int,
         threshold: str | int,
-        timeout: int | timedelta,
+        timeout: Duration,
         when: "Condition | Phase[bool] | When",
         triggered_by: str = "operators",
         watch: Watch | None = None,
-        look_every: str | int | timedelta | None = None,
+        look_every: Duration | None = None,
         skip_if_unmet: bool = False,
         metadata: bytes = b"",
         **common: Unpack[Common],
@@ -317,7 +317,7 @@ class Workflow(AutomaticStarts):
         *,
         operator_set: int,
         threshold: str | int,
-        timeout: int | timedelta,
+        timeout: Duration,
         metadata: bytes = b"",
         **common: Unpack[Common],
     ) -> Callable[[Handler[T]], Phase[T]]:
@@ -338,7 +338,7 @@ class Workflow(AutomaticStarts):
         reduce: Reducer[T],
         operator_set: int,
         threshold: str | int,
-        timeout: int | timedelta,
+        timeout: Duration,
         **shared: Unpack[Shared],
     ) -> Phase[T]:
         """An AGGREGATION phase without a handler: applies `reduce` to the results of the phases `of`, each with weight
@@ -420,7 +420,7 @@ class Workflow(AutomaticStarts):
                 f"workflow {self.name!r} has only a handler of plain tasks and no phase: agents serve "
                 "it without registration, and it can't be executed."
             )
-        return compile_workflow(self.name, seconds(self.timeout, "the workflow", "timeout"), self.phases)
+        return compile_workflow(self.name, seconds(self.timeout, "the workflow", "its timeout"), self.phases)
 
     def _add(self, phase: Phase[T]) -> Phase[T]:
         if any(phase.name == other.name for other in self.phases):
@@ -435,7 +435,7 @@ def _phase(
     handler: Handler[T],
     operator_set: int,
     threshold: str | int,
-    timeout: int | timedelta,
+    timeout: Duration,
     common: Common,
     value_type: ValueType[T] | None = None,
 ) -> Phase[T]:
@@ -451,7 +451,7 @@ def _phase(
     settings = PhaseSettings(
         operator_set=operator_set_number(operator_set, where),
         threshold=basis_points(threshold, where),
-        timeout_s=seconds(timeout, where, "timeout"),
+        timeout_s=seconds(timeout, where, "its timeout"),
         after=listed(common.get("after", ()), where, "after"),
         avs=avs_address(common.get("avs"), where),
         required_stake=whole(common.get("required_stake", 0), where, "required stake"),

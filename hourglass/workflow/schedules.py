@@ -8,19 +8,15 @@
 All times are in UTC, on the chain's clock, without daylight saving.
 """
 
-import re
 from collections.abc import Iterable
 from dataclasses import dataclass
-from datetime import UTC, datetime, timedelta
+from datetime import UTC, datetime
 from enum import IntEnum
 
 from hourglass.errors import DefinitionError
 from hourglass.workflow.definition import MAX_PAYLOAD_BYTES
-from hourglass.workflow.phase_arguments import whole
+from hourglass.workflow.phase_arguments import Duration, seconds, whole
 
-UNITS = {"s": 1, "m": 60, "h": 3_600, "d": 86_400, "w": 604_800}
-SPAN = re.compile(r"(?:(\d+)([smhdw]))+")
-PART = re.compile(r"(\d+)([smhdw])")
 LONGEST_S = 2**32 - 1
 EVERY_DAY, EVERY_WEEKDAY = 2**32 - 2, 2**7 - 1
 LAST_DAY = 1
@@ -125,11 +121,11 @@ class Schedule:
 
 
 def schedule(
-    when: str | int | timedelta,
+    when: Duration,
     *,
     payload: bytes = b"",
     overlap: str = "skip",
-    catch_up: str | int | timedelta = 0,
+    catch_up: Duration = 0,
     starts: datetime | None = None,
     ends: datetime | None = None,
     runs: int | None = None,
@@ -165,17 +161,9 @@ def _payload(payload: object, where: str) -> bytes:
     return payload
 
 
-def seconds_in(time: str | int | timedelta, where: str) -> int:
+def seconds_in(time: Duration, where: str) -> int:
     """Whole seconds from a time such as "1h30m". Raises DefinitionError."""
-    match time:
-        case str() if SPAN.fullmatch(time):
-            found = sum(int(number) * UNITS[unit] for number, unit in PART.findall(time))
-        case timedelta() if not time % timedelta(seconds=1):
-            found = time // timedelta(seconds=1)
-        case int() if not isinstance(time, bool):
-            found = time
-        case _:
-            raise DefinitionError(f'{where}: write a time as "5m", "1h30m", a timedelta or whole seconds.')
+    found = seconds(time, where, "a time")
     if not 0 <= found <= LONGEST_S:
         raise DefinitionError(f"{where}: a time must be 0 to {LONGEST_S} seconds, not {found}.")
     return found

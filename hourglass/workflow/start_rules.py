@@ -6,14 +6,14 @@
 import re
 from collections.abc import Sequence
 from dataclasses import dataclass, field
-from datetime import datetime, timedelta
+from datetime import datetime
 from typing import Any, Protocol
 
 from hourglass.errors import DefinitionError
 from hourglass.workflow import abi, abi_signatures
 from hourglass.workflow.context import PhaseReference
 from hourglass.workflow.identifiers import Address
-from hourglass.workflow.phase_arguments import address
+from hourglass.workflow.phase_arguments import Duration, address
 from hourglass.workflow.schedules import Schedule, schedule
 from hourglass.workflow.starting_event import AwaitedResult
 from hourglass.workflow.trigger_conditions import ChainEvent
@@ -58,11 +58,11 @@ class AutomaticStarts:
 
     def every(
         self,
-        when: str | int | timedelta,
+        when: Duration,
         *,
         payload: bytes = b"",
         overlap: str = "skip",
-        catch_up: str | int | timedelta = 0,
+        catch_up: Duration = 0,
         starts: datetime | None = None,
         ends: datetime | None = None,
         runs: int | None = None,

@@ -88,6 +88,8 @@ def test_thresholds_are_exact(threshold: str | int, basis_points: int) -> None:
         ({"timeout": 0}, "its timeout is 0 s"),
         ({"timeout": 8 * 24 * 3600}, "its timeout"),
         ({"timeout": 1.5}, "whole seconds"),
+        ({"timeout": "1 day"}, 'write its timeout as "5m"'),
+        ({"timeout": "8d"}, "its timeout is 691200 s"),
         ({"timeout": timedelta(milliseconds=1500)}, "whole number"),
         ({"operator_set": -1}, "uint32"),
         ({"required_stake": 2**256}, "uint256"),

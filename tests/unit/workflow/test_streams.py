@@ -52,6 +52,10 @@ def ticker(**options: Any) -> Workflow:
 # ── Definitions ───────────────────────────────────────────────────────────────────────────────────────
 
 
+def test_times_may_be_written_as_text() -> None:
+    assert ticker(timeout="1d", interval="1s").compile() == ticker().compile()
+
+
 def test_it_has_as_many_ticks_as_its_time_holds() -> None:
     (phase,) = ticker().compile().phases
     schedule = tick_schedule_of(phase.metadata, 1_000, 1_000 + DAY_S)
