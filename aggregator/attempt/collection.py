@@ -52,7 +52,7 @@ from hourglass.workflow.identifiers import (
     Round,
     StakeWeight,
 )
-from hourglass.workflow.series import TickSchedule, tick_schedule_of
+from hourglass.workflow.series import TickSchedule, is_stream, tick_schedule_of
 from messages.types import Attestation, Observation, Proposal, Refusal, SeriesProposal
 
 USED_ROUND_SHARE = 3
@@ -433,7 +433,10 @@ class Collection:
             case Agreement.SERIES:
                 if series is None:
                     return ()
-        round = self._turns.take(self._round(now, clock), self._is_used)
+        current = self._round(now, clock)
+        round = self._turns.take(current, self._is_used)
+        if round is None and self._steps_in(current, now):
+            round = self._turns.take(Round(current + LOOK_AHEAD), self._is_used)
         if round is None:
             return ()
         if series is not None:
@@ -444,6 +447,16 @@ class Collection:
             return (SignProposal(self.slot.in_round(round), before.observations),)
         chosen = tuple(self.observations[who] for who in sorted(self.observations))
         return (SignProposal(self.slot.in_round(round), chosen),)
+
+    def _steps_in(self, current: Round, now: float) -> bool:
+        """Is it a stream's tick of which nobody has proposed anything in time? Agents take the next round early."""
+        if current or not self.slot.tick or self._proposal is not None or not is_stream(self.terms.phase):
+            return False
+        return (
+            len(self.terms.aggregators) > 1
+            and not self._is_used(current)
+            and self.patience.is_proposer_late(now)
+        )
 
     def _has_gathered(self, now: float) -> bool:
         """Has a quorum observed, and have the last ones had their moment?"""

@@ -28,6 +28,8 @@ GRACE_SHARE = 20
 """No more than one part in so many of a phase is spent on waiting for what it can do without."""
 TURN_SHARE = 4
 """The same, of an aggregator's turn: the next one may have waited less, and must not step in too early."""
+PROPOSER_SHARE = 3
+"""The same, of a stream's tick, for its first proposer: a tick may be over before a second round has begun."""
 
 LOOKS = 300
 """How often operators look at a condition until the deadline, at the least."""
@@ -46,6 +48,7 @@ class Grace(Enum):
     LAST_OBSERVATIONS = "a quorum has observed: the more are in a value, the better it is"
     ANYBODY = "any stake suffices: most stake is to decide, and not haste"
     LAST_SIGNATURES = "stake suffices: each operator that is missing costs gas to prove"
+    PROPOSER = "a stream's tick is another aggregator's to propose: it may be down"
 
 
 @dataclass(slots=True)
@@ -78,6 +81,10 @@ class Patience:
         """Has it been granted? Begins it if need be."""
         gather_s = self.pace.gather_s if self.terms.phase.consensus_threshold else self.pace.gather_any_s
         return self._has_lasted(moment, gather_s, now)
+
+    def is_proposer_late(self, now: float) -> bool:
+        """Has the first proposer of a stream's tick had its time? Begins that if need be."""
+        return self._has_lasted(Grace.PROPOSER, self.length_s / PROPOSER_SHARE, now)
 
     def is_grace_over(self, missing: Set[Address], left_s: float, now: float) -> bool:
         """Have late signatures been waited for? Begins the wait if need be.

@@ -6,13 +6,15 @@ drifts. `hourglass.workflow.tick_clock` tells what time it is.
 
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field, replace
+from functools import lru_cache
 from types import MappingProxyType
 from typing import Any, Generic, TypeVar
 
 from hourglass.workflow import abi
 from hourglass.workflow.abi import WORD
-from hourglass.workflow.definition import MAX_OBSERVATION_BYTES, MAX_RESULT_BYTES
+from hourglass.workflow.definition import MAX_OBSERVATION_BYTES, MAX_RESULT_BYTES, PhaseDefinition
 from hourglass.workflow.identifiers import ChainTime, Tick
+from hourglass.workflow.phases import PLANS
 from hourglass.workflow.reducers import stake_weighted_median
 from hourglass.workflow.streams import END_S, END_SHARE, LARGEST_VALUE, StreamValue, latest_result
 from hourglass.workflow.tick_clock import LEAD_S, TOLERANCE_S
@@ -176,6 +178,11 @@ def decode_continuous(metadata: bytes) -> ContinuousPlan:
     return plan
 
 
+def is_stream(phase: PhaseDefinition) -> bool:
+    """Is it a CONTINUOUS phase that keeps the latest value?"""
+    return PLANS[phase.phase_type].ticks and _keeps_latest(phase.metadata)
+
+
 def _keeps_latest(metadata: bytes) -> bool:
     updates, reducer = metadata[WORD : 2 * WORD], metadata[4 * WORD :]
     return int.from_bytes(updates, "big") == 1 and reducer.startswith(KEEPS_LATEST.encode())
@@ -266,6 +273,7 @@ class TickSchedule:
         return ChainTime(max(self.started_at, self.due(tick) - LEAD_S - TOLERANCE_S))
 
 
+@lru_cache(1_024)
 def tick_schedule_of(metadata: bytes, started_at: int, deadline: int) -> TickSchedule:
     """The tick schedule of an attempt, from its metadata, which the contract has checked.
 

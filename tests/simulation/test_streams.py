@@ -1,7 +1,7 @@
 """A stream of one value a second lives through crashes of agents and aggregators, on virtual time."""
 
 import asyncio
-from collections.abc import Iterator
+from collections.abc import Awaitable, Callable, Iterator
 
 import pytest
 
@@ -41,16 +41,15 @@ def only_a_stream(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     workflows.works.cache_clear()
 
 
-def test_crashes_cost_some_values_and_nobody_signs_twice() -> None:
+def streamed(faults: Callable[[SimulatedNetwork], Awaitable[None]]) -> Latest[bytes]:
+    """The result of a stream in which these faults happen. No promise may be broken."""
     found: list[Latest[bytes]] = []
 
     async def script(network: SimulatedNetwork) -> None:
         for node in network.nodes:
             node.start()
         execution = await network.execute()
-        for node in network.nodes:
-            await asyncio.sleep(EVERY_S)
-            node.kill(DOWN_S)
+        await faults(network)
         await until_ended(network, [execution])
         for number in range(network.ledger.head.number + 1):
             mined = network.ledger.mined(number)
@@ -65,4 +64,21 @@ def test_crashes_cost_some_values_and_nobody_signs_twice() -> None:
     assert outcome.ok, outcome.violations
     (latest,) = found
     assert latest.ticks == Tick(TICKS)
-    assert latest.count > TICKS * 3 // 4
+    return latest
+
+
+def test_crashes_cost_some_values_and_nobody_signs_twice() -> None:
+    async def crashes(network: SimulatedNetwork) -> None:
+        for node in network.nodes:
+            await asyncio.sleep(EVERY_S)
+            node.kill(DOWN_S)
+
+    assert streamed(crashes).count > TICKS * 3 // 4
+
+
+def test_an_aggregator_that_is_down_costs_no_values() -> None:
+    async def outage(network: SimulatedNetwork) -> None:
+        await asyncio.sleep(EVERY_S)
+        network.aggregators[0].kill(200.0)
+
+    assert streamed(outage).count >= streamed(lambda _: asyncio.sleep(0)).count - 2

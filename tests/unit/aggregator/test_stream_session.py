@@ -5,13 +5,17 @@ from typing import Any
 import bn254
 import samples
 
+from agent.journal.memory import MemoryJournal
+from agent.signer.signer import Signer
 from aggregator.attempt.events import (
     AttestationReceived,
     CertificateHolds,
     Certify,
     ClockMoved,
+    ObservationReceived,
     Opened,
     PublishRequest,
+    SignProposal,
     SignSeries,
     TellValue,
     Woken,
@@ -21,6 +25,7 @@ from aggregator.attempt.terms import AttemptTerms
 from aggregator.turns import Pace
 from hourglass.certificate.certificates import certify
 from hourglass.reasons import Reason
+from hourglass.workflow.aggregator_order import proposer
 from hourglass.workflow.identifiers import ChainTime, Round, Tick
 from hourglass.workflow.streams import END_S, KEPT_TICKS, StreamValue
 from messages.types import PhaseRequest
@@ -32,7 +37,7 @@ TICKS = LENGTH_S - END_S
 MOST_OPEN = KEPT_TICKS + 1
 
 
-def session(**changes: Any) -> PhaseSession:
+def session(aggregators: tuple[Any, ...] = (FIRST,), **changes: Any) -> PhaseSession:
     made = PhaseSession(
         AttemptTerms(
             me=FIRST,
@@ -44,7 +49,7 @@ def session(**changes: Any) -> PhaseSession:
             dependency_results=(),
             trigger_data=None,
             table=samples.TABLE,
-            aggregators=(FIRST,),
+            aggregators=aggregators,
             **changes,
         ),
         PACE,
@@ -137,3 +142,47 @@ def test_the_end_is_proposed_with_the_latest_value_however_old() -> None:
     assert wishes
     assert wishes[0].ticks == TICKS
     assert [one.tick for one in wishes[0].certified] == [51]
+
+
+def observed_in_the_other_s_turn() -> tuple[PhaseSession, int]:
+    """All have observed a tick that the other aggregator proposes first; it was due `tick - 1` s after the start."""
+    both = tuple(one.address for one in samples.AGGREGATORS)
+    slot = samples.OBSERVATION_SLOT
+    tick = next(
+        Tick(one)
+        for one in (1, 2)
+        if proposer(both, slot.execution_id, slot.phase_index, Round(0), Tick(one)) != FIRST
+    )
+    made = session(both)
+    at(made, tick - 1)
+    for number in range(5):
+        signer = Signer(MemoryJournal(), samples.operator_keys(number))
+        message = signer.observe(samples.unsigned_observation(bytes(32), slot.at_tick(tick)))
+        assert not of(SignProposal, made.receive(ObservationReceived(message), tick - 1.0))
+    return made, tick
+
+
+def woken(made: PhaseSession, after_s: float) -> list[Any]:
+    return of(SignProposal, made.receive(Woken(samples.STARTED_AT + after_s), after_s))
+
+
+def test_it_steps_in_within_the_tick_if_the_proposer_is_down() -> None:
+    made, tick = observed_in_the_other_s_turn()
+    assert not woken(made, tick - 0.7)
+    (wish,) = woken(made, tick - 0.6)
+    assert (wish.slot.tick, wish.slot.round, len(wish.observations)) == (tick, 1, 5)
+    assert not woken(made, tick - 0.5)
+
+
+def test_it_does_not_step_in_once_operators_sign_the_proposer_s_value() -> None:
+    made, tick = observed_in_the_other_s_turn()
+    attested(made, tick, tick - 0.9, signers=1)
+    assert not woken(made, tick - 0.6)
+
+
+def test_one_small_operator_can_t_keep_it_from_stepping_in() -> None:
+    made, tick = observed_in_the_other_s_turn()
+    slot = samples.OBSERVATION_SLOT.at_tick(Tick(tick)).in_round(Round(0))
+    invented = StreamValue(samples.STARTED_AT, 1, bytes(32)).encode()
+    made.receive(AttestationReceived(samples.attestation(4, invented, slot)), tick - 0.9)
+    assert woken(made, tick - 0.6)
