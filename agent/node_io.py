@@ -2,7 +2,6 @@
 bus. Each step is timed, and told to whoever watches the agent."""
 
 import asyncio
-import secrets
 from collections import OrderedDict
 from collections.abc import Callable, Coroutine
 from dataclasses import dataclass, field, replace
@@ -27,20 +26,21 @@ from agent.signer.queue import SigningQueue
 from agent.slot_reader import SlotReader
 from agent.starting_events import StartingEvents
 from agent.tracing import AgentSpans
-from hourglass.bls.signatures import COEFFICIENT_BYTES, default_backend
+from hourglass.bls.signatures import default_backend
 from hourglass.bus.port import Bus
 from hourglass.certificate.phase_certificates import PhaseCertificate
 from hourglass.certificate.slots import ObservationSlot
-from hourglass.certificate.ticks import CertifiedTick, TickScope, are_signed
+from hourglass.certificate.ticks import CertifiedTick, TickScope
 from hourglass.chain.port import Chain
 from hourglass.chain.starting_event import found_on
 from hourglass.chain.tasks.port import TaskMailbox
 from hourglass.errors import BusError, ChainError, HandlerError, SignerError
 from hourglass.reasons import Reason
+from hourglass.shared_checks import SharedChecks
 from hourglass.workflow.identifiers import ExecutionId, PhaseIndex, Tick
 from hourglass.workflow.starting_event import StartingEvent, event_in, whole_payload
 from messages.subjects import subject_of
-from messages.types import Attestation, Observation, PhaseRequest, Proposal
+from messages.types import Attestation, Observation, PhaseRequest, Proposal, TickCertificate
 from messages.wire import encode
 
 P = ParamSpec("P")
@@ -112,6 +112,7 @@ class NodeIO:
     _searched: Searched = field(init=False)
     _starting_events: StartingEvents = field(init=False)
     _signing: SigningQueue = field(default_factory=SigningQueue)
+    _checks: SharedChecks = field(default_factory=SharedChecks)
 
     def __post_init__(self) -> None:
         self.reader = SlotReader(self.connections.chain, self.connections.mailbox)
@@ -137,7 +138,8 @@ class NodeIO:
             with self._signing.expecting():
                 if isinstance(message, PhaseRequest | Proposal) and message.certified is not None:
                     return await self.reader.read_ahead(slot, message.certified)
-                evidence = await self.reader.read(slot)
+                follows_tick = isinstance(message, Proposal | TickCertificate)
+                evidence = await self.reader.read(slot, follows_tick)
             event = event_in(message.payload) if isinstance(message, PhaseRequest) else None
             if event is None:
                 return evidence
@@ -214,9 +216,8 @@ class NodeIO:
 
     @step("ticks")
     async def verify(self, ticks: tuple[CertifiedTick, ...], scope: TickScope) -> bool:
-        """Whether the ticks' signatures hold: in a thread, as it takes a pairing for each tick."""
-        entropy = secrets.token_bytes(COEFFICIENT_BYTES * len(ticks))
-        return await asyncio.to_thread(are_signed, ticks, scope, default_backend(), entropy)
+        """Whether the ticks' signatures hold."""
+        return await self._checks.are_signed(ticks, scope, default_backend())
 
     @step("sign")
     async def observe(self, unsigned: UnsignedObservation) -> Observation | Objection:

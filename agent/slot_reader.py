@@ -13,7 +13,8 @@ from hourglass.chain.tasks.port import TaskMailbox
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import TriggerMode
-from hourglass.workflow.identifiers import BlockNumber, ChainTime, ExecutionId, InputsHash
+from hourglass.workflow.identifiers import BlockNumber, ChainTime, ExecutionId, InputsHash, Tick
+from hourglass.workflow.series import is_stream
 from hourglass.workflow.tick_clock import TickClock
 
 MAX_EXECUTIONS = 1_024
@@ -21,6 +22,8 @@ MAX_EXECUTIONS = 1_024
 LAG_S = 15.0
 """So much earlier than this node's endpoint an aggregator's may show that a slot is open. Whoever names it earlier
 still gains no more rounds by that."""
+SHARED_S = 1.0
+"""How long one read serves the steps of a stream's tick: no longer than any endpoint may lag."""
 
 
 @dataclass(slots=True)
@@ -38,6 +41,8 @@ class SlotReader:
     """The inputs that a source's trigger has fixed, and the earliest block in which this node saw them."""
     _began: OrderedDict[ExecutionId, ChainTime] = field(default_factory=OrderedDict)
     """When the latest executions started that were worked ahead of the chain."""
+    _streams: OrderedDict[ObservationSlot, tuple[Evidence, float]] = field(default_factory=OrderedDict)
+    """Each stream's latest read, and its loop time; the oldest first."""
 
     def heard_of(self, slot: ObservationSlot) -> None:
         """Somebody has named it for the first time."""
@@ -49,9 +54,14 @@ class SlotReader:
         self._open_since.pop(slot, None)
         self._triggered.pop(slot, None)
 
-    async def read(self, slot: ObservationSlot) -> Evidence:
-        """Raises ChainError: it does not answer, or knows of no such phase or task."""
-        evidence = await (self._task(slot) if slot.kind is ContractKind.TASK else self._phase(slot))
+    async def read(self, slot: ObservationSlot, follows_tick: bool = False) -> Evidence:
+        """Raises ChainError: it does not answer, or knows of no such phase or task.
+
+        `follows_tick`: it is for a later step of a tick. In a stream these share the read with which the tick began.
+        """
+        evidence = self._streams_read(slot) if follows_tick else None
+        if evidence is None:
+            evidence = await (self._task(slot) if slot.kind is ContractKind.TASK else self._phase(slot))
         evidence = replace(evidence, clock=self.tick_clock.now(self.chain.clock(), evidence.view.as_of))
         return replace(evidence, known_s=self._known_s(slot, evidence))
 
@@ -92,7 +102,18 @@ class SlotReader:
         view = await self.chain.phase(slot.execution_id, slot.phase_index)
         if view is None:
             raise ChainError(Reason.UNKNOWN_EXECUTION)
-        return await self._evidence(slot, view)
+        evidence = await self._evidence(slot, view)
+        if slot.tick and slot.attempt == view.attempt and is_stream(evidence.phase):
+            now = asyncio.get_running_loop().time()
+            self._streams[slot.at_tick(Tick(0))] = evidence, now
+            self._streams.move_to_end(slot.at_tick(Tick(0)))
+            while next(iter(self._streams.values()))[1] < now - SHARED_S:
+                self._streams.popitem(last=False)
+        return evidence
+
+    def _streams_read(self, slot: ObservationSlot) -> Evidence | None:
+        evidence, read_at = self._streams.get(slot.at_tick(Tick(0)), (None, 0.0))
+        return evidence if asyncio.get_running_loop().time() <= read_at + SHARED_S else None
 
     async def _evidence(self, slot: ObservationSlot, view: ChainView) -> Evidence:
         table = await self.chain.operator_table(view.operator_set, view.reference_timestamp)

@@ -14,7 +14,6 @@ from dataclasses import dataclass, field, replace
 
 import structlog
 
-from aggregator.shared_checks import SharedChecks
 from aggregator.turns import Pace
 from hourglass.bls.curve import Backend
 from hourglass.bus.port import Bus
@@ -24,6 +23,7 @@ from hourglass.certificate.slots import ObservationSlot
 from hourglass.certificate.stake_tally import Tally, TallyOutcome, without_spoilers
 from hourglass.errors import BusError, ChainError, PointError
 from hourglass.reasons import Reason, reason_by_code
+from hourglass.shared_checks import SharedChecks
 from hourglass.workflow.identifiers import Address, BasisPoints, Digest, MessageHash
 from messages.subjects import subject_of
 from messages.types import Attestation, Observation, Refusal, ReportRequest

@@ -51,7 +51,6 @@ from aggregator.attempt.timings import AnswerTimes, Step, StepTimes
 from aggregator.change_signal import ChangeSignal
 from aggregator.equivocations import Accusations
 from aggregator.metrics import AggregatorMetrics
-from aggregator.shared_checks import SharedChecks
 from aggregator.streams import Streams
 from aggregator.tracing import AggregatorSpans, AttemptSpans
 from hourglass.bls.curve import Backend
@@ -75,6 +74,7 @@ from hourglass.chain.transactions.measured_gas import non_signer_gas
 from hourglass.errors import BusError, ChainError, DecodeError, RefusedError, RevertedError, SignerError
 from hourglass.logger import RepeatedLines
 from hourglass.reasons import HOLDS_UP_NODE, Reason
+from hourglass.shared_checks import SharedChecks
 from hourglass.workflow.identifiers import Address, ChainTime, OperatorSetId, ReferenceTimestamp
 from hourglass.workflow.tick_clock import TickClock
 from messages.subjects import subject_of

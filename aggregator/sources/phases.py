@@ -28,7 +28,7 @@ from hourglass.workflow.identifiers import (
     WorkflowId,
 )
 from hourglass.workflow.phases import PLANS
-from hourglass.workflow.series import tick_schedule_of
+from hourglass.workflow.series import is_stream
 
 MAX_ENDED = 10_000
 """Executions that are over and remembered, for the console: a network that runs for months has no end of them."""
@@ -156,9 +156,8 @@ class PhaseSource:
             started, workflow
         )
         is_declined = False
-        if PLANS[phase.phase_type].ticks and self.is_own_start is not None:
-            is_stream = tick_schedule_of(phase.metadata, started_at, started.deadline).keeps_latest
-            is_declined = is_stream and not await self.is_own_start(started.execution_id)
+        if is_stream(phase) and self.is_own_start is not None:
+            is_declined = not await self.is_own_start(started.execution_id)
         return AttemptTerms(
             is_declined=is_declined,
             me=self.turns.me,

@@ -7,7 +7,7 @@ A tick is certified off-chain. Anybody with the operator table can check it, and
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from hourglass.bls.curve import Backend, G1Point
+from hourglass.bls.curve import Backend, G1Point, G2Point
 from hourglass.bls.signatures import COEFFICIENT_BYTES, verify_all
 from hourglass.certificate.certificates import Certificate, NonSignerWitness
 from hourglass.certificate.certification import AnyCertificate, AnyTable
@@ -61,6 +61,9 @@ class TickScope:
         return self.table.digest(self.message_hash(one))
 
 
+ScopedTick = tuple[CertifiedTick, TickScope]
+
+
 def bitmap(indices: Sequence[int], size: int) -> bytes:
     """The bitmap of these indices for a table of this size."""
     bits = bytearray((size + 7) // 8)
@@ -96,21 +99,32 @@ def are_signed(ticks: Sequence[CertifiedTick], scope: TickScope, backend: Backen
     `entropy`: `COEFFICIENT_BYTES` per tick, which the ticks' makers cannot predict. Each tick must have passed
     `has_quorum`. False also for a signature that is not a point.
     """
+    return are_all_signed([(one, scope) for one in ticks], backend, entropy)
+
+
+def are_all_signed(ticks: Sequence[ScopedTick], backend: Backend, entropy: bytes) -> bool:
+    """The same for ticks of any phases."""
     if len(entropy) < len(ticks) * COEFFICIENT_BYTES:
         raise ValueError("each tick needs its own entropy")
-    if isinstance(scope.table, EcdsaOperatorTable):
-        return all(_is_signed_by_each(one, scope, scope.table) for one in ticks)
-    entries = []
-    for one in ticks:
-        indices = indices_in(one.signers, len(scope.table.operators))
+    entries, keys = [], dict[tuple[G2Point, ...], G2Point]()
+    for one, scope in ticks:
+        table = scope.table
+        if isinstance(table, EcdsaOperatorTable):
+            if not _is_signed_by_each(one, scope, table):
+                return False
+            continue
+        indices = indices_in(one.signers, len(table.operators))
         if not indices:
             return False
         try:
             signature = G1Point.from_bytes(one.signature)
         except ValueError:
             return False
-        key = backend.g2_sum([scope.table.operators[index].pubkey_g2 for index in indices])
-        entries.append((key, scope.digest(one), signature))
+        # Most ticks have the same signers.
+        signers = tuple(table.operators[index].pubkey_g2 for index in indices)
+        if signers not in keys:
+            keys[signers] = backend.g2_sum(signers)
+        entries.append((keys[signers], scope.digest(one), signature))
     return verify_all(entries, backend, entropy)
 
 

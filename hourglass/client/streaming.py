@@ -26,8 +26,7 @@ from hourglass.workflow.authored_phase import Phase
 from hourglass.workflow.authoring import Workflow
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.identifiers import Attempt, ExecutionId, PhaseIndex
-from hourglass.workflow.phases import PLANS
-from hourglass.workflow.series import tick_schedule_of
+from hourglass.workflow.series import is_stream
 from hourglass.workflow.streams import Latest
 
 if TYPE_CHECKING:
@@ -170,8 +169,8 @@ async def _reading(connection: Connection, checks: StreamChecks) -> AsyncIterato
     import aiohttp
 
     definition, urls = checks.registered.definition.phases[checks.phase_index], connection.sources.aggregators
-    if not PLANS[definition.phase_type].ticks or not tick_schedule_of(definition.metadata, 0, 1).keeps_latest:
-        detail = f'Phase {definition.name!r} is no stream: it needs keep="latest".'
+    if not is_stream(definition):
+        detail = f'Phase {definition.name!r} is not a stream: it needs keep="latest".'
         raise ConfigError(Reason.INVALID_CONFIG, detail)
     if not urls:
         raise ConfigError(Reason.INVALID_CONFIG, "Values come from an aggregator: name one in `aggregators`.")

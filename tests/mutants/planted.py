@@ -189,7 +189,7 @@ MUTANTS = (
         "tick certificates are not verified",
         "an aggregator can invent a tick's value",
         STEPS,
-        "        return await asyncio.to_thread(are_signed, ticks, scope, default_backend(), entropy)",
+        "        return await self._checks.are_signed(ticks, scope, default_backend())",
         "        return True",
     ),
     Mutant(

@@ -19,8 +19,7 @@ from hourglass.cli.refusals import invalid_config
 from hourglass.keccak import keccak
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.identifiers import PhaseIndex
-from hourglass.workflow.phases import PLANS
-from hourglass.workflow.series import tick_schedule_of
+from hourglass.workflow.series import is_stream
 
 TABLE_OVERLAP_S = 8 * 86_400
 """EigenLayer brings a new table each week."""
@@ -102,11 +101,7 @@ async def stream_feed(
 
 def stream_in(definition: WorkflowDefinition, named: str | None) -> PhaseIndex:
     """The phase that keeps the latest value. Raises ConfigError if there is none of this name, or more than one."""
-    streams = [
-        PhaseIndex(index)
-        for index, one in enumerate(definition.phases)
-        if PLANS[one.phase_type].ticks and tick_schedule_of(one.metadata, 0, one.timeout_s).keeps_latest
-    ]
+    streams = [PhaseIndex(index) for index, one in enumerate(definition.phases) if is_stream(one)]
     if named is not None:
         index = phase_of(definition, named)
         streams = [one for one in streams if one == index]

@@ -1,5 +1,6 @@
 """What an agent sees of a slot on the chain."""
 
+import asyncio
 from dataclasses import dataclass, replace
 from types import SimpleNamespace
 from typing import Any, cast
@@ -7,10 +8,11 @@ from typing import Any, cast
 import samples
 
 from agent.checks import Identity, check_depth
-from agent.slot_reader import SlotReader
+from agent.slot_reader import SHARED_S, SlotReader
 from hourglass.chain.port import ChainView
-from hourglass.workflow.definition import PhaseOptions, TriggerMode
-from hourglass.workflow.identifiers import BlockNumber, InputsHash
+from hourglass.testing.virtual_time import run_simulated
+from hourglass.workflow.definition import PhaseDefinition, PhaseOptions, TriggerMode
+from hourglass.workflow.identifiers import BlockNumber, InputsHash, Tick
 from hourglass.workflow.phases import PhaseType
 
 CAREFUL = Identity(samples.OPERATORS[0], samples.CHAIN_ID, samples.MACHINE, confirmations=6)
@@ -22,11 +24,14 @@ class Endpoint:
     """Of a chain with one phase, which its source has triggered long after it began to wait."""
 
     view: ChainView
+    definition: PhaseDefinition = TRIGGERED
+    reads: int = 0
 
     def clock(self) -> float:
         return float(self.view.as_of)
 
     async def phase(self, *_: object) -> ChainView:
+        self.reads += 1
         return self.view
 
     async def operator_table(self, *_: object) -> Any:
@@ -34,7 +39,7 @@ class Endpoint:
 
     async def workflow(self, *_: object) -> Any:
         return SimpleNamespace(
-            definition_hash=self.view.definition_hash, definition=SimpleNamespace(phases=(TRIGGERED,))
+            definition_hash=self.view.definition_hash, definition=SimpleNamespace(phases=(self.definition,))
         )
 
 
@@ -53,3 +58,23 @@ async def test_what_a_trigger_has_fixed_is_worked_once_enough_blocks_stand_on_th
     assert [await works(block) for block in (100, 105)] == [False, False]
     assert [await works(block, others) for block in (105, 106, 111)] == [False, False, True], "taken back"
     assert await works(110, others) is False, "an endpoint that is behind"
+
+
+def test_the_steps_of_a_stream_s_tick_share_one_read_for_a_second() -> None:
+    async def reads_for(definition: PhaseDefinition) -> list[int]:
+        chain = Endpoint(samples.view(PhaseType.CONTINUOUS), definition)
+        reader, counted = SlotReader(cast("Any", chain), None), []
+        for wait_s, tick, follows_tick in (
+            (0, 1, False),
+            (0.1, 1, True),
+            (0.1, 0, True),
+            (0, 2, False),
+            (SHARED_S + 0.1, 2, True),
+        ):
+            await asyncio.sleep(wait_s)
+            await reader.read(samples.OBSERVATION_SLOT.at_tick(Tick(tick)), follows_tick)
+            counted.append(chain.reads)
+        return counted
+
+    assert run_simulated(lambda: reads_for(samples.streaming()), 0) == [1, 1, 1, 2, 3]
+    assert run_simulated(lambda: reads_for(samples.continuous()), 0) == [1, 2, 3, 4, 5]

@@ -9,13 +9,13 @@ import report_samples
 import samples
 
 from aggregator.report_signatures import CertifiedReport, ReportSignatures
-from aggregator.shared_checks import SharedChecks
 from aggregator.turns import Pace
 from hourglass.bls.signatures import sign
 from hourglass.certificate.certification import verify_any
 from hourglass.certificate.digests import message_hash
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
+from hourglass.shared_checks import SharedChecks
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.identifiers import InputsHash, Round
 from messages.types import Attestation, Refusal, ReportRequest

@@ -2,15 +2,17 @@
 
 import asyncio
 from collections.abc import Sequence
+from dataclasses import replace
 from typing import Any
 
 import pytest
 import samples
 
-from aggregator import shared_checks
-from aggregator.shared_checks import SharedChecks
+from hourglass import shared_checks
 from hourglass.bls.signatures import sign
 from hourglass.certificate.certification import AnyCertificate, BadSignatures, certify_together, verify_any
+from hourglass.certificate.ticks import are_all_signed
+from hourglass.shared_checks import SharedChecks
 from hourglass.workflow.identifiers import MessageHash
 
 
@@ -68,3 +70,27 @@ async def test_a_session_that_closes_meanwhile_takes_nothing_from_others(sizes: 
     assert not isinstance(await open_, BadSignatures)
     assert not isinstance(await certified(checks, 3), BadSignatures)
     assert sizes == [2, 1]
+
+
+async def test_ticks_share_a_check_and_a_forged_one_fails_alone(monkeypatch: pytest.MonkeyPatch) -> None:
+    sizes = []
+
+    def counted(ticks: Sequence[Any], *rest: Any) -> bool:
+        sizes.append(len(ticks))
+        return are_all_signed(ticks, *rest)
+
+    monkeypatch.setattr(shared_checks, "are_all_signed", counted)
+    checks = SharedChecks()
+    one, two = samples.streamed_tick(1, 7), samples.streamed_tick(2, 7, signers=range(4))
+    elsewhere = replace(samples.SCOPE, slot=samples.OBSERVATION_SLOT._replace(phase_index=1))
+
+    async def are_signed(*asked: Any) -> list[bool]:
+        return await asyncio.gather(
+            *(checks.are_signed([tick], scope, samples.BACKEND) for tick, scope in asked)
+        )
+
+    assert await are_signed((one, samples.SCOPE), (two, samples.SCOPE)) == [True, True]
+    assert await are_signed((one, samples.SCOPE), (one, elsewhere)) == [True, False]
+    swapped = replace(one, signature=two.signature), replace(two, signature=one.signature)
+    assert await are_signed(*((tick, samples.SCOPE) for tick in swapped)) == [False, False]
+    assert sizes == [2, 2, 2]
