@@ -1,7 +1,8 @@
-"""Memory does not grow with the number of past executions."""
+"""Memory does not grow with the number of past executions, or of a stream's ticks."""
 
 import pytest
 
+from hourglass.cli.bench import stream_memory
 from hourglass.cli.bench.memory import measure
 
 
@@ -11,3 +12,11 @@ def test_a_node_that_has_followed_twice_as_many_executions_takes_no_more_memory(
     before, after = measure([12_000, 24_000], worked=100)
     for node in ("aggregator (MiB)", "agent (MiB)"):
         assert after[node] < before[node] + 2, (before, after)
+
+
+@pytest.mark.soak
+def test_nodes_take_no_more_memory_after_twice_as_many_ticks() -> None:
+    before, after = stream_memory.measure([10_000, 20_000])
+    assert after.values > 19_900
+    assert after.agent_mib < before.agent_mib + 0.5
+    assert after.aggregator_mib < before.aggregator_mib + 0.5

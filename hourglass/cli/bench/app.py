@@ -138,17 +138,25 @@ def stream(
     block_time: Annotated[
         int, typer.Option(min=0, help="Seconds between blocks; 0: a block for each transaction.")
     ] = 12,
+    ticks: Annotated[
+        int,
+        typer.Option(
+            min=1_000, max=600_000, help="How many ticks nodes' memory is measured after: some 150 a second."
+        ),
+    ] = 10_000,
     output: Output = Format.table,
 ) -> None:
     """Stream values each second on a local network: how soon does a client have the proof, and what does it take?
 
-    From the second that a value is of until a client has checked its proof; nodes' CPU time for one value; and the gas
-    of `StreamFeed.update`.
+    From the second that a value is of until a client has checked its proof; nodes' CPU time for one value, beside that
+    for the same value as a COORDINATION phase; the gas of `StreamFeed.update`; and the memory of nodes' Python objects
+    in one long stream, on virtual time.
     """
-    measure = _measurement("stream").measure
-    _report(
-        output, "Streams", "Streaming on a local network", measure(_numbers(streams), seconds, block_time)
-    )
+    bench = _measurement("stream")
+    rows = _measured("Streaming on a local network", bench.measure(_numbers(streams), seconds, block_time))
+    with working("Streaming on virtual time"):
+        rows += bench.memory_rows(ticks)
+    show(output, "Streams", rows)
 
 
 @app.command()
@@ -267,7 +275,11 @@ def _numbers(text: str) -> list[int]:
 def _report(
     output: Format, title: str, doing: str, measuring: Coroutine[Any, Any, list[dict[str, Any]]]
 ) -> None:
-    """Measure, and print the rows. Any signal to stop ends the networks first."""
+    show(output, title, _measured(doing, measuring))
+
+
+def _measured(doing: str, measuring: Coroutine[Any, Any, list[dict[str, Any]]]) -> list[dict[str, Any]]:
+    """The rows. Any signal to stop ends the networks first."""
     rows: list[dict[str, Any]] = []
 
     async def work() -> None:
@@ -277,4 +289,4 @@ def _report(
         asyncio.run(until_told_to_stop(work(), GRACE_S))
     if not rows:
         raise KeyboardInterrupt
-    show(output, title, rows)
+    return rows

@@ -43,6 +43,7 @@ from hourglass.testing.memory_settings import agent_settings, aggregator_setting
 from hourglass.testing.node_files import members_of, new_account, operator_keys
 from hourglass.testing.simulation.cached_pairings import CachingBackend
 from hourglass.testing.virtual_time import run_simulated
+from hourglass.workflow.authoring import Workflow
 from hourglass.workflow.events import WorkflowCompleted
 from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.identifiers import Address, ChainId, ExecutionId, OperatorSetId, WorkflowId
@@ -118,7 +119,10 @@ class ForgetfulLedger(LongLedger):
                 self._receipts.pop(one.tx_hash, None)
         del self._blocks[1:-KEPT_BLOCKS]
         state, since = self.newest.state, self.head.timestamp - KEPT_S
-        kept = {which: one for which, one in state.spans.items() if one.started_at >= since}
+        running = {which for which, one in state.executions.items() if one.status is ExecutionStatus.RUNNING}
+        kept = {
+            which: one for which, one in state.spans.items() if one.started_at >= since or which in running
+        }
         state = replace(
             state,
             spans=kept,
@@ -126,6 +130,18 @@ class ForgetfulLedger(LongLedger):
             openings={slot: one for slot, one in state.openings.items() if slot[0] in kept},
         )
         self._blocks[-1] = replace(self.newest, state=state)
+
+
+@dataclass(slots=True)
+class ClockedChain(MemoryChain):
+    """The chain of a node whose own clock goes on between blocks."""
+
+    began: float = 0.0
+    """What that clock said at the event loop's time 0."""
+
+    def clock(self) -> float:
+        """Seconds since 1970."""
+        return self.began + asyncio.get_running_loop().time()
 
 
 @dataclass(slots=True)
@@ -165,12 +181,16 @@ class Nodes:
         self.ledger.mine(BLOCK_S)
         self.ledger.tell(others)
         await asyncio.sleep(BLOCK_S)
-        for task in self.tasks.values():
-            if task.done():
-                task.result()
         running = self.ledger.newest.state.executions.values()
         if sum(one.status is ExecutionStatus.RUNNING for one in running) > PER_BLOCK * KEPT_S // BLOCK_S // 2:
             raise RuntimeError("The nodes do not keep up with the executions.")
+        self.forget()
+
+    def forget(self) -> None:
+        """Have chain and bus drop what is old. Raises what has ended a node."""
+        for task in self.tasks.values():
+            if task.done():
+                task.result()
         self.ledger.forget()
         for name, stream in self.hub.streams.items():
             # Consumers count messages by their place, so places stay.
@@ -222,7 +242,7 @@ def measure(counts: Sequence[int], worked: int) -> list[dict[str, Any]]:
 
 async def _rows(counts: Sequence[int], worked: int) -> list[dict[str, Any]]:
     rows = []
-    async with _started() as nodes:
+    async with started(steps) as nodes:
         for count in counts:
             await nodes.work(count, worked)
             sizes = {f"{name} (MiB)": round(size, 1) for name, size in nodes.sizes().items()}
@@ -231,8 +251,8 @@ async def _rows(counts: Sequence[int], worked: int) -> list[dict[str, Any]]:
 
 
 @asynccontextmanager
-async def _started() -> AsyncIterator[Nodes]:
-    """Nodes that are ready for work."""
+async def started(served: Workflow) -> AsyncIterator[Nodes]:
+    """Nodes that are ready to work this workflow."""
     admin, submitter, operator = new_account(), new_account(), new_account()
     home = MachineSettings(
         ChainId(31_337),
@@ -245,14 +265,18 @@ async def _started() -> AsyncIterator[Nodes]:
     operators = OperatorSetId(home.avs, 1)
     keys = operator_keys(operator, [operators], ())
     ledger.publish_table(operators, members_of(operators, [100], [keys]))
-    ledger.send(RegisterWorkflow(steps.compile()), admin)
+    ledger.send(RegisterWorkflow(served.compile()), admin)
     ledger.mine()
     (workflow,) = ledger.newest.state.workflows
     nodes = Nodes(ledger, MemoryHub(), admin, workflow)
     with TemporaryDirectory(prefix="hourglass-") as folder, Journal.open(Path(folder) / "journal") as journal:
         signer = Signer(journal, keys)
         signer.stay_alive(ledger.head.timestamp)
-        nodes.tasks = {"aggregator": _aggregator(nodes, submitter), "agent": _agent(nodes, signer, operators)}
+        began = ledger.head.timestamp - asyncio.get_running_loop().time()
+        nodes.tasks = {
+            "aggregator": _aggregator(nodes, ClockedChain(ledger, began=began), submitter),
+            "agent": _agent(nodes, ClockedChain(ledger, began=began), signer, operators, served),
+        }
         try:
             yield nodes
         finally:
@@ -261,8 +285,7 @@ async def _started() -> AsyncIterator[Nodes]:
             await asyncio.gather(*nodes.tasks.values(), return_exceptions=True)
 
 
-def _aggregator(nodes: Nodes, submitter: Account) -> asyncio.Task[None]:
-    chain = MemoryChain(nodes.ledger)
+def _aggregator(nodes: Nodes, chain: MemoryChain, submitter: Account) -> asyncio.Task[None]:
     config = aggregator_settings(memory_chain(chain.chain_id, chain.state_machine))
     contracts = aggregator_node.Contracts(deliveries=MemoryDeliveries(chain))
     return asyncio.create_task(
@@ -270,9 +293,12 @@ def _aggregator(nodes: Nodes, submitter: Account) -> asyncio.Task[None]:
     )
 
 
-def _agent(nodes: Nodes, signer: Signer, operators: OperatorSetId) -> asyncio.Task[None]:
-    chain = MemoryChain(nodes.ledger)
+def _agent(
+    nodes: Nodes, chain: MemoryChain, signer: Signer, operators: OperatorSetId, served: Workflow
+) -> asyncio.Task[None]:
     config = agent_settings(memory_chain(chain.chain_id, chain.state_machine), [operators])
-    handlers = Handlers(DirectPerformer({definition_hash(steps.compile()): steps}), config.handler_timeout_s)
+    handlers = Handlers(
+        DirectPerformer({definition_hash(served.compile()): served}), config.handler_timeout_s
+    )
     connections = Connections(chain, MemoryBus(nodes.hub), signer, handlers)
     return asyncio.create_task(agent_node.run(config, connections))

@@ -1,24 +1,27 @@
 """Measures streams of one value a second on a local network: how soon a client has a proof, what nodes use for it, and
-what a contract takes for an update."""
+what a contract takes for an update. Beside it: what nodes use for the same value as a phase of its own."""
 
 import asyncio
 import json
 import statistics
 import time
 import urllib.request
-from contextlib import aclosing
+from collections.abc import AsyncIterator
+from contextlib import aclosing, asynccontextmanager
 from dataclasses import dataclass
 from typing import Any
 
 from hourglass.chain.calls import CallContract, RegisterWorkflow
 from hourglass.chain.codec import load_contract
+from hourglass.cli.bench import stream_memory
 from hourglass.cli.bench.overhead import cpu_ms
 from hourglass.cli.bench.phase import WEIGHTS
 from hourglass.cli.deploy.other_chains import verifier_of
 from hourglass.cli.network import load_network
 from hourglass.cli.sending import Payer, quiet_payer
-from hourglass.cli.workflow.executing import start_execution
+from hourglass.cli.workflow.executing import newest, start_execution
 from hourglass.client.connection import Connection
+from hourglass.client.execution import until_ended
 from hourglass.client.streaming import proofs
 from hourglass.keccak import keccak
 from hourglass.records.sources import Sources
@@ -35,40 +38,66 @@ from hourglass.workflow.identifiers import Address, PhaseIndex
 from hourglass.workflow_files import load_workflow
 
 WORKFLOW = """\
-from hourglass import Context, Workflow
+from hourglass import Context, Workflow, stake_weighted_median
 
-ticker = Workflow("bench-ticker")
+ticker, single = Workflow("bench-ticker"), Workflow("bench-single")
 
 
 @ticker.continuous(operator_set=1, threshold="66.67%", timeout=86_400, interval=1, keep="latest")
 async def price(ctx: Context) -> int:
     return 500_100
+
+
+@single.coordination(operator_set=1, threshold="66.67%", timeout=600, reduce=stake_weighted_median)
+async def agree(ctx: Context) -> int:
+    return 500_100
 """
 WARM_UP_S = 10
 """Until all streams have values, and tables are read."""
+PHASE_ROUNDS = 10
 SAMPLE_S = 0.1
 GAS_TIMEOUT_S = 60.0
 PRICE = PhaseIndex(0)
 
 
 async def measure(streams: list[int], seconds: int, block_s: int) -> list[dict[str, Any]]:
-    """A row for each number of streams at once, then one for each kind of update's gas."""
+    """A row for each number of streams at once, for each kind of update's gas, and for each number of phases."""
+    async with _running("ticker", block_s) as bench:
+        await _set_clock(bench.network.anvil, block_s)
+        rows = [await bench.serve(number, seconds) for number in sorted(streams)]
+        rows += await bench.updates()
+    async with _running("single", 0) as bench:
+        return rows + [await bench.phases(number) for number in sorted(streams)]
+
+
+def memory_rows(ticks: int) -> list[dict[str, Any]]:
+    """A row for a stream's first 1,000 ticks, for each ten times as many, and for all."""
+    counts = [count for power in range(3, 7) if (count := 10**power) < ticks]
+    return [
+        _row(
+            f"after {one.ticks:,} ticks",
+            missed=_missed(one.values, one.ticks),
+            agent_mib=round(one.agent_mib, 1),
+            aggregator_mib=round(one.aggregator_mib, 1),
+        )
+        for one in stream_memory.measure([*counts, ticks])
+    ]
+
+
+@asynccontextmanager
+async def _running(name: str, block_s: int) -> AsyncIterator["_Bench"]:
+    """A network on which this workflow of `WORKFLOW` is registered."""
     with temporary_folder() as folder:
         file = folder / "ticker.py"
         file.write_text(WORKFLOW, "utf-8")
-        spec = f"{file}:ticker"
+        spec = f"{file}:{name}"
         plans = tuple(OperatorPlan(f"operator-{n + 1}", weight, (spec,)) for n, weight in enumerate(WEIGHTS))
         async with (
             start_local(NetworkPlan(plans, block_s=block_s or None)) as network,
             quiet_payer(load_network(network.network_file)) as payer,
         ):
             await payer.sender.send(RegisterWorkflow(load_workflow(spec).compile()))
-            await _set_clock(network.anvil, block_s)
-            registered = await payer.chain.latest_workflow(payer.address, "bench-ticker")
-            assert registered is not None
-            bench = _Bench(network, payer, registered)
-            rows = [await bench.serve(number, seconds) for number in sorted(streams)]
-            return rows + await bench.updates()
+            yield _Bench(network, payer, await newest(payer.chain, payer.address, f"bench-{name}"))
 
 
 async def _set_clock(anvil: Anvil, block_s: int) -> None:
@@ -100,25 +129,43 @@ class _Bench:
         await asyncio.gather(*(start_execution(self.payer, "bench-ticker", _payload(one)) for one in new))
         self.started = max(self.started, number)
         await asyncio.sleep(WARM_UP_S)
-        agents = [node.process.pid for node in self.network.agents]
-        aggregators = [node.process.pid for node in self.network.aggregators]
-        before, used = await self._counts(), [sum(map(cpu_ms, pids)) for pids in (agents, aggregators)]
+        before, used = await self._counts(), self._cpu_ms()
         late_ms = await self._follow(seconds)
         after = await self._counts()
-        agent_ms, aggregator_ms = [
-            sum(map(cpu_ms, pids)) - earlier
-            for pids, earlier in zip((agents, aggregators), used, strict=True)
-        ]
         due = sum(later["time"] - earlier["time"] for earlier, later in zip(before, after, strict=True))
         had = sum(later["count"] - earlier["count"] for earlier, later in zip(before, after, strict=True))
         return _row(
             f"{number} stream{'s' if number > 1 else ''}, one value a second",
             median_ms=round(statistics.median(late_ms)),
             p99_ms=round(statistics.quantiles(late_ms, n=100, method="inclusive")[98]),
-            missed=f"{100 * (1 - had / max(1, due)):.1f} %",
-            agent_ms=round(agent_ms / len(agents) / max(1, had), 1),
-            aggregator_ms=round(aggregator_ms / max(1, had), 1),
+            missed=_missed(had, due),
+            **self._cpu_since(used, had),
         )
+
+    async def phases(self, number: int) -> dict[str, Any]:
+        """So many executions of one COORDINATION phase at once, each second if the machine can."""
+        connection = Connection(self.payer.chain, None, SAMPLE_S)
+
+        async def execute() -> None:
+            await until_ended(connection, await start_execution(self.payer, "bench-single", b""))
+
+        await execute()  # Tables are read.
+        used = self._cpu_ms()
+        for _ in range(PHASE_ROUNDS):
+            await asyncio.gather(asyncio.sleep(1), *(execute() for _ in range(number)))
+        what = f"{number} value{'s' if number > 1 else ''} at once, a phase each"
+        return _row(what, **self._cpu_since(used, PHASE_ROUNDS * number))
+
+    def _cpu_ms(self) -> dict[str, float]:
+        """What one node of each kind has used so far."""
+        kinds = {"agent_ms": self.network.agents, "aggregator_ms": self.network.aggregators}
+        return {
+            kind: statistics.mean(cpu_ms(one.process.pid) for one in nodes) for kind, nodes in kinds.items()
+        }
+
+    def _cpu_since(self, before: dict[str, float], values: int) -> dict[str, float]:
+        """What one node of each kind has used for a value."""
+        return {kind: round((now - before[kind]) / max(1, values), 1) for kind, now in self._cpu_ms().items()}
 
     async def _follow(self, seconds: int) -> list[float]:
         """From each value's time to its checked proof, in milliseconds by this machine's clock."""
@@ -187,21 +234,24 @@ class _Bench:
 
 WHOLE_BYTES = 11 * 32
 """A BN254 certificate that everybody has signed, ABI-encoded."""
-COLUMNS = ("median (ms)", "p99 (ms)", "missed", "agent CPU (ms)", "aggregator CPU (ms)", "gas")
+COLUMNS = {
+    "median_ms": "median (ms)",
+    "p99_ms": "p99 (ms)",
+    "missed": "missed",
+    "agent_ms": "agent CPU (ms)",
+    "aggregator_ms": "aggregator CPU (ms)",
+    "gas": "gas",
+    "agent_mib": "agent (MiB)",
+    "aggregator_mib": "aggregator (MiB)",
+}
 
 
-def _row(
-    what: str,
-    median_ms: object = "",
-    p99_ms: object = "",
-    missed: object = "",
-    agent_ms: object = "",
-    aggregator_ms: object = "",
-    gas: object = "",
-) -> dict[str, Any]:
-    return {"": what} | dict(
-        zip(COLUMNS, (median_ms, p99_ms, missed, agent_ms, aggregator_ms, gas), strict=True)
-    )
+def _row(what: str, **cells: object) -> dict[str, Any]:
+    return {"": what} | {title: cells.get(name, "") for name, title in COLUMNS.items()}
+
+
+def _missed(values: int, ticks: int) -> str:
+    return f"{100 * (1 - values / max(1, ticks)):.1f} %"
 
 
 def _payload(stream: int) -> bytes:
