@@ -66,6 +66,9 @@ class AggregatorConfig(StrictModel):
     """Other chains on which results take effect: the aggregator brings them there."""
     deliver_unpaid: bool = True
     """Whether to deliver results to consumer contracts when nobody pays for the gas."""
+    feeds_of: tuple[WrittenAddress, ...] = ()
+    """Creators of workflows whose streams' feeds (`deliver_to`) this aggregator keeps up to date. It pays the gas, on
+    every chain, and nobody pays it back."""
     strangers_ether_per_day: float | None = Field(default=1.0, gt=0)
     """The most that gas for strangers may cost in any 24 hours of this process, less what is paid back: for executions
     that neither the workflow's creator nor an account that the creator trusts has started. Executions without a fee may

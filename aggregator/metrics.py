@@ -111,6 +111,7 @@ REMOTE_WAIT = _metric(
     "How long the oldest result has been waiting to take effect on another chain.",
     "chain",
 )
+FEEDS = _metric("feeds", GAUGE, "Feeds that running streams deliver to, by state.", "chain", "state")
 DUE = _metric(
     "schedules_due",
     GAUGE,
@@ -162,7 +163,7 @@ METRICS = (
     *(MESSAGES, OPERATOR_MESSAGES, OPERATOR_BYTES, OPERATOR_IGNORED),
     *(REFUSALS, PHASES, STEPS, OPEN, AT_RISK, INBOX, FOLLOWED, EVIDENCE, EVIDENCE_AT),
     *(TRANSACTIONS, GAS, SPENT, CREDITED, FOR_STRANGERS, BALANCE),
-    *(DELIVERIES, GIVEN_UP, REMOTE_DELIVERIES, REMOTE_WAIT, DUE, DRY, STARTED),
+    *(DELIVERIES, GIVEN_UP, REMOTE_DELIVERIES, REMOTE_WAIT, FEEDS, DUE, DRY, STARTED),
     *(PARTICIPATION, STAKE, THRESHOLD, TABLE, STALE),
 )
 

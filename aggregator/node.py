@@ -1,7 +1,8 @@
 """An aggregator's wiring: which part gives what to which.
 
     blocks ─▶ Feed ─▶ work/phases · tasks · timeouts · deliveries · schedules ─▶ SendingOrder ─▶ TransactionSender
-                              │        └─▶ reports ─▶ TransactionSender of each other chain
+                              │        ├─▶ reports ─▶ TransactionSender of each other chain
+                              │        └─▶ Streams ─▶ work/stream_feeds ─▶ TransactionSender of each chain
                               ▲ each in its turn, and again if it fails (turns.py)
     bus ─▶ Answers ───────────┘ sessions                          NodeReport ─▶ status API, console, metrics, alerts
 
@@ -44,6 +45,7 @@ from aggregator.work.phases import PhaseWork
 from aggregator.work.reports import ReportedDeliveries, ReportWork
 from aggregator.work.schedule_payments import PaymentWork
 from aggregator.work.schedules import StartWork
+from aggregator.work.stream_feeds import StreamFeedWork
 from aggregator.work.timeouts import TimeoutWork
 from hourglass.bls.signatures import default_backend
 from hourglass.bus.connect_retries import until_streams
@@ -159,6 +161,7 @@ def _wired(
     source.opened, source.is_own_start = causes.expect, causes.is_own_start
     order = SendingOrder(metrics.counting(sender.send), causes.of)
     ahead = AheadOfChain(source, order.at_once)
+    streams = Streams(chain, None if contracts.deliveries is None else contracts.deliveries.number_of)
     edges = Edges(
         bus,
         ahead.submit,
@@ -169,7 +172,7 @@ def _wired(
         costs=costs,
         stored=chain.stored_non_signers,
         clock=chain.clock,
-        streams=Streams(chain, None if contracts.deliveries is None else contracts.deliveries.number_of),
+        streams=streams,
     )
     shared: Any = {"turns": turns, "stopping": stopping}
     phases = PhaseWork(name=source.name, source=source, edges=edges, ahead=ahead, **shared)
@@ -194,14 +197,15 @@ def _wired(
         node.tasks = PhaseWork(name=tasks.name, source=tasks, edges=its, **shared)
         node.works.append(node.tasks)
         answers.sessions[ContractKind.TASK] = node.tasks
+    delivering: Any = shared | {
+        "waits": replace(DELIVERY, first_s=pace.redeliver_s),
+        "delivered": phases.result_arrived,
+        "read_again": feed.read_again,
+        "is_stream": source.is_stream,
+    }
     if contracts.deliveries is not None:
         node.deliveries = DeliveryWork(
-            deliveries=contracts.deliveries,
-            send=order.after_certificates,
-            waits=replace(DELIVERY, first_s=pace.redeliver_s),
-            delivered=phases.result_arrived,
-            read_again=feed.read_again,
-            **shared,
+            deliveries=contracts.deliveries, send=order.after_certificates, **delivering
         )
         node.works.append(node.deliveries)
         ahead.deliver = partial(node.deliveries.deliver_with, order.at_once)
@@ -215,14 +219,17 @@ def _wired(
                     chain, contracts.deliveries, reports, one.deliveries, answers.reports
                 ),
                 send=SendingOrder(one.sender.send, causes.of).after_certificates,
-                waits=replace(DELIVERY, first_s=pace.redeliver_s),
-                delivered=phases.result_arrived,
-                read_again=feed.read_again,
-                **shared,
+                **delivering,
             )
             for one in contracts.other_chains
         )
         node.works += node.reports
+    if node.deliveries is not None:
+        senders = sender, *(one.sender for one in contracts.other_chains)
+        each_chain = zip((node.deliveries, *node.reports), senders, strict=False)
+        node.stream_feeds = tuple(_stream_feeds(config, *one) for one in each_chain)
+        node.works += node.stream_feeds
+        streams.listeners += [work.certified for work in node.stream_feeds]
     if contracts.schedules is not None:
         starting: Any = {"schedules": contracts.schedules, "send": order.after_certificates, **shared}
         payments = PaymentWork(**starting)
@@ -231,6 +238,22 @@ def _wired(
         causes.schedule = node.schedules.known
     feed.followers = node.works
     return node
+
+
+def _stream_feeds(
+    config: AggregatorConfig, beside: DeliveryWork, sender: TransactionSender
+) -> StreamFeedWork:
+    """The feeds on one chain. They are named like other consumers there, and share their place in the sending order."""
+    return StreamFeedWork(
+        name=f"feeds on chain {sender.chain.chain_id}",
+        turns=beside.turns,
+        stopping=beside.stopping,
+        chain=sender.chain,
+        consumer_of=beside.deliveries.consumer_of,
+        send=beside.send,
+        sender=sender.account.address,
+        creators=frozenset(map(Address.parse, config.feeds_of)),
+    )
 
 
 @dataclass(slots=True)
@@ -252,6 +275,8 @@ class AggregatorNode:
     schedules: StartWork | None = None
     reports: tuple[ReportWork, ...] = ()
     """One for each other chain."""
+    stream_feeds: tuple[StreamFeedWork, ...] = ()
+    """One for each chain."""
     port: int | None = None
     """The status API's port, while it is served."""
     main_tasks: tuple[asyncio.Task[None], ...] = ()

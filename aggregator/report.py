@@ -21,6 +21,7 @@ from aggregator.status import AggregatorStatus, AttemptStatus
 from aggregator.work.deliveries import delivery_families
 from aggregator.work.reports import remote_delivery_families
 from aggregator.work.schedules import Scheduled, schedule_families
+from aggregator.work.stream_feeds import feed_families
 from hourglass.certificate.evidence import Equivocation
 from hourglass.certificate.evidence_file import encode_evidence
 from hourglass.chain.port import Block
@@ -118,6 +119,7 @@ class NodeReport:
                 for work in self.node.reports
                 for told in work.status(execution_id)
             ],
+            "feeds": [told for work in self.node.stream_feeds for told in work.status(execution_id)],
         }
 
     def families(self, balance: AccountBalance) -> Iterator[Family | None]:
@@ -135,6 +137,7 @@ class NodeReport:
         yield from balance.families()
         yield from delivery_families(node.deliveries)
         yield from remote_delivery_families(node.reports)
+        yield from feed_families(node.stream_feeds)
         yield from schedule_families(node.schedules)
 
 

@@ -85,4 +85,4 @@ def _stream_in(request: web.Request, streams: Streams) -> StreamKey | None:
         payload = bytes.fromhex(request.query.get("payload", "").removeprefix("0x"))
     except ValueError as error:
         raise web.HTTPBadRequest(text="`payload` is 0x and hexadecimal digits.") from error
-    return streams.of(workflow, request.query.get("phase"), payload)
+    return streams.find(workflow, request.query.get("phase"), payload)

@@ -18,7 +18,9 @@ from hourglass.chain.port import Chain
 from hourglass.errors import ChainError
 from hourglass.keccak import keccak
 from hourglass.reasons import Reason
+from hourglass.workflow.feed_updates import UpdateRule
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex, WorkflowId
+from hourglass.workflow.series import decode_continuous
 from hourglass.workflow.streams import StreamValue
 
 MAX_STREAMS = 4_096
@@ -38,6 +40,11 @@ class Streamed:
     execution_id: ExecutionId
     phase_name: str
     proof: StreamProof
+    creator: Address
+    """The workflow's."""
+    interval_s: int
+    rule: UpdateRule | None
+    """When the stream's feeds get a value; None: it has none."""
 
     @property
     def time(self) -> int:
@@ -63,6 +70,7 @@ class _Start:
     """An execution's start, as its id commits to it."""
 
     workflow_id: WorkflowId
+    creator: Address
     version: int
     number: int
     initiator: Address
@@ -78,6 +86,8 @@ class Streams:
     latest: OrderedDict[StreamKey, Streamed] = field(default_factory=OrderedDict)
     closed: bool = False
     """The node stops: whoever waits should go."""
+    listeners: list[Callable[[StreamKey, Streamed], None]] = field(default_factory=list)
+    """Told of each new value."""
     _starts: OrderedDict[ExecutionId, _Start] = field(default_factory=OrderedDict)
     _waiting: dict[StreamKey, set[asyncio.Future[None]]] = field(default_factory=dict)
 
@@ -104,12 +114,17 @@ class Streams:
         key = start.workflow_id, slot.phase_index, keccak(terms.payload)
         before = self.latest.get(key)
         if before is None or before.time < proof.signed.time:
-            self.latest[key] = Streamed(slot.execution_id, terms.phase.name, proof)
+            plan = decode_continuous(terms.phase.metadata)
+            new = self.latest[key] = Streamed(
+                slot.execution_id, terms.phase.name, proof, start.creator, plan.interval_s, plan.deliver_when
+            )
             self.latest.move_to_end(key)
             _trim(self.latest)
             self._tell(key)
+            for listener in self.listeners:
+                listener(key, new)
 
-    def of(self, workflow_id: WorkflowId, phase: str | None, payload: bytes) -> StreamKey | None:
+    def find(self, workflow_id: WorkflowId, phase: str | None, payload: bytes) -> StreamKey | None:
         """The stream of this workflow's phase, else of its first one that has values; None: there is none."""
         found = [
             key
@@ -158,7 +173,9 @@ class Streams:
             workflow = None if view is None else await self.chain.workflow(view.workflow_id)
             if view is None or workflow is None:
                 raise ChainError(Reason.UNKNOWN_EXECUTION, "A reorg has removed it.")
-            self._starts[execution_id] = _Start(view.workflow_id, workflow.version, number, view.initiator)
+            self._starts[execution_id] = _Start(
+                view.workflow_id, workflow.creator, workflow.version, number, view.initiator
+            )
             _trim(self._starts)
         return self._starts[execution_id]
 

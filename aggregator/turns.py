@@ -116,6 +116,8 @@ DELIVERY = Waits(first_s=15.0, longest_s=3_600.0, seen_s=60.0, most_tries=32, mo
 """With these pauses a consumer has a day to recover. The settings may change the first one."""
 MOST_PAID_FOR_STRANGERS = 2
 """Failed transactions for strangers' results to one consumer, since it last took one."""
+FEED = Waits(first_s=5.0, longest_s=60.0, longest_delay_s=60.0)
+"""A stream's feed is never given up: each value is another chance."""
 START = Waits(first_s=5.0, longest_s=300.0)
 PAYMENT = Waits(first_s=30.0, longest_s=30.0)
 CLOSING = Waits(first_s=3.0, longest_s=3_600.0, longest_delay_s=10.0, seen_s=6.0)

@@ -6,6 +6,7 @@ from hourglass.workflow.authoring import Workflow
 from hourglass.workflow.chain_reads import ChainReader, ChainReadError, ContractError, SeenEvent
 from hourglass.workflow.context import Context, EarlyStop, NoResultError, TaskContext
 from hourglass.workflow.definition import Consumer
+from hourglass.workflow.feed_updates import moved_by
 from hourglass.workflow.merkle import merkle_proof, merkle_root, merkle_root_of
 from hourglass.workflow.reducers import (
     Reducer,
@@ -93,6 +94,7 @@ __all__ = [
     "merkle_root_of",
     "minimum",
     "mode",
+    "moved_by",
     "not_",
     "oracle_within",
     "price_above",

@@ -697,6 +697,12 @@ class Reason(Enum):
         "The workflow's creator provides too little for today, and this aggregator delivers only if it is paid.",
         "Provide more with `hourglass fees deposit` and `fees allow`, or set the aggregator's `deliver_unpaid: true`.",
     )
+    FEED_UNPAID = (
+        "feed_unpaid", Fault.AUTHOR,
+        "The aggregator does not pay for this feed's updates.",
+        "Nobody pays their gas back, so an aggregator updates only the feeds of creators that its settings name.",
+        "Have the workflow's creator named in an aggregator's `feeds_of`, or run `hourglass stream --feed` yourself.",
+    )
     PAUSED = (
         "paused", Fault.WORLD,
         "The state machine is paused.",

@@ -116,7 +116,7 @@ def execution_page(
             else None,
             deliveries=tuple(
                 _delivery(one)
-                for one in (*told["deliveries"], *told["remote_deliveries"])
+                for one in (*told["deliveries"], *told["remote_deliveries"], *told["feeds"])
                 if one["phase"] == index
             ),
             approvals=tuple(
@@ -164,10 +164,11 @@ def span_of(events: Events, times: Times) -> tuple[ChainTime | None, ChainTime |
 
 
 def _delivery(told: Mapping[str, Any]) -> str:
-    tries = f" after {told['tries']} tries" if told["tries"] > 1 else ""
+    tries = f" after {told['tries']} tries" if told.get("tries", 0) > 1 else ""
     error = f": {told['error']}" if told["error"] else ""
     where = f" on chain {told['chain_id']}" if "chain_id" in told else ""
-    return f"Delivery to the consumer contract{where}: {told['state']}{tries}{error}"
+    what = f"Feed {told['feed']}" if "feed" in told else "Delivery to the consumer contract"
+    return f"{what}{where}: {told['state']}{tries}{error}"
 
 
 def _terms(phase: PhaseDefinition) -> tuple[str, ...]:

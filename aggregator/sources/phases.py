@@ -243,6 +243,10 @@ class PhaseSource:
             self.history.names.setdefault(workflow_id, found.definition.name)
         return self._workflows[workflow_id]
 
+    async def is_stream(self, workflow_id: WorkflowId, phase_index: PhaseIndex) -> bool:
+        """Does this phase keep the latest value? Raises ChainError."""
+        return is_stream((await self.workflow(workflow_id)).definition.phases[phase_index])
+
     async def _time_of(self, number: BlockNumber) -> ChainTime | None:
         block = await self.chain.block(number)
         return None if block is None else block.timestamp

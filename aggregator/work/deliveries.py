@@ -5,7 +5,7 @@ No phase waits for a consumer, but one whose condition is a delivery.
 
 import asyncio
 from collections import Counter
-from collections.abc import Callable, Coroutine, Hashable, Iterable, Iterator
+from collections.abc import Awaitable, Callable, Coroutine, Hashable, Iterable, Iterator
 from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any
@@ -33,7 +33,7 @@ from hourglass.chain.port import LoggedEvent
 from hourglass.chain.watcher import HeadAdvanced
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
-from hourglass.workflow.identifiers import BlockNumber, ExecutionId
+from hourglass.workflow.identifiers import BlockNumber, ExecutionId, PhaseIndex, WorkflowId
 
 OWNERS_AGAIN_S = 60.0
 """After it could not be found out who has started executions. That decides the order of results only."""
@@ -60,6 +60,8 @@ class DeliveryWork(Work[OwedResult]):
     """Told of each execution in which a consumer has just acted on a result, whoever delivered it."""
     read_again: Callable[[], None] = lambda: None
     """Has the chain's history read again: events must have been left out."""
+    is_stream: Callable[[WorkflowId, PhaseIndex], Awaitable[bool]] | None = None
+    """Is the phase a stream? Its feeds get values (`stream_feeds.py`), and not its result. None: no phase is."""
     owed: OwedResults = field(default_factory=OwedResults)
     given_up: int = 0
     """Deliveries, since the start."""
@@ -189,7 +191,7 @@ class DeliveryWork(Work[OwedResult]):
         try:
             if before is not None:
                 await before.wait()
-            ready = await self.deliveries.prepare(one.arguments, self.turns.me)
+            ready = await self._prepare(one)
         finally:
             simulated.set()
             if self._latest.get(one.place) is simulated:
@@ -208,6 +210,11 @@ class DeliveryWork(Work[OwedResult]):
             return
         self._took(one)
         log.info("delivered", gas_used=receipt.gas_used, **self.named(one))
+
+    async def _prepare(self, one: OwedResult) -> DeliverResult | DeliveryRefusal:
+        if self.is_stream is not None and await self.is_stream(*one.place):
+            return DeliveryRefusal(Refused.DECLINED, "a stream's feed gets its values, not its result")
+        return await self.deliveries.prepare(one.arguments, self.turns.me)
 
     async def deliver_with(self, send: SendCall, submitted: SubmitPhaseResult) -> None:
         """Call the consumer right behind a result that is being submitted, so that one block has both.

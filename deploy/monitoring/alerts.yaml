@@ -108,6 +108,15 @@ groups:
           summary: "Results have been waiting for {{ $value | humanizeDuration }} to take effect on chain {{ $labels.chain }}."
           description: "`hourglass status EXECUTION` shows why: the chain's endpoint, its stake table, the account's ether there, or operators that do not sign."
 
+      - alert: HourglassFeedStands
+        expr: >-
+          hourglass_aggregator_feeds{state=~"failing"} > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} feeds on chain {{ $labels.chain }} do not get their streams' values."
+          description: "`hourglass status EXECUTION` shows why: the feed's error, its gas limit, or the account's ether there."
+
       - alert: HourglassScheduleStands
         expr: >-
           hourglass_aggregator_schedules_due{state=~"failing"} > 0

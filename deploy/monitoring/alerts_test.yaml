@@ -182,6 +182,22 @@ tests:
               description: "`hourglass status EXECUTION` shows why: the chain's endpoint, its stake table, the account's ether there, or operators that do not sign."
       - {eval_time: 25m, alertname: HourglassOtherChainWaits, exp_alerts: []}
 
+  - name: a feed refuses its stream's values for a while
+    interval: 1m
+    input_series:
+      - series: hourglass_aggregator_feeds{instance="a", chain="8453", state="failing"}
+        values: "0x4 1x10 0x10"
+    alert_rule_test:
+      - {eval_time: 8m, alertname: HourglassFeedStands, exp_alerts: []}
+      - eval_time: 12m
+        alertname: HourglassFeedStands
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a, chain: "8453", state: failing}
+            exp_annotations:
+              summary: "1 feeds on chain 8453 do not get their streams' values."
+              description: "`hourglass status EXECUTION` shows why: the feed's error, its gas limit, or the account's ether there."
+      - {eval_time: 20m, alertname: HourglassFeedStands, exp_alerts: []}
+
   - name: a schedule cannot start what is due, until its owner has paid
     interval: 1m
     input_series:

@@ -12,11 +12,13 @@ from hourglass.chain.reports.remote import open_remote
 from hourglass.cli.network import token_of
 from hourglass.cli.network_config import NetworkConfig
 from hourglass.errors import ChainError
-from hourglass.monitoring.status_client import ask_deliveries, ask_remote_deliveries
+from hourglass.monitoring.status_client import ask_deliveries, ask_feeds, ask_remote_deliveries
 from hourglass.reasons import Reason
 from hourglass.records.event_log import EventLog
 from hourglass.workflow.events import PhaseCompleted
+from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId, PhaseIndex, WorkflowId
+from hourglass.workflow.series import is_stream
 
 DECLINED = "the consumer does not need it"
 UNTRUSTED = "the workflow's creator does not trust the account that started it"
@@ -61,8 +63,21 @@ class DeliveryState:
         return f"not delivered yet to {self.consumer}{where}{trouble}"
 
 
+@dataclass(frozen=True, slots=True)
+class FeedDelivery(DeliveryState):
+    """The delivery of a stream's values. `is_delivered`: an aggregator keeps the feed up to date."""
+
+    def __str__(self) -> str:
+        feed = f"{self.consumer} on chain {self.chain_id}"
+        return (
+            f"kept up to date in {feed}"
+            if self.is_delivered
+            else f"not updated in {feed}: {self.error.rstrip('.')}"
+        )
+
+
 States = dict[int, tuple[DeliveryState, ...]]
-"""By phase, for those that have completed and have a consumer."""
+"""By phase, for those that have completed and have a consumer, and for streams with feeds."""
 
 
 async def delivery_states(
@@ -75,10 +90,11 @@ async def delivery_states(
     deliveries = await open_deliveries(chain, network.chain)
     if deliveries is None:
         return None
+    phases = (await log.workflow_of(log.execution(execution_id))).definition.phases
     done = {
         one.event.phase_index: one.block
         for one in log.for_executions({execution_id}).events
-        if isinstance(one.event, PhaseCompleted)
+        if isinstance(one.event, PhaseCompleted) and not is_stream(phases[one.event.phase_index])
     }
     workflow, number = log.execution(execution_id).workflow_id, 0
     states: dict[int, DeliveryState] = {}
@@ -97,7 +113,25 @@ async def delivery_states(
         number = number or await deliveries.number_of(execution_id)
         for phase, elsewhere in await _remote_states(chain, network, execution_id, workflow, number, done):
             found[phase] = (*found.get(phase, ()), elsewhere)
+    if any(map(is_stream, phases)) and log.execution(execution_id).status is ExecutionStatus.RUNNING:
+        for phase, feed in await asyncio.to_thread(_feed_deliveries, network, execution_id):
+            found[phase] = (*found.get(phase, ()), feed)
     return found
+
+
+def _feed_deliveries(
+    network: NetworkConfig, execution_id: ExecutionId
+) -> list[tuple[PhaseIndex, FeedDelivery]]:
+    """What aggregators say of each feed. One that keeps it up to date is enough; one that fails says more than one that
+    declines."""
+    token = token_of(network)
+    told = [one for url in network.aggregators for one in ask_feeds(url, execution_id, token)]
+    told.sort(key=lambda one: (not one["error"], one["state"] != "declined"))
+    best = {(one["phase"], one["chain_id"]): one for one in told}
+    return [
+        (phase, FeedDelivery(Address.parse(one["feed"]), not one["error"], one["error"], chain_id=chain_id))
+        for (phase, chain_id), one in sorted(best.items())
+    ]
 
 
 async def _remote_states(

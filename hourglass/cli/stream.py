@@ -20,7 +20,7 @@ from hourglass.cli.arguments import (
 from hourglass.cli.context import Context
 from hourglass.cli.deploy.other_chains import payer_for
 from hourglass.cli.deploy.stream_feed import stream_in
-from hourglass.cli.feed_updates import FeedUpdates, UpdateRule
+from hourglass.cli.feed_updates import FeedUpdates
 from hourglass.cli.logs import log_only
 from hourglass.cli.network import token_of
 from hourglass.cli.output import Format, Output, say
@@ -31,6 +31,7 @@ from hourglass.client.streaming import proofs
 from hourglass.errors import DefinitionError
 from hourglass.records.result_text import read
 from hourglass.records.sources import Sources
+from hourglass.workflow.feed_updates import UpdateRule
 from hourglass.workflow.phase_arguments import basis_points
 
 POLL_S = 0.1

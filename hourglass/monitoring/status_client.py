@@ -35,6 +35,11 @@ def ask_remote_deliveries(url: str, execution_id: ExecutionId, token: str) -> li
     return _records("remote_deliveries", url, execution_id, token) or []
 
 
+def ask_feeds(url: str, execution_id: ExecutionId, token: str) -> list[dict[str, Any]]:
+    """An aggregator's records of the feeds of the execution's streams; empty if it does not answer."""
+    return _records("feeds", url, execution_id, token) or []
+
+
 def ask_approvals(url: str, execution_id: ExecutionId, token: str) -> list[dict[str, Any]]:
     """The approvals that were handed in to an aggregator for the execution; empty if it does not answer."""
     return _records("approvals", url, execution_id, token) or []

@@ -258,6 +258,7 @@ def _aggregator(network: LocalNetwork, plan: NetworkPlan, number: int, account: 
         "pace": dict(plan.pace),
         # Local ether is worth nothing, and a day's tests may come from any account.
         "strangers_ether_per_day": None,
+        "feeds_of": [str(network.deployment.admin.address)],
     } | _tracing(plan, name)
     if network.second is not None:
         settings["chains"] = [network.second.settings()]

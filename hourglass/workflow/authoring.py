@@ -19,6 +19,7 @@ from hourglass.workflow.authored_phase import (
 from hourglass.workflow.compiling import compile_workflow
 from hourglass.workflow.context import Context, TaskHandler
 from hourglass.workflow.definition import Consumer, TriggerMode, WorkflowDefinition
+from hourglass.workflow.feed_updates import UpdateRule
 from hourglass.workflow.identifiers import Address, PhaseIndex, StakeWeight
 from hourglass.workflow.phase_arguments import (
     Duration,
@@ -43,7 +44,7 @@ from hourglass.workflow.streams import Latest, latest_of
 from hourglass.workflow.trigger_conditions import Condition, DecidedByCode
 from hourglass.workflow.trigger_encoding import encode, is_filtered
 from hourglass.workflow.triggers import condition_of
-from hourglass.workflow.values import ValueType, value_type_of
+from hourglass.workflow.values import INT, ValueType, value_type_of
 
 T = TypeVar("T")
 KEPT = ("all", "latest")
@@ -185,6 +186,7 @@ class Workflow(AutomaticStarts):
         timeout: Duration,
         interval: Duration,
         keep: Literal["latest"],
+        deliver_when: UpdateRule | None = None,
         **common: Unpack[Common],
     ) -> Callable[[Handler[int]], Phase[Latest[int]]]: ...
 
@@ -198,6 +200,7 @@ class Workflow(AutomaticStarts):
         interval: Duration,
         reduce: Reducer[T],
         keep: Literal["latest"],
+        deliver_when: UpdateRule | None = None,
         **common: Unpack[Common],
     ) -> Callable[[Handler[T]], Phase[Latest[T]]]: ...
 
@@ -211,6 +214,7 @@ class Workflow(AutomaticStarts):
         updates: int = 0,
         reduce: Reducer[Any] = stake_weighted_median,
         keep: str = "all",
+        deliver_when: UpdateRule | None = None,
         **common: Unpack[Common],
     ) -> Callable[[Handler[Any]], Phase[Any]]:
         """A phase that observes repeatedly: `updates` ticks, the first at once, the others each `interval`.
@@ -221,6 +225,8 @@ class Workflow(AutomaticStarts):
 
         `keep="latest"` makes it a stream: it has as many ticks as the timeout holds, also one each second for a day.
         Programs and contracts take each value while it is new; the result is a `Latest`, with the last one only.
+        Its `deliver_to` names feeds (`StreamFeed`), which get a value as `deliver_when` says:
+        `moved_by("0.5%", or_older_than="1h")`.
         """
         _check_reducer(reduce)
 
@@ -229,14 +235,15 @@ class Workflow(AutomaticStarts):
             if keep not in KEPT:
                 raise DefinitionError(f'phase {made.name!r}: `keep` is "all" or "latest".')
             keeps_latest = keep == "latest"
-            if keeps_latest and made.settings.after:
+            if keeps_latest:
+                _check_stream(made, deliver_when)
+            elif deliver_when is not None:
                 raise DefinitionError(
-                    f'phase {made.name!r}: a phase with keep="latest" can\'t wait for others, since its values prove '
-                    "themselves by the payload alone: leave out `after`."
+                    f'phase {made.name!r}: `deliver_when` is for phases with keep="latest".'
                 )
             interval_s = seconds(interval, f"phase {made.name!r}", "its interval")
             try:
-                metadata = encode_continuous(interval_s, updates, reduce.name, keeps_latest)
+                metadata = encode_continuous(interval_s, updates, reduce.name, keeps_latest, deliver_when)
             except ValueError as error:
                 raise DefinitionError(
                     f"phase {made.name!r}: its interval or updates are out of range: {error}.",
@@ -493,6 +500,24 @@ def _check_when(when: When, mode: TriggerMode, where: str) -> None:
             f"{where}: a function decides its condition, which operators call and a source can't: leave out "
             '`triggered_by="source"`.'
         )
+
+
+def _check_stream(phase: Phase[Any], deliver_when: object) -> None:
+    where, settings = f"phase {phase.name!r}", phase.settings
+    if settings.after:
+        raise DefinitionError(
+            f'{where}: a phase with keep="latest" can\'t wait for others, since its values prove themselves by the '
+            "payload alone: leave out `after`."
+        )
+    if deliver_when is None and not settings.consumer and not settings.remote_consumers:
+        return
+    if not isinstance(deliver_when, UpdateRule):
+        raise DefinitionError(
+            f"{where}: say when its feeds get a value, since each costs gas: "
+            '`deliver_when=moved_by("0.5%", or_older_than="1h")`.'
+        )
+    if phase.value_type != INT:
+        raise DefinitionError(f"{where}: a feed takes prices: have the handler return an int.")
 
 
 def _check_reducer(rule: object) -> None:

@@ -4,6 +4,7 @@ A tick is due at a fixed distance from the phase's start, whenever earlier ticks
 drifts. `hourglass.workflow.tick_clock` tells what time it is.
 """
 
+import re
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from functools import lru_cache
@@ -13,7 +14,8 @@ from typing import Any, Generic, TypeVar
 from hourglass.workflow import abi
 from hourglass.workflow.abi import WORD
 from hourglass.workflow.definition import MAX_OBSERVATION_BYTES, MAX_RESULT_BYTES, PhaseDefinition
-from hourglass.workflow.identifiers import ChainTime, Tick
+from hourglass.workflow.feed_updates import UpdateRule
+from hourglass.workflow.identifiers import BasisPoints, ChainTime, Tick
 from hourglass.workflow.phases import PLANS
 from hourglass.workflow.reducers import stake_weighted_median
 from hourglass.workflow.streams import END_S, END_SHARE, LARGEST_VALUE, StreamValue, latest_result
@@ -34,6 +36,8 @@ DEFAULT_REDUCER = stake_weighted_median.name
 KEEPS_LATEST = "keep=latest "
 """Stands before the reducer's name in the metadata of a phase that keeps the latest value. The contract does not read
 the name, and sees one update: the result holds one value."""
+DELIVERS = re.compile(r"deliver=([0-9]{1,5}),([0-9]{1,6}) ")
+"""Follows it if the stream has a `deliver_when`: basis points, and seconds."""
 
 
 @dataclass(frozen=True)  # without slots, so that authors may write Series[int](…)
@@ -150,14 +154,25 @@ class ContinuousPlan:
     reducer: str
     keeps_latest: bool = False
     """Whether it has ticks until the timeout, and only the latest value stays."""
+    deliver_when: UpdateRule | None = None
+    """When a stream's feeds get a value."""
 
 
-def encode_continuous(interval_s: int, updates: int, reducer: str, keeps_latest: bool = False) -> bytes:
+def encode_continuous(
+    interval_s: int,
+    updates: int,
+    reducer: str,
+    keeps_latest: bool = False,
+    deliver_when: UpdateRule | None = None,
+) -> bytes:
     """abi.encode(interval, updates), and the reducer's name unless it is the default. Raises ValueError."""
     if keeps_latest:
         if updates:
             raise ValueError("a phase that keeps the latest value has updates until its timeout")
-        return abi.encode(["uint256", "uint256", "string"], [interval_s, 1, KEEPS_LATEST + reducer])
+        if DELIVERS.match(reducer):
+            raise ValueError("a reducer's name can't begin with 'deliver='")
+        rule = "" if deliver_when is None else f"deliver={deliver_when.deviation},{deliver_when.heartbeat_s} "
+        return abi.encode(["uint256", "uint256", "string"], [interval_s, 1, KEEPS_LATEST + rule + reducer])
     if reducer.startswith(KEEPS_LATEST):
         raise ValueError(f"a reducer's name can't begin with {KEEPS_LATEST!r}")
     if reducer == DEFAULT_REDUCER:
@@ -172,7 +187,13 @@ def decode_continuous(metadata: bytes) -> ContinuousPlan:
         return ContinuousPlan(interval_s, updates, DEFAULT_REDUCER)
     plan = ContinuousPlan(*abi.decode(["uint256", "uint256", "string"], metadata))
     if _keeps_latest(metadata):
-        return replace(plan, reducer=plan.reducer.removeprefix(KEEPS_LATEST), keeps_latest=True)
+        reducer, rule = plan.reducer.removeprefix(KEEPS_LATEST), None
+        if written := DELIVERS.match(reducer):
+            reducer, rule = (
+                reducer[written.end() :],
+                UpdateRule(BasisPoints(int(written[1])), int(written[2])),
+            )
+        return replace(plan, reducer=reducer, keeps_latest=True, deliver_when=rule)
     if plan.reducer == DEFAULT_REDUCER:
         raise ValueError("it names the default reducer, which must be omitted")
     return plan

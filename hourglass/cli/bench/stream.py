@@ -11,8 +11,9 @@ from contextlib import aclosing, asynccontextmanager
 from dataclasses import dataclass
 from typing import Any
 
-from hourglass.chain.calls import CallContract, RegisterWorkflow
+from hourglass.chain.calls import RegisterWorkflow
 from hourglass.chain.codec import load_contract
+from hourglass.chain.stream_feed import updating
 from hourglass.cli.bench import stream_memory
 from hourglass.cli.bench.overhead import cpu_ms
 from hourglass.cli.bench.phase import WEIGHTS
@@ -227,8 +228,7 @@ class _Bench:
                 is_new = proof.signed.time > self.updated_at
                 if is_new and (len(proof.certificate) <= WHOLE_BYTES) == everybody:
                     self.updated_at = proof.signed.time
-                    call = load_contract("StreamFeed").call("update", proof.encode())
-                    return (await self.payer.sender.send(CallContract(feed, call))).gas_used
+                    return (await self.payer.sender.send(updating(feed, proof))).gas_used
         raise TimeoutError
 
 

@@ -165,6 +165,14 @@ RULES = (
         "operators that do not sign.",
     ),
     Rule(
+        "HourglassFeedStands",
+        MetricSeries("hourglass_aggregator_feeds", {"state": "failing"}) > 0,
+        5 * MINUTE_S,
+        AlertSeverity.WARNING,
+        "{{ $value }} feeds on chain {{ $labels.chain }} do not get their streams' values.",
+        "`hourglass status EXECUTION` shows why: the feed's error, its gas limit, or the account's ether there.",
+    ),
+    Rule(
         "HourglassScheduleStands",
         MetricSeries("hourglass_aggregator_schedules_due", {"state": "failing"}) > 0,
         MINUTE_S,

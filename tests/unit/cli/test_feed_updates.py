@@ -4,10 +4,12 @@ from types import SimpleNamespace
 from typing import Any, cast
 
 import pytest
+from stream_feeds import FeedChain
 
-from hourglass.cli.feed_updates import Answer, FeedUpdates, UpdateRule
+from hourglass.cli.feed_updates import FeedUpdates
 from hourglass.errors import ChainError, ConfigError
 from hourglass.reasons import Reason
+from hourglass.workflow.feed_updates import Answer, UpdateRule
 from hourglass.workflow.identifiers import Address, BasisPoints
 
 RULE = UpdateRule(BasisPoints(50), 3_600)
@@ -36,23 +38,6 @@ def test_the_first_price_is_always_due_and_an_equal_one_never_has_moved() -> Non
     assert every_move.is_due(Answer(8, 2), Answer(7, 1))
 
 
-class Chain:
-    """A feed, as far as it is asked."""
-
-    def __init__(self) -> None:
-        self.latest = Answer(0, 0)
-        self.failure: ChainError | None = None
-        self.sent = 0
-
-    async def view(self, _: object, __: object, function: str) -> tuple[int]:
-        return (self.latest.time if function == "latestRound" else self.latest.price,)
-
-    async def send(self, *_: object) -> None:
-        if self.failure is not None:
-            raise self.failure
-        self.sent += 1
-
-
 def proof(price: int, time: int) -> Any:
     return SimpleNamespace(
         signed=SimpleNamespace(value=price.to_bytes(32, "big", signed=True), time=time), encode=lambda: b""
@@ -60,7 +45,7 @@ def proof(price: int, time: int) -> Any:
 
 
 async def test_nobody_pays_for_what_somebody_else_has_brought(capsys: pytest.CaptureFixture[str]) -> None:
-    chain = Chain()
+    chain = FeedChain()
     updates = FeedUpdates(cast("Any", SimpleNamespace(chain=chain, send=chain.send)), FEED, RULE)
     chain.latest = Answer(-100_000, 999)
     assert not await updates.bring(proof(-100_001, 1_000))
@@ -71,13 +56,10 @@ async def test_nobody_pays_for_what_somebody_else_has_brought(capsys: pytest.Cap
     chain.failure = None
     assert await updates.bring(proof(-200_000, 1_003))
     assert not await updates.bring(proof(-200_000, 1_004))
-    assert chain.sent == 1
+    assert len(chain.sent) == 1
 
 
 async def test_an_address_without_a_feed_is_named_with_its_chain() -> None:
-    async def view(*_: object) -> tuple[int]:
-        raise ChainError(Reason.CONTRACT_MISSING)
-
-    payer = cast("Any", SimpleNamespace(chain=SimpleNamespace(view=view, chain_id=7)))
+    payer = cast("Any", SimpleNamespace(chain=FeedChain(chain_id=7, has_feed=False)))
     with pytest.raises(ConfigError, match="Chain 7 has no StreamFeed at 0x0101"):
         await FeedUpdates(payer, FEED, RULE).check()

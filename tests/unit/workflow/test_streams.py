@@ -7,7 +7,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from hourglass import Context, Latest, Workflow, reducer
+from hourglass import Context, Latest, Workflow, delivered, majority, moved_by, reducer
 from hourglass.errors import DefinitionError
 from hourglass.workflow.identifiers import ChainTime, Tick
 from hourglass.workflow.series import (
@@ -50,6 +50,66 @@ def ticker(**options: Any) -> Workflow:
 
 
 # ── Definitions ───────────────────────────────────────────────────────────────────────────────────────
+
+
+FEED, RULE = "0x" + "11" * 20, moved_by("0.5%", or_older_than="1h")
+
+
+def test_the_definition_tells_aggregators_when_feeds_get_a_value() -> None:
+    (phase,) = ticker(deliver_to=FEED, deliver_when=RULE).compile().phases
+    plan = decode_continuous(phase.metadata)
+    assert plan.deliver_when is not None
+    assert (plan.deliver_when.deviation, plan.deliver_when.heartbeat_s) == (50, 3_600)
+    assert (plan.reducer, plan.keeps_latest) == (
+        decode_continuous(ticker().compile().phases[0].metadata).reducer,
+        True,
+    )
+    assert ticker(deliver_when=RULE).compile().phases == (phase,), "operators need not know the feed"
+
+
+@pytest.mark.parametrize(
+    ("options", "words"),
+    [
+        ({"deliver_to": FEED}, "say when its feeds get a value"),
+        ({"deliver_when": "0.5%"}, "say when its feeds get a value"),
+        ({"deliver_when": RULE, "keep": "all"}, 'for phases with keep="latest"'),
+    ],
+)
+def test_a_feed_needs_a_stream_and_a_rule(options: Any, words: str) -> None:
+    with pytest.raises(DefinitionError, match=words):
+        ticker(**options)
+
+
+@pytest.mark.parametrize(
+    ("share", "age", "words"),
+    [
+        (0.5, "1h", 'write the share as "0.5%"'),
+        ("none", "1h", 'write the share as "0.5%"'),
+        ("0.005%", "1h", "two decimals"),
+        ("101%", "1h", "up to 100%"),
+        ("1%", 0, "1 s to 7 days"),
+        ("1%", "8d", "1 s to 7 days"),
+        ("1%", "an hour", "write `or_older_than` as"),
+    ],
+)
+def test_a_rule_that_can_t_be_meant_is_refused(share: Any, age: Any, words: str) -> None:
+    with pytest.raises(DefinitionError, match=words):
+        moved_by(share, or_older_than=age)
+
+
+def test_a_feed_takes_numbers_and_no_phase_waits_for_it() -> None:
+    workflow = ticker(deliver_to=FEED, deliver_when=RULE)
+    common: Any = {"operator_set": 1, "threshold": "66.67%", "timeout": 600}
+
+    async def text(ctx: Context) -> str:
+        return ""
+
+    with pytest.raises(DefinitionError, match="return an int"):
+        workflow.continuous(interval=1, keep="latest", reduce=majority, deliver_when=RULE, **common)(text)
+    (price,) = workflow.phases
+    workflow.conditional(after=[price], when=delivered(price), **common)(text)
+    with pytest.raises(DefinitionError, match="is a stream"):
+        workflow.compile()
 
 
 def test_times_may_be_written_as_text() -> None:

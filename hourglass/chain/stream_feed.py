@@ -1,0 +1,40 @@
+"""The contract `StreamFeed`, on any chain, for those who bring it values."""
+
+from dataclasses import dataclass
+
+from hourglass.certificate.stream_proofs import StreamProof
+from hourglass.chain.calls import CallContract
+from hourglass.chain.codec import load_contract
+from hourglass.chain.endpoints.shared_reads import all_of
+from hourglass.chain.port import Chain
+from hourglass.errors import ChainError, RevertedError
+from hourglass.reasons import Reason
+from hourglass.workflow.feed_updates import Answer
+from hourglass.workflow.identifiers import Address
+
+
+@dataclass(frozen=True, slots=True)
+class FeedState:
+    """A feed as of one block."""
+
+    latest: Answer
+    payload_hash: bytes
+    """The hash of the payload whose values it takes."""
+
+
+async def read_feed(chain: Chain, feed: Address) -> FeedState:
+    """The feed now. Raises ChainError, with CONTRACT_MISSING if the address has another contract, or none."""
+    contract, head = load_contract("StreamFeed"), await chain.head()
+    views = "latestAnswer", "latestRound", "payloadHash"
+    try:
+        raw = await all_of(chain.call_at(feed, contract.call(view), head) for view in views)
+        (price,), (time,), (payload_hash,) = map(contract.answer, views, raw)
+    except (RevertedError, ValueError) as error:
+        detail = f"Chain {chain.chain_id} has no StreamFeed at {feed}."
+        raise ChainError(Reason.CONTRACT_MISSING, detail) from error
+    return FeedState(Answer(price, time), payload_hash)
+
+
+def updating(feed: Address, proof: StreamProof) -> CallContract:
+    """The call that brings it this value."""
+    return CallContract(feed, load_contract("StreamFeed").call("update", proof.encode()))

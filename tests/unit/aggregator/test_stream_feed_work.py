@@ -1,0 +1,189 @@
+"""Aggregators bring a stream's values to its feed: when they are due, in turns, and only for whom they pay."""
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass, field, replace
+from typing import Any, cast
+
+import pytest
+import samples
+from stream_feeds import FeedChain
+
+from aggregator.streams import Streamed
+from aggregator.turns import Turns
+from aggregator.work.stream_feeds import FRESH_S, StreamFeedWork, feed_families
+from hourglass import Consumer, moved_by
+from hourglass.certificate.stream_proofs import StreamProof
+from hourglass.chain.codec import load_contract
+from hourglass.chain.deliveries.port import ConsumerSet, LoggedDeliveryEvent
+from hourglass.errors import RevertedError
+from hourglass.keccak import keccak
+from hourglass.reasons import Reason
+from hourglass.testing.virtual_time import run_simulated
+from hourglass.workflow.aggregator_order import submission_order
+from hourglass.workflow.feed_updates import answer_in
+from hourglass.workflow.identifiers import Address
+from hourglass.workflow.streams import StreamValue
+
+CREATOR, STRANGER, FEED = (Address(bytes([n]) * 20) for n in (1, 2, 3))
+KEY = (b"\x0f" * 32, 0, keccak(b""))
+ORDER = submission_order([one.address for one in samples.AGGREGATORS], *KEY[:2])
+RULE = moved_by("0.5%", or_older_than="100s")
+
+
+@dataclass
+class Scene:
+    """Two aggregators in the order of their turns, and one feed."""
+
+    chain: FeedChain = field(default_factory=FeedChain)
+    named: Consumer | None = field(default_factory=lambda: Consumer(FEED))
+    creator: Address = CREATOR
+    works: list[StreamFeedWork] = field(default_factory=list)
+    updates: list[tuple[int, int]] = field(default_factory=list)
+    """The turn of whoever sent each, and the second that its value is of."""
+    second: int = 0
+
+    def __post_init__(self) -> None:
+        self.works = [self._work(turn) for turn in range(2)]
+
+    def _work(self, turn: int) -> StreamFeedWork:
+        async def consumer_of(*_: object) -> Consumer | None:
+            return self.named
+
+        async def send(call: Any) -> Any:
+            receipt = await self.chain.send(call)
+            (proof,) = load_contract("StreamFeed").arguments("update", call.data)
+            self.chain.latest = answer_in(StreamProof.decode(proof).signed)
+            self.updates.append((turn, self.chain.latest.time))
+            return receipt
+
+        return StreamFeedWork(
+            turns=Turns(ORDER[turn], listed=ORDER),
+            chain=cast("Any", self.chain),
+            consumer_of=consumer_of,
+            send=send,
+            sender=ORDER[turn],
+            creators=frozenset({CREATOR}),
+        )
+
+    async def stream(self, *prices: int) -> None:
+        """One each second."""
+        for price in prices:
+            self.second += 1
+            signed = StreamValue(self.second, self.second, price.to_bytes(32, "big", signed=True))
+            proof = StreamProof(1, 1, self.creator, 1, self.second, 0, signed, b"")
+            for work in self.works:
+                work.certified(KEY, Streamed(samples.EXECUTION, "price", proof, self.creator, 1, RULE))
+            await asyncio.sleep(1)
+
+    @property
+    def told(self) -> dict[str, Any]:
+        (one,) = self.works[0].status(samples.EXECUTION)
+        return one
+
+
+def play(scene: Scene, story: Callable[[], Awaitable[None]]) -> None:
+    async def run() -> None:
+        async with asyncio.TaskGroup() as group:
+            tasks = [group.create_task(work.run(group)) for work in scene.works]
+            await story()
+            for task in tasks:
+                task.cancel()
+
+    run_simulated(run, 0)
+
+
+def test_the_feed_gets_the_first_price_one_that_has_moved_and_one_when_its_own_is_old() -> None:
+    scene = Scene()
+    play(scene, lambda: scene.stream(*[100_000] * 9, 100_499, *[100_500] * 120))
+    assert scene.updates == [(0, 1), (0, 11), (0, 111)]
+    assert scene.told["state"] == "up to date"
+
+
+def test_the_second_aggregator_pays_nothing_while_the_first_follows_a_wild_price() -> None:
+    scene = Scene()
+    play(scene, lambda: scene.stream(*range(100_000, 200_000, 1_000)))
+    assert {turn for turn, _ in scene.updates} == {0}
+    assert len(scene.updates) > 40
+
+
+def test_the_second_steps_in_after_a_turn_also_if_the_price_wavers() -> None:
+    scene = Scene()
+
+    async def story() -> None:
+        await scene.stream(*[100_000] * 20)
+        del scene.works[0]
+        await scene.stream(101_000, 100_000, 101_000, 100_000, *[101_000] * 4)
+
+    play(scene, story)
+    ((_, first), (turn, later)) = scene.updates
+    assert (first, turn) == (1, 1)
+    assert 25 <= later <= 26
+
+
+def test_a_stranger_who_registers_the_same_workflow_costs_no_gas() -> None:
+    scene = Scene(creator=STRANGER)
+    play(scene, lambda: scene.stream(*range(100_000, 300_000, 1_000)))
+    assert not scene.updates
+    assert scene.told["state"] == "declined"
+    assert scene.told["error"].startswith(Reason.FEED_UNPAID.summary)
+
+
+@pytest.mark.parametrize(
+    ("changes", "state", "words"),
+    [
+        ({"payload": b"BTC"}, "declined", "another payload"),
+        ({"has_feed": False}, "failing", "has no StreamFeed at"),
+        ({"gas": 500_001}, "failing", "`gas_limit` is 500,000"),
+        (
+            {"failure": RevertedError(Reason.CALL_REFUSED, "OtherStream", "OtherStream(…)")},
+            "failing",
+            "OtherStream",
+        ),
+    ],
+)
+def test_a_feed_that_gets_nothing_is_told_with_the_cause(changes: Any, state: str, words: str) -> None:
+    scene = Scene(replace(FeedChain(), **changes))
+
+    async def story() -> None:
+        await scene.stream(1, 2, 3)
+        (family,) = feed_families(scene.works[:1])
+        assert {one.labels["state"] for one in family.samples if one.value} == {state}
+
+    play(scene, story)
+    assert not scene.updates
+    assert scene.told["state"] == state
+    assert words in scene.told["error"]
+
+
+def test_a_feed_that_was_refusing_gets_the_latest_value_but_none_of_a_stream_that_has_ended() -> None:
+    refusing = RevertedError(Reason.CALL_REFUSED, "OldTable", "OldTable(…)")
+    scene = Scene(FeedChain(failure=refusing))
+
+    async def story() -> None:
+        await scene.stream(7, 7)
+        scene.chain.failure = None
+        await scene.stream(*[7] * 10)
+        assert [time for _, time in scene.updates] in ([5], [6])
+        scene.chain.failure = refusing
+        await scene.stream(9)
+        await asyncio.sleep(FRESH_S)
+        scene.chain.failure = None
+        await asyncio.sleep(600)
+
+    play(scene, story)
+    assert len(scene.updates) == 1
+
+
+def test_a_feed_that_is_named_later_gets_the_next_value() -> None:
+    scene = Scene(named=None)
+
+    async def story() -> None:
+        await scene.stream(7, 7, 7)
+        assert not scene.works[0].status(samples.EXECUTION)
+        scene.named = Consumer(FEED)
+        scene.works[0].add(LoggedDeliveryEvent(1, b"", 0, b"", ConsumerSet(*KEY[:2], scene.named)))
+        await scene.stream(7, 7)
+
+    play(scene, story)
+    assert scene.updates == [(0, 4)]
