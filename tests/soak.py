@@ -41,6 +41,7 @@ STEPS: dict[str, tuple[str, ...]] = {
     "chaos": (PYTHON, "-m", "e2e.chaos", "--seconds", SECONDS),
     "strangers": (PYTHON, "-m", "e2e.strangers", "--seconds", SECONDS),
     "flood": (PYTHON, "-m", "e2e.flood", "--seconds", SECONDS),
+    "stream": (PYTHON, "-m", "e2e.long_stream", "--seconds", SECONDS),
     "mutants": (PYTHON, "-m", "mutants"),
     "proofs": (PYTHON, "-m", "proofs"),
 }

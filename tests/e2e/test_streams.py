@@ -7,12 +7,15 @@ from itertools import pairwise
 from pathlib import Path
 
 from commands import run
+from e2e.long_stream import running
 from local_network_driver import LocalNetworkDriver, Start, Witnessing
 
 from hourglass.chain.calls import CallContract
 from hourglass.chain.codec import load_contract
+from hourglass.chain.stream_feed import read_feed
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.client import Client, Streamed
+from hourglass.workflow.aggregator_order import submission_order
 from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.identifiers import Address
 from hourglass.workflow_files import load_workflow
@@ -82,3 +85,28 @@ async def test_values_go_on_through_crashes_and_a_contract_takes_them(
     assert latest.time >= seen[-1].time.timestamp()
     assert latest.count > len(seen)
     assert "signed two different values" not in await command("why", f"0x{execution.hex()}")
+
+
+async def test_aggregators_keep_a_feed_on_each_chain_up_to_date_whoever_of_them_is_left() -> None:
+    async with running(timeout_s=600, heartbeat_s=2, block_s=None) as made:
+        await made.execute()
+
+        async def until_both_are_newer() -> None:
+            before = [(await read_feed(one.chain, one.feed)).latest.time for one in made.places]
+
+            async def are_newer() -> bool:
+                now = [(await read_feed(one.chain, one.feed)).latest.time for one in made.places]
+                return all(later > earlier for earlier, later in zip(before, now, strict=True))
+
+            await made.play.until("a new price in both feeds", are_newer)
+
+        await until_both_are_newer()
+        (row,) = await made.command("status", f"0x{made.executions[0].hex()}")
+        for one in made.places:
+            assert f"kept up to date in {one.feed} on chain {one.chain.chain_id}" in row["delivery"]
+        network = made.play.network
+        workflow = (await made.play.phase(made.executions[0], 0)).workflow_id
+        first = submission_order([one.account.address for one in network.aggregators], workflow, 0)[0]
+        await next(one for one in network.aggregators if one.account.address == first).process.kill()
+        await until_both_are_newer()
+        await until_both_are_newer()
