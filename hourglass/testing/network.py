@@ -71,6 +71,7 @@ from hourglass.workflow.identifiers import (
 )
 from hourglass.workflow.schedules import Overlap, Schedule
 from hourglass.workflow.starting_event import AwaitedResult, StartingEvent, logged_data, payload_of
+from hourglass.workflow.streams import Latest, StreamValue
 from hourglass.workflow.trigger_encoding import decode as decode_condition
 from hourglass.workflow.trigger_rules import watched_data
 from hourglass.workflow.values import INT, encoded
@@ -306,6 +307,14 @@ class MemoryNetwork:
                         ):
                             return message.certified
                     await asyncio.sleep(POLL_S)
+
+    async def streamed(
+        self, execution: ExecutionId, phase: Phase[Latest[T]], tick: int = 1, timeout_s: float = TIMEOUT_S
+    ) -> T:
+        """Wait for a stream's value of this tick. Raises TimeoutError with the execution's state."""
+        signed = await self.certified(execution, phase.index, Tick(tick), timeout_s)
+        value: T = phase.value_type.decode(StreamValue.decode(signed.value).value)
+        return value
 
     @contextmanager
     def _telling(self, execution: ExecutionId, timeout_s: float) -> Iterator[None]:
