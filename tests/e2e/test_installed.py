@@ -14,10 +14,10 @@ from pathlib import Path
 import pytest
 from commands import READY
 from effort import PATIENCE
-from wheels import ROOT, built_wheel, copied_source
+from guides import blocks
+from wheels import built_wheel, copied_source
 
 PATIENCE_S = 300.0 * PATIENCE
-BLOCK = re.compile(r"^```(\w+)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
 EXECUTION = re.compile(r"0x[0-9a-f]{64}")
 KEEPS_RUNNING = "hourglass dev"
 ACTED = "has acted on"
@@ -96,12 +96,6 @@ class Newcomer:
             assert process is None or process.poll() is None, log.read_text("utf-8")
             assert time.monotonic() < deadline, log.read_text("utf-8")
             time.sleep(0.2)
-
-
-def blocks(page: str, language: str, section: str = "") -> list[str]:
-    """The fenced blocks in this language, from this heading on."""
-    text = (ROOT / page).read_text("utf-8")
-    return [found[2] for found in BLOCK.finditer(text, text.index(section)) if found[1] == language]
 
 
 @pytest.mark.soak

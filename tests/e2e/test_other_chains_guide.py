@@ -1,35 +1,21 @@
 """The guide docs/developers/other-chains.md, followed from its first command to its last."""
 
 import re
-import shlex
 from pathlib import Path
 
 import pytest
-from commands import Shell, local_network, until
+from commands import local_network, until
+from guides import blocks, done
 
-ROOT = Path(__file__).parents[2]
-GUIDE = (ROOT / "docs" / "developers" / "other-chains.md").read_text("utf-8")
-BLOCK = re.compile(r"^```(\w+)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
+GUIDE = "docs/developers/other-chains.md"
 pytestmark = [pytest.mark.soak, pytest.mark.timeout(400)]  # Seven commands, each a process of its own.
 
 
-def blocks(marked: str) -> list[str]:
-    """Of the guide, in order."""
-    return [found[2] for found in BLOCK.finditer(GUIDE) if found[1] == marked]
-
-
-def done(shell: Shell, line: str, address: str = "") -> str:
-    """What a command of the guide prints. `address`: what the reader puts in the place of 0x…"""
-    finished = shell.run(*shlex.split(line.replace("0x…", address), comments=True)[1:])
-    assert finished.returncode == 0, finished.stdout + finished.stderr
-    return finished.stdout
-
-
 def test_the_guide_does_what_it_says(tmp_path: Path) -> None:
-    serve, *lines = [line for block in blocks("sh") for line in block.splitlines()]
+    serve, *lines = [line for block in blocks(GUIDE, "sh") for line in block.splitlines()]
     assert serve == "hourglass dev --chains 2 --workflow prices.py"
     deploy_here, deploy_there, register, execute, look_here, look_there = lines
-    (program,), (edited,) = blocks("python"), blocks("text")
+    (program,), (edited,) = blocks(GUIDE, "python"), blocks(GUIDE, "text")
     (tmp_path / "prices.py").write_text(program, "utf-8")
     with local_network(tmp_path, "prices.py", operators=3, chains=2) as shell:
         feeds = []

@@ -1,0 +1,62 @@
+"""The guide docs/developers/streams.md, and the stream of the price-oracle template, followed command by command."""
+
+import json
+import re
+from pathlib import Path
+
+import pytest
+from commands import Shell, local_network, until
+from guides import blocks, done
+
+from hourglass.cli.project.new import write_project
+
+GUIDE = "docs/developers/streams.md"
+pytestmark = pytest.mark.timeout(400)  # Ten commands, each a process of its own.
+
+
+def found_in(printed: str, name: str) -> str:
+    found = re.search(rf"^{name} +(0x\w+)$", printed, re.MULTILINE)
+    assert found is not None, printed
+    return found[1]
+
+
+def first_value(shell: Shell, line: str) -> dict:
+    """The guide's command would go on until Ctrl-C."""
+    return json.loads(done(shell, f"{line} --once -o json"))
+
+
+@pytest.mark.soak
+def test_the_guide_does_what_it_says(tmp_path: Path) -> None:
+    serve, *lines = [line for block in blocks(GUIDE, "sh") for line in block.splitlines()]
+    assert serve == "hourglass dev --workflow ticker.py"
+    register, execute, look, deploy, register_again, execute_again, look_at_feed, by_hand = lines
+    program, (edited,) = blocks(GUIDE, "python")[0], blocks(GUIDE, "text")
+    (tmp_path / "ticker.py").write_text(program, "utf-8")
+    with local_network(tmp_path, "ticker.py", operators=3) as shell:
+        done(shell, register)
+        done(shell, execute)
+        assert first_value(shell, look)["value"] == "500100"
+        feed = found_in(done(shell, deploy), "feed")
+
+        arguments = edited.partition("…, ")[2].strip().replace("0x…", feed)
+        changed = program.replace('keep="latest")', f'keep="latest", {arguments}')
+        shell.file("ticker.py", changed.replace("Workflow\n", "Workflow, moved_by\n", 1))
+        done(shell, register_again)
+        execution = json.loads(done(shell, f"{execute_again} -o json"))["execution"]
+        until("the price in the feed", lambda: "5001.00" in done(shell, look_at_feed, feed))
+        assert f"kept up to date in {feed}" in shell.ask("status", execution)[0]["delivery"]
+        assert not done(shell, f"{by_hand} --once", feed), "its price is new enough"
+
+
+@pytest.mark.soak
+def test_the_price_oracle_streams_as_its_readme_says(tmp_path: Path) -> None:
+    project = tmp_path / "my-oracle"
+    write_project(project, "price-oracle")
+    serve, register, execute, deploy, look = blocks(project / "README.md", "sh")[0].splitlines()
+    assert serve == "hourglass dev --workflow stream.py"
+    with local_network(project, "stream.py", operators=3) as shell:
+        done(shell, register)
+        done(shell, execute)
+        feed = found_in(done(shell, deploy), "feed")
+        brought = first_value(shell, f"{look} --feed {feed}")
+        assert 4_000 < int(brought["value"]) / 10**8 < 6_000

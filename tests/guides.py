@@ -1,0 +1,23 @@
+"""Follows a page of the documentation, block by block."""
+
+import re
+import shlex
+from pathlib import Path
+
+from commands import Shell
+
+ROOT = Path(__file__).parents[1]
+BLOCK = re.compile(r"^```(\w+)[^\n]*\n(.*?)^```$", re.MULTILINE | re.DOTALL)
+
+
+def blocks(page: str | Path, language: str, section: str = "") -> list[str]:
+    """The page's fenced blocks in this language, from this heading on."""
+    text = (ROOT / page).read_text("utf-8")
+    return [found[2] for found in BLOCK.finditer(text, text.index(section)) if found[1] == language]
+
+
+def done(shell: Shell, line: str, address: str = "") -> str:
+    """What a command of a guide prints. `address`: what the reader puts in the place of 0x…"""
+    finished = shell.run(*shlex.split(line.replace("0x…", address), comments=True)[1:])
+    assert finished.returncode == 0, finished.stdout + finished.stderr
+    return finished.stdout
