@@ -102,7 +102,8 @@ def _print(proof: StreamProof, output: Format) -> None:
     if output is Format.json:
         told = {
             "time": signed.time,
-            "value": value.whole,
+            # Numbers stay text: they exceed what JSON readers keep.
+            "value": value.whole if value.number is None else str(value.number),
             "count": signed.count,
             "raw": "0x" + signed.value.hex(),
             "proof": "0x" + proof.encode().hex(),

@@ -3,8 +3,9 @@
 from decimal import Decimal
 
 import pytest
-import stream
 from hourglass.testing.network import memory_network
+
+import stream
 from stream import DECIMALS, price, ticker
 
 PRICE = 5_001
