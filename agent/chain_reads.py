@@ -122,7 +122,7 @@ class ChainReads:
         raise ChainReadError(failed.reason, failed.detail) from failed
 
     async def _block(self) -> Block:
-        """With its hash. Raises ChainError(ENDPOINT_LAGS) if the endpoint has yet to hear of it."""
+        """The block, with its hash. Raises ChainError(ENDPOINT_LAGS) if the endpoint has yet to hear of it."""
         if self._header is None:
             chain, at, more = self.point.chain, self.point.at, self.point.confirmations
             found = await chain.block(at.block)

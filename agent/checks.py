@@ -19,7 +19,7 @@ from hourglass.certificate.ecdsa import is_authentic, recover_signer
 from hourglass.certificate.operator_table import CurveType
 from hourglass.certificate.slots import OBSERVED_AHEAD, ContractKind, ObservationSlot, Slot
 from hourglass.certificate.stake_tally import quorum_reached
-from hourglass.chain.port import ChainView
+from hourglass.chain.port import PhaseView
 from hourglass.reasons import Reason
 from hourglass.workflow.aggregator_order import proposer, round_at
 from hourglass.workflow.ahead import FIRST_ROUND_AHEAD, can_go_ahead, round_name
@@ -53,9 +53,9 @@ class Identity:
     chain_id: ChainId
     state_machine: Address
     mailbox: Address | None = None
-    """Whose plain tasks it takes, if any."""
+    """The contract whose plain tasks it takes, if any."""
     reports: Address | None = None
-    """Whose reports to other chains it signs, if any."""
+    """The contract whose reports to other chains it signs, if any."""
     confirmations: int = 0
     """Blocks that must stand on the one in which a phase's attempt started before it is worked, and on the event that
     its condition waits for: a reorg may pin the same slot to another table or other inputs, or take the event back, and
@@ -76,9 +76,9 @@ class Objection:
 
 @dataclass(frozen=True, slots=True)
 class Evidence:
-    """What the chain says, gathered before judging: one `ChainView`, the table that it pins, the phase's definition."""
+    """What the chain says, gathered before judging: one `PhaseView`, the table that it pins, the phase's definition."""
 
-    view: ChainView
+    view: PhaseView
     table: AnyTable
     phase: PhaseDefinition
     payload: bytes | None = None
@@ -123,7 +123,7 @@ def check_address(slot: ObservationSlot | Slot, me: Identity) -> Objection | Non
     return None
 
 
-def check_phase(message: AggregatorMessage, view: ChainView) -> Objection | None:
+def check_phase(message: AggregatorMessage, view: PhaseView) -> Objection | None:
     """Is what it asks for open on-chain, and pinned as it says?"""
     attempt = message.slot.attempt
     if view.status is PhaseStatus.PENDING or attempt > view.attempt:
@@ -251,7 +251,7 @@ def check_round(slot: Slot, evidence: Evidence) -> Objection | None:
     )
 
 
-def check_proposer(proposal: Proposal | SeriesProposal, view: ChainView) -> Objection | None:
+def check_proposer(proposal: Proposal | SeriesProposal, view: PhaseView) -> Objection | None:
     """Is it signed by the one aggregator that may propose in its round?"""
     if not view.aggregators:
         return Objection(Reason.WRONG_PROPOSER, "The contract lists no aggregator.")

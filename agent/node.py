@@ -205,7 +205,7 @@ class AgentNode:
                 await self._answer(message)
             elif isinstance(message, ReportRequest):
                 self.io.metrics.heard(message)
-                self.reports.take(message, self.group)
+                self.reports.answer(message, self.group)
             else:
                 refusals.note(Reason.UNKNOWN_MESSAGE, "It is not a request.", subject=delivery.subject)
         # Acknowledged before the work is done: an aggregator asks again for whatever does not arrive,

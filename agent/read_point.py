@@ -11,7 +11,7 @@ from agent.checks import Evidence
 from hourglass.certificate.slots import ContractKind, ObservationSlot
 from hourglass.chain.codec import load_contract
 from hourglass.chain.endpoints.block_ranges import in_ranges
-from hourglass.chain.port import Chain, ChainLog, ChainView
+from hourglass.chain.port import Chain, ChainLog, PhaseView
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import TriggerMode
@@ -49,12 +49,12 @@ class ReadPoint:
     """So many blocks must stand on it before anything is read: a reorg would have others read something else."""
 
 
-def newest(chain: Chain, view: ChainView) -> ReadPoint:
+def newest(chain: Chain, view: PhaseView) -> ReadPoint:
     """The block in which the phase was last looked at, for whoever observes."""
     return ReadPoint(chain, ReadBlock(view.block, view.as_of))
 
 
-def attempt_start(chain: Chain, view: ChainView, confirmations: int) -> ReadPoint:
+def attempt_start(chain: Chain, view: PhaseView, confirmations: int) -> ReadPoint:
     """The block in which the attempt started, for whatever every operator has to compute alike."""
     return ReadPoint(chain, ReadBlock(view.started_block, view.started_at), confirmations)
 
@@ -99,7 +99,7 @@ async def _triggered(slot: ObservationSlot, chain: Chain) -> ReadBlock:
 
 
 async def first_held(
-    condition: Condition, found: Mapping[ChainEvent, ChainLog], view: ChainView, chain: Chain
+    condition: Condition, found: Mapping[ChainEvent, ChainLog], view: PhaseView, chain: Chain
 ) -> ReadBlock:
     """Since when a condition that holds may have held, the same whenever an operator looks. Raises ChainError.
 

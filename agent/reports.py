@@ -75,7 +75,7 @@ class ReportSigner:
     chain: Chain
     _under_way: set[ObservationSlot] = field(default_factory=set)
 
-    def take(self, request: ReportRequest, group: asyncio.TaskGroup) -> None:
+    def answer(self, request: ReportRequest, group: asyncio.TaskGroup) -> None:
         """Answer it in a task of the group. Whoever asks again meanwhile gets the same answer."""
         is_wanted = not request.wanted or self.me.operator in request.wanted
         if is_wanted and request.slot not in self._under_way and len(self._under_way) < MAX_UNDER_WAY:

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field, replace
 from agent.checks import Evidence, Objection, check_tick
 from hourglass.certificate.phase_certificates import PhaseCertificate
 from hourglass.certificate.slots import ContractKind, ObservationSlot
-from hourglass.chain.port import Chain, ChainView
+from hourglass.chain.port import Chain, PhaseView
 from hourglass.chain.tasks.as_phase import definition_of, view_of
 from hourglass.chain.tasks.port import TaskMailbox
 from hourglass.errors import ChainError
@@ -18,7 +18,7 @@ from hourglass.workflow.series import is_stream
 from hourglass.workflow.tick_clock import TickClock
 
 MAX_EXECUTIONS = 1_024
-"""Whose starts are remembered."""
+"""Executions whose starts are remembered."""
 LAG_S = 15.0
 """So much earlier than this node's endpoint an aggregator's may show that a slot is open. Whoever names it earlier
 still gains no more rounds by that."""
@@ -115,7 +115,7 @@ class SlotReader:
         evidence, read_at = self._streams.get(slot.at_tick(Tick(0)), (None, 0.0))
         return evidence if asyncio.get_running_loop().time() <= read_at + SHARED_S else None
 
-    async def _evidence(self, slot: ObservationSlot, view: ChainView) -> Evidence:
+    async def _evidence(self, slot: ObservationSlot, view: PhaseView) -> Evidence:
         table = await self.chain.operator_table(view.operator_set, view.reference_timestamp)
         workflow = await self.chain.workflow(view.workflow_id)
         if workflow is None or workflow.definition_hash != view.definition_hash:
@@ -125,7 +125,7 @@ class SlotReader:
             view = replace(view, started_block=self._triggered_by(slot, view))
         return Evidence(view, table, phase)
 
-    def _triggered_by(self, slot: ObservationSlot, view: ChainView) -> BlockNumber:
+    def _triggered_by(self, slot: ObservationSlot, view: PhaseView) -> BlockNumber:
         """The block by which it was triggered: the contract only says when its attempt began to wait."""
         inputs, block = self._triggered.get(slot, (view.inputs_hash, view.block))
         block = min(block, view.block) if inputs == view.inputs_hash else view.block

@@ -94,7 +94,7 @@ class Answers:
         slot = answer.message.slot
         slot = (slot if isinstance(slot, ObservationSlot) else slot.observation_slot).at_tick(Tick(0))
         if slot.kind is ContractKind.REPORT:
-            reason = Reason.WRONG_CONTRACT if self.reports is None else self.reports.take(answer.message)
+            reason = Reason.WRONG_CONTRACT if self.reports is None else self.reports.receive(answer.message)
         else:
             work = self.sessions.get(slot.kind)
             reason = Reason.WRONG_CONTRACT if work is None else work.route(answer, slot, traceparent)

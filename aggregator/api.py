@@ -58,14 +58,14 @@ async def serve_status(
 
     async def execution(request: web.Request) -> web.Response:
         execution_id = _execution_id(request.match_info["id"])
-        told = node.execution_status(execution_id) | {"approvals": approvals.of(execution_id)}
+        told = node.execution_status(execution_id) | {"approvals": approvals.given_for(execution_id)}
         return await json_answer(told)
 
     async def approve(request: web.Request) -> web.Response:
         execution_id = _execution_id(request.match_info["id"])
         phase, approval = _approval(await request.text())
         try:
-            signer = await approvals.take(execution_id, phase, approval)
+            signer = await approvals.hand_in(execution_id, phase, approval)
         except ConfigError as error:
             refusal = {"reason": error.reason.code, "detail": error.detail}
             return web.json_response(refusal, status=HTTPStatus.CONFLICT)

@@ -31,7 +31,7 @@ class Approvals:
     source: PhaseSource
     _given: dict[AttemptId, dict[Address, bytes]] = field(default_factory=dict)
 
-    async def take(self, execution_id: ExecutionId, index: PhaseIndex, approval: bytes) -> Address:
+    async def hand_in(self, execution_id: ExecutionId, index: PhaseIndex, approval: bytes) -> Address:
         """Keep an approval; returns its signer.
 
         Raises ConfigError(NOT_WAITING) for a phase that waits for none, and ConfigError(UNAUTHORIZED) for a signature
@@ -49,7 +49,7 @@ class Approvals:
         self._given.setdefault((execution_id, index, started.attempt), {})[signer] = approval
         return signer
 
-    def of(self, execution_id: ExecutionId) -> list[dict[str, Any]]:
+    def given_for(self, execution_id: ExecutionId) -> list[dict[str, Any]]:
         """What was handed in for an execution's open attempts, as plain data."""
         return [
             {
@@ -65,7 +65,7 @@ class Approvals:
         execution = self.source.history.running.get(execution_id)
         if execution is None:
             return None
-        found = await self.source.definitions.of([execution.workflow_id], PATIENCE_S)
+        found = await self.source.definitions.look_up([execution.workflow_id], PATIENCE_S)
         definition = found.get(execution.workflow_id)
         return definition.phases[index] if definition and index < len(definition.phases) else None
 

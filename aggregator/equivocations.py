@@ -32,7 +32,7 @@ class Accusations:
     found_at: float | None = None
     """When the latest was, in seconds since 1970."""
 
-    def take(self, evidence: Equivocation) -> None:
+    def keep(self, evidence: Equivocation) -> None:
         """Keep one that has been checked. Two signatures are proof enough: more by the same operator change nothing."""
         name = (evidence.operator, evidence.slot)
         if name in self.found:

@@ -351,7 +351,7 @@ def participation(over: Iterable[Worked]) -> Iterator[Family | None]:
 
 
 def _latest_by_set(over: Iterable[Worked]) -> Mapping[str, Sequence[tuple[PhaseSession, frozenset[Address]]]]:
-    """With who has signed. `over`: the oldest first."""
+    """Each operator set's latest sessions, with their signers. `over`: the oldest first."""
     found: dict[str, deque[tuple[PhaseSession, frozenset[Address]]]] = defaultdict(
         lambda: deque(maxlen=RECENT)
     )

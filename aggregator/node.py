@@ -159,7 +159,7 @@ def _wired(
     source = PhaseSource(chain, turns)
     causes = Causes(source, contracts.initiators)
     source.opened, source.is_own_start = causes.expect, causes.is_own_start
-    order = SendingOrder(metrics.counting(sender.send), causes.of)
+    order = SendingOrder(metrics.counting(sender.send), causes.cause_of)
     ahead = AheadOfChain(source, order.at_once)
     streams = Streams(chain, None if contracts.deliveries is None else contracts.deliveries.number_of)
     edges = Edges(
@@ -167,7 +167,7 @@ def _wired(
         ahead.submit,
         account,
         default_backend(),
-        accusations.take,
+        accusations.keep,
         metrics,
         costs=costs,
         stored=chain.stored_non_signers,
@@ -218,7 +218,7 @@ def _wired(
                 deliveries=ReportedDeliveries(
                     chain, contracts.deliveries, reports, one.deliveries, answers.reports
                 ),
-                send=SendingOrder(one.sender.send, causes.of).after_certificates,
+                send=SendingOrder(one.sender.send, causes.cause_of).after_certificates,
                 **delivering,
             )
             for one in contracts.other_chains

@@ -59,7 +59,7 @@ class _Asked:
     said: dict[Digest, tuple[MessageHash, bytes]] = field(default_factory=dict)
     refusals: dict[Address, Reason] = field(default_factory=dict)
     spoilers: set[Address] = field(default_factory=set)
-    """Whose signatures have turned out invalid before."""
+    """Operators whose signatures have turned out invalid before."""
     news: asyncio.Event = field(default_factory=asyncio.Event)
     over: asyncio.Event = field(default_factory=asyncio.Event)
 
@@ -142,7 +142,7 @@ class ReportSignatures:
             self._made.popitem(last=False)
         return made
 
-    def take(self, message: Attestation | Observation | Refusal) -> Reason | None:
+    def receive(self, message: Attestation | Observation | Refusal) -> Reason | None:
         """Give an answer to whoever waits for it; why nobody does, if so."""
         if isinstance(message, Observation):
             return Reason.UNKNOWN_MESSAGE

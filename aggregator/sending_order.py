@@ -72,7 +72,7 @@ class Causes:
     def __post_init__(self) -> None:
         self._executions = ChainCache(self._find)
 
-    async def of(self, call: Call) -> Cause:
+    async def cause_of(self, call: Call) -> Cause:
         """A stranger also if the chain does not say in time."""
         match call:
             case SubmitPhaseResult() | CheckPhaseTimeout():
@@ -100,7 +100,7 @@ class Causes:
     async def _started(self, execution_id: ExecutionId) -> Started | None:
         if (creator := self.source.creator_that_started(execution_id)) is not None:
             return Started(Cause.CREATOR, creator)
-        return (await self._executions.of((execution_id,), PATIENCE_S)).get(execution_id)
+        return (await self._executions.look_up((execution_id,), PATIENCE_S)).get(execution_id)
 
     async def _of_delivery(self, call: DeliverResult) -> Cause:
         """An execution's fee pays for none."""
@@ -181,7 +181,7 @@ class Place(IntEnum):
     """Each waits for those before it."""
 
     CERTIFICATES = 0
-    """With all else that phases need."""
+    """Certificates, and all else that phases need."""
     DELIVERIES = 1
     """And starts of schedules."""
     STRANGERS = 2

@@ -113,7 +113,7 @@ class Edges:
     send: SendCall
     account: SigningAccount
     backend: Backend
-    accuse: Callable[[Equivocation], None] = Accusations().take
+    accuse: Callable[[Equivocation], None] = Accusations().keep
     """Keeps evidence that holds. May write a file."""
     metrics: AggregatorMetrics = field(default_factory=AggregatorMetrics)
     changes: ChangeSignal = field(default_factory=ChangeSignal)
@@ -251,7 +251,7 @@ class Driver:
                         task.add_done_callback(tasks.discard)
             self.closed_at = loop.time()
             if self.session.decision is not None:
-                self.edges.proven.take(self.session.terms, self.session.decision)
+                self.edges.proven.note_absent(self.session.terms, self.session.decision)
             if self._timer is not None:
                 self._timer.cancel()
             for task in tasks:
@@ -261,12 +261,12 @@ class Driver:
         """One step of the session, timed and announced to whoever watches."""
         had_quorum = Step.QUORUM in self.steps.at
         for event in events:
-            self.steps.take(event, now)
+            self.steps.note(event, now)
             if isinstance(event, ANSWERS):
                 self.answers.heard(event, now)
         effects = self.session.receive_all(events, now)
         for effect in effects:
-            self.steps.take(effect, now)
+            self.steps.note(effect, now)
         if not had_quorum:
             self._note_load()
         if self.session.is_hopeless:
@@ -310,7 +310,7 @@ class Driver:
                 return (
                     None
                     if self.edges.streams is None
-                    else self.edges.streams.take(self.session.terms, decision)
+                    else self.edges.streams.publish(self.session.terms, decision)
                 )
             case SignProposal() | SignSeries():
                 return self._propose(effect)
@@ -404,7 +404,7 @@ class Driver:
         if self.edges.stored is None or not isinstance(certificate, Certificate):
             return submit
         known = self.edges.proven
-        proven = certificate.absent & {terms.table.index_of(who) for who in known.of(terms)}
+        proven = certificate.absent & {terms.table.index_of(who) for who in known.in_table(terms)}
         if asked := proven - known.stored(terms):
             with suppress(ChainError):
                 which = terms.operator_set, certificate.reference_timestamp
@@ -433,7 +433,9 @@ class Driver:
 
     def _put_proof_cost(self, quote: FeeQuote, slot_gas: int) -> None:
         price_wei = quote.base_fee_wei + quote.priority_fee_wei
-        self.put(ProofCostRead(price_wei, non_signer_gas(slot_gas), self.edges.proven.of(self.session.terms)))
+        self.put(
+            ProofCostRead(price_wei, non_signer_gas(slot_gas), self.edges.proven.in_table(self.session.terms))
+        )
 
     def _accuse(self, evidence: Equivocation) -> None:
         """Blocks for a pairing or two, and a file."""

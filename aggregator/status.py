@@ -16,7 +16,7 @@ class DigestStatus(TypedDict):
     round: int
     result: str
     signed_weights: list[str]
-    """Of its signers, per column of the operator table."""
+    """The stake of its signers, per column of the operator table."""
 
 
 class OperatorStatus(TypedDict):
@@ -49,7 +49,7 @@ class TickAnswersStatus(TypedDict):
     observers: list[str]
     signed: list[SignedTickStatus]
     reasons: dict[str, str]
-    """By operator: why its answer is missing or did not count, as a reason's code."""
+    """Why each operator's answer is missing or did not count, as a reason's code."""
 
 
 class CertifiedTickStatus(TypedDict):
@@ -124,9 +124,9 @@ class AttemptStatus(TypedDict):
     threshold_bps: int
     """The share of stake that must sign one result, in hundredths of a percent."""
     total_weights: list[str]
-    """Of all operators, per column."""
+    """The stake of all operators, per column."""
     observed_weights: list[str] | None
-    """Of the operators that observed; null in phases without observations."""
+    """The stake of the operators that observed; null in phases without observations."""
     digests: list[DigestStatus]
     decided: str | None
     """The digest that has its quorum."""

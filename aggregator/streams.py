@@ -91,7 +91,7 @@ class Streams:
     _starts: OrderedDict[ExecutionId, _Start] = field(default_factory=OrderedDict)
     _waiting: dict[StreamKey, set[asyncio.Future[None]]] = field(default_factory=dict)
 
-    async def take(self, terms: AttemptTerms, decision: Decision) -> None:
+    async def publish(self, terms: AttemptTerms, decision: Decision) -> None:
         """A value has its quorum. Until the chain answers for its execution's start, values are left out."""
         if self.number_of is None or terms.phase.dependencies:
             return

@@ -23,11 +23,11 @@ from messages.types import (
 )
 
 MAX_STEPS = 4_096
-"""Of one attempt: enough for 168 ticks of a few operators. Collectors refuse traces without end, and operators could
-say the same for ever."""
+"""Spans of one attempt: enough for 168 ticks of a few operators. Collectors refuse traces without end, and operators
+could say the same for ever."""
 
 T = TypeVar("T")
-Asked = PhaseRequest | Proposal | SeriesProposal | TickCertificate
+Published = PhaseRequest | Proposal | SeriesProposal | TickCertificate
 
 
 @dataclass(slots=True)
@@ -52,7 +52,7 @@ class AttemptSpans:
     whole: Span | None = None
     """None: this one is not told of."""
     _steps: int = 0
-    _asked: dict[tuple[type[Asked], Tick, Round], Span] = field(default_factory=dict)
+    _asked: dict[tuple[type[Published], Tick, Round], Span] = field(default_factory=dict)
     """What was first published of each kind: what is asked again belongs to the same step."""
 
     def end(self, is_decided: bool) -> None:
@@ -65,11 +65,13 @@ class AttemptSpans:
         """Around one step."""
         return step(self.tracer, self._next(name))
 
-    def publishing(self, message: Asked, publish: Callable[[str | None], Awaitable[None]]) -> Awaitable[None]:
+    def publishing(
+        self, message: Published, publish: Callable[[str | None], Awaitable[None]]
+    ) -> Awaitable[None]:
         """Publish a message, with the `traceparent` that it belongs to."""
         return publish(None) if self.whole is None else self._publishing(message, publish)
 
-    async def _publishing(self, message: Asked, publish: Callable[[str | None], Awaitable[None]]) -> None:
+    async def _publishing(self, message: Published, publish: Callable[[str | None], Awaitable[None]]) -> None:
         slot = message.slot
         kind = type(message), slot.tick, slot.round if isinstance(slot, Slot) else Round(0)
         known = self._asked.get(kind)

@@ -1,4 +1,4 @@
-"""Whose turn it is to do what the chain says is due, when it is tried again, and when it is given up.
+"""Turns and waits: which aggregator does what is due, when it is tried again, and when it is given up.
 
 Each aggregator computes its turn alone, from the contract's list. A pause is twice as long after each further failure,
 up to a limit. What others refuse is given up in the end; our own trouble never is a reason for that.
@@ -113,7 +113,7 @@ class Waits:
 
 
 DELIVERY = Waits(first_s=15.0, longest_s=3_600.0, seen_s=60.0, most_tries=32, most_paid=3)
-"""With these pauses a consumer has a day to recover. The settings may change the first one."""
+"""These pauses give a consumer a day to recover. The settings may change the first one."""
 MOST_PAID_FOR_STRANGERS = 2
 """Failed transactions for strangers' results to one consumer, since it last took one."""
 FEED = Waits(first_s=5.0, longest_s=60.0, longest_delay_s=60.0)
@@ -347,7 +347,7 @@ class LeftToOthers:
         if len(self._phases) > MAX_LEFT:
             self._phases.popitem(last=False)
 
-    def take(self, slot: ObservationSlot) -> float | None:
+    def take_over(self, slot: ObservationSlot) -> float | None:
         """This node begins. When an operator last signed for the others."""
         left = self._phases.pop(_named(slot), None)
         return None if left is None else left.signed_at

@@ -76,7 +76,7 @@ class Proposal:
     signature: bytes
     """The aggregator's signature over the proposal's digest."""
     certified: tuple[PhaseCertificate, ...] | None = None
-    """As in a request."""
+    """The certificates that will start the phase, as in a request."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,7 +10,7 @@ from effort import PATIENCE
 
 from hourglass.chain.calls import Account, ExecuteWorkflow
 from hourglass.chain.client import EvmChain
-from hourglass.chain.port import ChainView
+from hourglass.chain.port import PhaseView
 from hourglass.chain.registration import register
 from hourglass.chain.results import result_of
 from hourglass.chain.transactions.sender import TransactionSender
@@ -70,7 +70,7 @@ class NetworkDriver:
         await self.until("the execution's end", ended)
         return seen[-1]
 
-    async def phase(self, execution_id: ExecutionId, index: int) -> ChainView:
+    async def phase(self, execution_id: ExecutionId, index: int) -> PhaseView:
         """A phase as the contract holds it."""
         view = await self.chain.phase(execution_id, PhaseIndex(index))
         assert view is not None

@@ -21,7 +21,7 @@ from hourglass.certificate.operator_table import Operator, OperatorTable
 from hourglass.certificate.slots import ObservationSlot, Slot
 from hourglass.certificate.ticks import CertifiedTick, TickScope, bitmap
 from hourglass.chain.calls import Account
-from hourglass.chain.port import ChainView
+from hourglass.chain.port import PhaseView
 from hourglass.records.attempt import PhaseAttempt
 from hourglass.records.attempt_events import Inputs
 from hourglass.workflow.definition import PhaseDefinition
@@ -122,9 +122,9 @@ def streaming(**changes: Any) -> PhaseDefinition:
 STARTED = PhaseStarted(EXECUTION, PhaseIndex(0), Attempt(1), SET, TIMESTAMP, DEADLINE, INPUTS)
 
 
-def view(phase_type: PhaseType = PhaseType.IMMEDIATE, **changes: Any) -> ChainView:
+def view(phase_type: PhaseType = PhaseType.IMMEDIATE, **changes: Any) -> PhaseView:
     """The phase as the contract holds it."""
-    made = ChainView(
+    made = PhaseView(
         as_of=ChainTime(STARTED_AT + 1),
         execution_status=ExecutionStatus.RUNNING,
         workflow_id=WorkflowId(b"\x0f" * 32),

@@ -23,7 +23,7 @@ class JournalEntry:
 
 
 KEPT_TICKS = MAX_TICKS
-"""Of one attempt the journal holds so many ticks, the latest. Only phases that keep the latest value have more."""
+"""The number of an attempt's latest ticks that the journal holds. Only streams have more."""
 
 
 class SlotJournal(Protocol):

@@ -18,7 +18,7 @@ class ContainerConfig(StrictModel):
     """A network of the engine, to which the agent must belong, too. Default: a port on this machine's loopback
     address."""
     memory_mib: int = Field(default=2_048, ge=8)
-    """With more, the container is killed and restarted."""
+    """The container is killed and restarted if it uses more."""
     processes: int = Field(default=512, ge=1)
     """The most processes and threads."""
     writable: bool = False

@@ -19,7 +19,7 @@ from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address
 
 LOCK_MODE = 0o1600
-"""With the sticky bit, by which systemd knows what it must not clear away: without it, an agent that runs for ten days
+"""The sticky bit tells systemd not to clear the file away: without it, an agent that runs for ten days
 would hold a lock that nobody finds."""
 
 

@@ -56,7 +56,7 @@ IDLE_S = 600.0
 FRAME_S = 5.0
 """The time for the rest of a frame once it has begun, and for an answer to be taken."""
 SOCKET_MODE, SHARED_SOCKET_MODE = 0o600, 0o666
-"""With other users named, the kernel lets all connect, and says who each is."""
+"""The kernel lets all connect if other users are named, and says who each is."""
 CREDENTIALS = "3i"
 
 log = structlog.get_logger(__name__)

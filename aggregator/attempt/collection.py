@@ -59,7 +59,7 @@ USED_ROUND_SHARE = 3
 """More than one part in so many of the stake has signed in a round: somebody proposed in it. Fewer may lie."""
 
 MAX_ACCUSATIONS = 4
-"""Of one operator in one slot: each takes pairings, and somebody else may speak in its name."""
+"""Accusations of one operator in one slot: each takes pairings, and somebody else may speak in its name."""
 
 MAX_WANTED = 64
 """Named at most: beyond it everybody is asked, so that the largest inputs still fit into one message."""
@@ -103,7 +103,7 @@ class Collection:
     _certifying: Digest | None = None
     _stuck: tuple[Digest, int] | None = None
     _spoilers: set[Address] = field(default_factory=set)
-    """Whose signatures have turned out invalid before."""
+    """Operators whose signatures have turned out invalid before."""
 
     def __post_init__(self) -> None:
         self.tally = Tally(self.terms.table, self.terms.phase.consensus_threshold)
@@ -434,9 +434,9 @@ class Collection:
                 if series is None:
                     return ()
         current = self._round(now, clock)
-        round = self._turns.take(current, self._is_used)
+        round = self._turns.claim(current, self._is_used)
         if round is None and self._steps_in(current, now):
-            round = self._turns.take(Round(current + LOOK_AHEAD), self._is_used)
+            round = self._turns.claim(Round(current + LOOK_AHEAD), self._is_used)
         if round is None:
             return ()
         if series is not None:

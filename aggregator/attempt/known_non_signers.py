@@ -19,7 +19,7 @@ Table = tuple[OperatorSetId, ReferenceTimestamp]
 
 @dataclass(slots=True)
 class ProvenOperators:
-    """As far as this process can tell: by the certificates that it made itself.
+    """Operators that the verifier has stored, as far as this process's own certificates tell.
 
     A mistake costs a wait that was in vain, or the gas of one proof.
     """
@@ -28,19 +28,19 @@ class ProvenOperators:
     _stored: dict[Table, frozenset[int]] = field(default_factory=dict)
     """Those of them that the verifier has said it has stored, by index."""
 
-    def take(self, terms: AttemptTerms, decision: Decision) -> None:
+    def note_absent(self, terms: AttemptTerms, decision: Decision) -> None:
         """The phase is over: whoever is not in its certificate was proven."""
         signers = set(decision.signers)
         absent = frozenset(one.address for one in terms.table.operators if one.address not in signers)
         if not absent:
             return
-        self._proven[_table_of(terms)] = self.of(terms) | absent
+        self._proven[_table_of(terms)] = self.in_table(terms) | absent
         self._proven.move_to_end(_table_of(terms))
         if len(self._proven) > MAX_TABLES:
             oldest, _ = self._proven.popitem(last=False)
             self._stored.pop(oldest, None)
 
-    def of(self, terms: AttemptTerms) -> frozenset[Address]:
+    def in_table(self, terms: AttemptTerms) -> frozenset[Address]:
         """Who was proven under this phase's table."""
         return self._proven.get(_table_of(terms), frozenset())
 

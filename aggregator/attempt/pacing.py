@@ -184,7 +184,7 @@ class OwnRounds:
     _next: Round | None = None
     """The first round that has not been looked at; None before the first look."""
 
-    def take(self, current: Round, is_used: Callable[[Round], bool]) -> Round | None:
+    def claim(self, current: Round, is_used: Callable[[Round], bool]) -> Round | None:
         """The latest round that is ours, unused, and new since the last look.
 
         The chain's clock moves by whole blocks: where each is several rounds long, the current round alone might

@@ -242,7 +242,7 @@ class PhaseSession:
             self.terms.slot,
             self.terms.operator_set,
             self.terms.inputs_hash,
-            self.ticking.take(decision),
+            self.ticking.add_certified(decision),
         )
         told = (TellValue(decision),) if self.ticking.schedule.keeps_latest else ()
         return (*effects, PublishRequest(certificate), *told)

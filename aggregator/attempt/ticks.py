@@ -90,7 +90,7 @@ class Ticking:
         has_ended = ended_at(self.schedule, self._values, now) is not None
         return self.is_over(tick, chain_time) or (has_ended and self.is_over(tick, now))
 
-    def take(self, decision: Decision) -> CertifiedTick:
+    def add_certified(self, decision: Decision) -> CertifiedTick:
         """A tick has its quorum. Its value is one of this phase's: collections count no other."""
         tick, table = decision.slot.tick, self.terms.table
         indices = [index for who in decision.signers if (index := table.index_of(who)) is not None]

@@ -67,7 +67,7 @@ class StepTimes:
         """Remember it, unless it was reached before."""
         self.at.setdefault(step, now)
 
-    def take(self, one: Event | Effect, now: float) -> None:
+    def note(self, one: Event | Effect, now: float) -> None:
         """Remember the step that begins with this event or effect, if any does."""
         step = BEGINS.get(type(one))
         if step is None:
@@ -88,9 +88,9 @@ class StepTimes:
 
 
 MAX_ANSWERS = 2_048
-"""Of all members of one session together: each of 168 ticks observed and signed by six."""
+"""Answers of all members of one session together: each of 168 ticks observed and signed by six."""
 MIN_ANSWERS = 4
-"""Of each, however many they are: an observation, a signature, and one of either in another round."""
+"""Answers of each member, however many there are: an observation, a signature, and one of either in another round."""
 SHORT_HASH_BYTES = 8
 """It tells a few values apart, and proves nothing."""
 
@@ -189,12 +189,12 @@ def short_hash(value: bytes) -> str:
 LATEST = 20
 """Phases that are worth looking back at."""
 ENOUGH = 3
-"""With fewer there is no telling."""
+"""Fewer phases tell nothing."""
 LEEWAY = 2.0
 """Times the longest that an operator ever took: beyond it nobody counts on its answer."""
 
 SigningTimes = Mapping[Address, float]
-"""By operator: seconds from a phase's opening to its signature. Operators that never signed are missing."""
+"""Seconds from a phase's opening to each operator's signature. Operators that never signed are missing."""
 
 
 def longest_of(past: Sequence[SigningTimes]) -> SigningTimes | None:

@@ -28,7 +28,7 @@ MARGIN = 1.08
 """The axis is this much longer than the latest answer took."""
 SHORTEST_S = 0.05
 NARROWEST = 1 / 500
-"""Of the axis. Stake that comes closer together is one step: a thousand operators may sign at once."""
+"""A share of the axis. Stake that comes closer together is one step: a thousand operators may sign at once."""
 STEPS = ("quorum", "certified")
 """Steps of the attempt that are drawn as lines. Those after them depend on the chain, not on operators."""
 
@@ -183,7 +183,7 @@ def _row(
     reason = None if problem is None else problem.reason
     return OperatorRow(
         str(who),
-        names.of(who),
+        names.shown(who),
         known.part(known.weights[who]),
         tuple(marks),
         "" if observed is None else read(observed, of_tick=in_tick).text,

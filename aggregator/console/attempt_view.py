@@ -120,7 +120,7 @@ def attempt_view(told: Snapshot, names: OperatorNames) -> AttemptView:
             compared(readings[number], readings[0]),
             distance(readings[number], readings[0]),
             known.share(signers),
-            tuple(map(names.of, signers)),
+            tuple(map(names.shown, signers)),
         )
         for number, (one, signers) in enumerate(known.results.items())
     ]

@@ -31,7 +31,7 @@ TAKES_RESULT = [PHASES[status] for status in OPEN]
 
 
 @dataclass(frozen=True, slots=True)
-class PhaseView:
+class PhaseSection:
     """One phase."""
 
     index: int
@@ -60,7 +60,7 @@ class ExecutionPage:
     execution_id: ExecutionId
     name: str
     state: ShownState
-    phases: tuple[PhaseView, ...]
+    phases: tuple[PhaseSection, ...]
     execution: ExecutionState | None = None
     payload: Reading | None = None
     started: ChainTime | None = None
@@ -70,7 +70,7 @@ class ExecutionPage:
     graph: PhaseGraph | None = None
 
     @property
-    def failed(self) -> tuple[PhaseView, ...]:
+    def failed(self) -> tuple[PhaseSection, ...]:
         """The phases that explain its failure."""
         return tuple(phase for phase in self.phases if phase.state.icon is Icon.FAILED)
 
@@ -97,12 +97,12 @@ def execution_page(
     )
     chart = bars_of(events, times, as_of, [one.told for one in remembered], [state.icon for state in states])
 
-    def phase(index: PhaseIndex, shown: ShownState) -> PhaseView:
+    def phase(index: PhaseIndex, shown: ShownState) -> PhaseSection:
         state = execution.phase(index)
         mine = [one for one in remembered if one.told["phase"] == index]
         planned = definition.phases[index] if definition else None
         errors = [one.error for _, one in events if isinstance(one, PhaseFailed) and one.phase_index == index]
-        return PhaseView(
+        return PhaseSection(
             index=index,
             name=planned.name if planned else mine[0].told["name"] if mine else f"phase {index}",
             state=shown,
@@ -193,7 +193,7 @@ def task_page(task: ExecutionId, attempts: Sequence[AttemptView], now: ChainTime
     """A task is worked as one phase. `attempts`: at least one."""
     latest = attempts[-1].told
     state = task_state(latest["decided"] is not None, latest["deadline"], now)
-    phase = PhaseView(
+    phase = PhaseSection(
         index=0,
         name=latest["name"],
         state=state,

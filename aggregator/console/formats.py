@@ -11,7 +11,7 @@ from hourglass.workflow.identifiers import Address, ChainTime, PhaseIndex
 FULL_BPS = 10_000
 PER_CENT = 100
 SHOWN_DIGITS = 4
-"""Of an address or an id, at either end."""
+"""Digits at either end of an address or an id."""
 
 
 def percent(part: float) -> str:
@@ -45,7 +45,7 @@ class OperatorNames:
 
     given: Mapping[str, str]
 
-    def of(self, address: Address | str) -> str:
+    def shown(self, address: Address | str) -> str:
         """The operator's name, else its shortened address."""
         return self.given.get(str(address)) or short(str(address))
 

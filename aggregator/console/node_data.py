@@ -86,8 +86,8 @@ class ConsoleData:
 
     async def definitions(self, ids: Iterable[WorkflowId]) -> Mapping[WorkflowId, WorkflowDefinition]:
         """Those that the chain gives in time."""
-        return await self.source.definitions.of(ids, PATIENCE_S)
+        return await self.source.definitions.look_up(ids, PATIENCE_S)
 
     async def times(self, blocks: Iterable[BlockNumber]) -> Mapping[BlockNumber, ChainTime]:
         """The blocks' timestamps, if the chain gives them in time."""
-        return await self.source.times.of(blocks, PATIENCE_S)
+        return await self.source.times.look_up(blocks, PATIENCE_S)

@@ -66,7 +66,7 @@ def operators_of(
         for member in worked.session.terms.table.operators:
             who = member.address
             if who not in rows:
-                rows[who] = OperatorSummary(who, names.of(who), accused[str(who)])
+                rows[who] = OperatorSummary(who, names.shown(who), accused[str(who)])
         _take(worked, rows)
         yield []
     asked = [row for row in rows.values() if row.asked]

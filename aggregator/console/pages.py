@@ -114,7 +114,7 @@ class Pages:
     async def execution(self, execution_id: ExecutionId, alone: bool = False) -> BytesIO | None:
         """One execution or plain task; None if it is not known. `alone`: as a file that needs no server."""
         told = self.data.node.execution_status(execution_id)
-        told["approvals"] = self.data.approvals.of(execution_id)
+        told["approvals"] = self.data.approvals.given_for(execution_id)
         attempts = [attempt_view(one, self.names) async for one in told["phases"]]
         history = self.data.history
         execution = history.executions.get(execution_id)
@@ -159,7 +159,7 @@ class Pages:
         *_, rows = await LoopShare().each(operators_of(self.data.node.over(), evidence, self.names))
         found = [
             {
-                "operator": self.names.of(one["operator"]),
+                "operator": self.names.shown(one["operator"]),
                 "execution": one["slot"]["execution"],
                 "phase": one["slot"]["phase"],
                 "values": [read(raw(one[which]["result"])).text for which in ("first", "second")],

@@ -24,7 +24,7 @@ class ChainCache(Generic[Key, Value]):
     _known: dict[Key, Value] = field(default_factory=dict)
     _asked: dict[Key, asyncio.Task[None]] = field(default_factory=dict)
 
-    async def of(self, keys: Iterable[Key], patience_s: float) -> Mapping[Key, Value]:
+    async def look_up(self, keys: Iterable[Key], patience_s: float) -> Mapping[Key, Value]:
         """Those that the chain gives in time. What comes later is there the next time."""
         wanted = set(keys)
         self.ask(wanted)

@@ -24,7 +24,7 @@ from hourglass.certificate.digests import inputs_hash
 from hourglass.certificate.phase_certificates import PhaseCertificate
 from hourglass.chain.calls import Call, Receipt, SubmitPhaseResult
 from hourglass.chain.phase_inputs import open_attempt
-from hourglass.chain.port import ChainView
+from hourglass.chain.port import PhaseView
 from hourglass.errors import ChainError
 from hourglass.workflow.ahead import can_go_ahead
 from hourglass.workflow.execution import ExecutionState, IllegalTransitionError, PhaseStatus
@@ -184,7 +184,7 @@ class AheadOfChain:
         self,
         execution: ExecutionState,
         index: PhaseIndex,
-        view: ChainView,
+        view: PhaseView,
         ahead: ExecutionAhead,
         certified: tuple[PhaseCertificate, ...],
     ) -> None:

@@ -37,26 +37,26 @@ class DueStart:
 class DueStarts:
     """All that is due, by schedule."""
 
-    of: dict[Address, dict[Occurrence, DueStart]] = field(default_factory=dict)
+    by_schedule: dict[Address, dict[Occurrence, DueStart]] = field(default_factory=dict)
 
     def all(self) -> Iterator[DueStart]:
         """Everything that is known."""
-        return (one for some in self.of.values() for one in some.values())
+        return (one for some in self.by_schedule.values() for one in some.values())
 
     def waiting(self, schedule: Address) -> int:
         """Occurrences for which nobody has started an execution."""
-        return sum(not one.is_started for one in self.of.get(schedule, {}).values())
+        return sum(not one.is_started for one in self.by_schedule.get(schedule, {}).values())
 
     def take_times(self, which: Iterable[Address], due: Sequence[Occurrence], now: float) -> bool:
         """These schedules have this due, one occurrence each, and no longer what they had before. Is there anything?"""
         due_at, has_any = {one.schedule: one for one in due}, False
         for schedule in which:
-            known = self.of.pop(schedule, {})
+            known = self.by_schedule.pop(schedule, {})
             found = {one: start for one, start in known.items() if start.progress.is_under_way}
             if (one := due_at.get(schedule)) is not None:
                 found[one] = known.get(one) or DueStart(one, Progress(now, START))
             if found:
-                self.of[schedule], has_any = found, True
+                self.by_schedule[schedule], has_any = found, True
         return has_any
 
     def take_events(
@@ -67,7 +67,7 @@ class DueStarts:
         A reorg may have taken others back, and the owner may have resumed the schedule after them. An event is due
         until an execution was started for it for good.
         """
-        known, found = self.of.pop(schedule.address, {}), dict.fromkeys(happened.occurrences)
+        known, found = self.by_schedule.pop(schedule.address, {}), dict.fromkeys(happened.occurrences)
         kept = {
             one: start
             for one, start in known.items()
@@ -79,11 +79,11 @@ class DueStarts:
         for one in over[:-MOST_FOLLOWED]:
             del kept[one]
         if kept := kept | {one: DueStart(one, Progress(now, START)) for one in found if one not in kept}:
-            self.of[schedule.address] = kept
+            self.by_schedule[schedule.address] = kept
         return bool(kept)
 
     def keep(self, schedules: Collection[Address]) -> None:
         """Forget what other schedules have due."""
-        for gone in self.of.keys() - schedules:
-            if not any(one.progress.is_under_way for one in self.of[gone].values()):
-                del self.of[gone]
+        for gone in self.by_schedule.keys() - schedules:
+            if not any(one.progress.is_under_way for one in self.by_schedule[gone].values()):
+                del self.by_schedule[gone]

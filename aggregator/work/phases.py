@@ -234,7 +234,7 @@ class PhaseWork(Work[OpenAttempt]):
     async def do(self, one: OpenAttempt) -> None:
         """From its opening until the chain has closed it."""
         slot, now = one.work.slot, self.now
-        signed_at = self.left_to_others.take(slot)
+        signed_at = self.left_to_others.take_over(slot)
         # Since operators have signed for them, those before it may have submitted.
         waited_s = now - (one.progress.since if signed_at is None else signed_at) if one.before else 0.0
         one.before = ()

@@ -53,7 +53,7 @@ LOOK_EVERY_POLLS = 20
 MOST_ASKED = 50
 """Schedules that are asked at a time what they have due: each costs a request."""
 LONGEST_REST_S = 3_600.0
-"""Of an owner whose starts fail on the chain, again and again."""
+"""The longest pause for an owner whose starts fail on the chain, again and again."""
 MAX_MEASURED = 100
 """Schedules of which a metric tells: anybody can make any number."""
 MOST_UNPAID = 5
@@ -78,7 +78,7 @@ class MissedRuns:
     _known: dict[Address, tuple[float, LeftOut | None]] = field(default_factory=dict)
     """The latest ones, and when they were read."""
 
-    async def of(self, schedule: Address, head: Block | None) -> LeftOut | None:
+    async def latest(self, schedule: Address, head: Block | None) -> LeftOut | None:
         """Its latest occurrence, if that was skipped or missed and the endpoint says so at once."""
         now = asyncio.get_running_loop().time()
         read_at, known = self._known.get(schedule, (-MISSED_LAST_S, None))
@@ -332,7 +332,9 @@ class StartWork(Work[DueStart]):
         """All schedules: those of workflows' creators first, then by deposit."""
         found = []
         for one in sorted(self.overview, key=claim):
-            waiting = (due for due in self.starts.of.get(one.schedule, {}).values() if not due.is_started)
+            waiting = (
+                due for due in self.starts.by_schedule.get(one.schedule, {}).values() if not due.is_started
+            )
             first = next(waiting, None)
             error = "" if first is None else first.progress.error or self._debt(one.schedule)
             found.append(Scheduled(one, error, None if first is None else self._possible(first)))
@@ -360,7 +362,7 @@ class StartWork(Work[DueStart]):
 
     async def left_out(self, schedule: Address) -> LeftOut | None:
         """Its latest occurrence, if that was skipped or missed and the endpoint says so at once. For people."""
-        return await self._missed.of(schedule, self.head)
+        return await self._missed.latest(schedule, self.head)
 
 
 def _may_start(one: Overview) -> bool:

@@ -39,7 +39,7 @@ PROOF_ABI = "(uint32,uint64,address,uint32,uint32,uint32,uint64,uint32,bytes,byt
 
 @dataclass(frozen=True, slots=True)
 class StreamSource:
-    """Whose word counts: one phase of a workflow, in executions with this payload."""
+    """The source of a stream: one phase of a workflow, in executions with this payload."""
 
     chain_id: ChainId
     state_machine: Address

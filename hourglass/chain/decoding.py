@@ -6,7 +6,7 @@ from typing import Any
 
 from hourglass.chain.codec import Contract
 from hourglass.chain.log_bloom import read_bloom
-from hourglass.chain.port import Block, ChainLog, ChainView, ExecutionView, LoggedEvent
+from hourglass.chain.port import Block, ChainLog, ExecutionView, LoggedEvent, PhaseView
 from hourglass.workflow.definition import (
     MAX_PHASES,
     FailurePolicy,
@@ -268,7 +268,7 @@ def phases_in(bits: int, count: int) -> frozenset[PhaseIndex]:
     return frozenset(PhaseIndex(index) for index in range(count) if bits >> index & 1)
 
 
-def phase(view: tuple[Any, ...]) -> ChainView:
+def phase(view: tuple[Any, ...]) -> PhaseView:
     """From the contract's `PhaseView`."""
     (
         as_of,
@@ -292,7 +292,7 @@ def phase(view: tuple[Any, ...]) -> ChainView:
         aggregators,
         _curve,
     ) = view
-    return ChainView(
+    return PhaseView(
         ChainTime(as_of),
         ExecutionStatus(execution_status),
         WorkflowId(workflow_id),

@@ -3,7 +3,7 @@
 from hourglass.chain.endpoints.block_ranges import RangeSize, in_ranges
 from hourglass.chain.endpoints.shared_reads import all_of
 from hourglass.chain.missing_events import ReadBlocks, missing_since, starts
-from hourglass.chain.port import Chain, ChainView, ExecutionView, LoggedEvent
+from hourglass.chain.port import Chain, ExecutionView, LoggedEvent, PhaseView
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.workflow.events import WorkflowExecutionStarted
@@ -53,7 +53,7 @@ async def events_of_execution(chain: Chain, execution_id: ExecutionId) -> tuple[
         await read_until_found(*gap)
 
 
-async def _start_of(chain: Chain, execution: ExecutionView, phases: list[ChainView]) -> BlockNumber:
+async def _start_of(chain: Chain, execution: ExecutionView, phases: list[PhaseView]) -> BlockNumber:
     """The block in which it started, or one shortly before."""
     together = [one.started_block for one in phases if one.started_at == execution.started_at]
     if any(together):

@@ -9,7 +9,7 @@ MOST_SIMULATED = 50_000_000
 """What a simulation is given if GAS_CAP does not suffice: endpoints take no more by default. Chains that charge for new
 storage apart (EIP-8037) allow it to a transaction, too."""
 SPENT_SHARE = 7 / 8
-"""Of GAS_CAP: a call that fails after so much has run out of gas. Each caller above it keeps a 64th (EIP-150)."""
+"""A call that fails after this share of GAS_CAP has run out of gas. Each caller above it keeps a 64th (EIP-150)."""
 
 
 def has_run_out(gas_used: int) -> bool:

@@ -7,7 +7,7 @@ soon after. So the events of an execution of any age and length can be found wit
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from hourglass.chain.port import ChainView, ExecutionView, LoggedEvent
+from hourglass.chain.port import ExecutionView, LoggedEvent, PhaseView
 from hourglass.workflow.definition import FailurePolicy, TriggerMode, WorkflowDefinition
 from hourglass.workflow.events import (
     ConditionalTriggerActivated,
@@ -50,14 +50,14 @@ class ReadBlocks:
         return (block, min([*following, end + 1]) - 1) if block <= end else None
 
 
-def starts(phases: Iterable[ChainView]) -> list[BlockNumber]:
+def starts(phases: Iterable[PhaseView]) -> list[BlockNumber]:
     """The blocks in which phases started, which certainly contain events."""
     return sorted({one.started_block for one in phases if one.started_block})
 
 
 def missing_since(
     execution: ExecutionView,
-    phases: Mapping[PhaseIndex, ChainView],
+    phases: Mapping[PhaseIndex, PhaseView],
     definition: WorkflowDefinition,
     events: Sequence[LoggedEvent],
 ) -> BlockNumber | None:
@@ -85,7 +85,7 @@ def missing_since(
 
 def _has_ended(
     execution: ExecutionView,
-    phases: Mapping[PhaseIndex, ChainView],
+    phases: Mapping[PhaseIndex, PhaseView],
     definition: WorkflowDefinition,
     index: PhaseIndex,
 ) -> bool:

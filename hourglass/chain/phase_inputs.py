@@ -1,6 +1,6 @@
 """Builds a phase attempt from the contract's views, without its execution's events."""
 
-from hourglass.chain.port import Chain, ChainView, ExecutionView
+from hourglass.chain.port import Chain, ExecutionView, PhaseView
 from hourglass.chain.results import result_of
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
@@ -10,7 +10,7 @@ from hourglass.workflow.execution import OPEN, ExecutionStatus, PhaseStatus
 from hourglass.workflow.identifiers import ExecutionId, PhaseIndex
 
 
-def open_attempt(execution_id: ExecutionId, index: PhaseIndex, view: ChainView) -> PhaseStarted | None:
+def open_attempt(execution_id: ExecutionId, index: PhaseIndex, view: PhaseView) -> PhaseStarted | None:
     """The event with which the attempt opened; None if the attempt is over."""
     if view.execution_status is not ExecutionStatus.RUNNING or view.status not in OPEN:
         return None

@@ -62,7 +62,7 @@ class LoggedEvent:
 
 
 @dataclass(frozen=True, slots=True)
-class ChainView:
+class PhaseView:
     """A phase as the contract holds it, with everything that an agent needs to judge a request, read in one call."""
 
     as_of: ChainTime
@@ -197,7 +197,7 @@ class Chain(Protocol):
         """None for an unknown id."""
         ...
 
-    async def phase(self, execution_id: ExecutionId, phase_index: PhaseIndex) -> ChainView | None:
+    async def phase(self, execution_id: ExecutionId, phase_index: PhaseIndex) -> PhaseView | None:
         """Read in one call; None for an unknown execution or phase."""
         ...
 
@@ -206,7 +206,7 @@ class Chain(Protocol):
         execution_id: ExecutionId,
         certified: Sequence[PhaseCertificate],
         indices: Sequence[PhaseIndex],
-    ) -> tuple[ChainView, ...] | None:
+    ) -> tuple[PhaseView, ...] | None:
         """These phases as they would stand if the results were submitted now, in this order.
 
         What the contract would refuse changes nothing. None if the state machine takes no phase ahead of its start, or

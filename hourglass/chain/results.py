@@ -5,7 +5,7 @@ from functools import partial
 
 from hourglass.chain.codec import load_contract
 from hourglass.chain.endpoints.block_ranges import in_ranges, wide_ranges
-from hourglass.chain.port import Chain, ChainLog, ChainView
+from hourglass.chain.port import Chain, ChainLog, PhaseView
 from hourglass.keccak import keccak
 from hourglass.workflow.events import PhaseCompleted
 from hourglass.workflow.identifiers import ADDRESS_BYTES, Address, ExecutionId, PhaseIndex
@@ -16,7 +16,7 @@ MOST_PAGES = 100
 
 
 async def result_of(
-    chain: Chain, execution_id: ExecutionId, index: PhaseIndex, view: ChainView
+    chain: Chain, execution_id: ExecutionId, index: PhaseIndex, view: PhaseView
 ) -> bytes | None:
     """A completed phase's result. None if it is long and the endpoint has discarded the event with its bytes."""
     if keccak(view.result) == view.result_hash:

@@ -12,7 +12,7 @@ from hourglass.chain import decoding
 from hourglass.chain.codec import load_contract
 from hourglass.chain.endpoints.rpc import RpcRefusedError
 from hourglass.chain.endpoints.shared_reads import JointReads
-from hourglass.chain.port import ChainView, ExecutionView
+from hourglass.chain.port import ExecutionView, PhaseView
 from hourglass.chain.view_calls import UNNAMED, ContractCalls, as_bytes
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
@@ -108,7 +108,7 @@ class StateReader:
         view = await self.calls.read_known("getExecution", execution_id)
         return None if view is None else self.calls.understood(decoding.execution, view[0])
 
-    async def phase(self, execution_id: ExecutionId, phase_index: PhaseIndex) -> ChainView | None:
+    async def phase(self, execution_id: ExecutionId, phase_index: PhaseIndex) -> PhaseView | None:
         """One call; None if the contract does not know it."""
         answer = await self.calls.read_known("getPhase", execution_id, phase_index)
         if answer is None:
@@ -125,7 +125,7 @@ class StateReader:
         execution_id: ExecutionId,
         certified: Sequence[PhaseCertificate],
         indices: Sequence[PhaseIndex],
-    ) -> tuple[ChainView, ...] | None:
+    ) -> tuple[PhaseView, ...] | None:
         """These phases as they would stand after the results; None if nobody can tell."""
         machine = self.calls.machine
         submitted = [machine.call("submitPhaseResult", execution_id, *one) for one in certified]
@@ -150,7 +150,7 @@ class StateReader:
             case _:
                 return None
 
-    def _phase_in(self, outcome: dict[str, str]) -> ChainView:
+    def _phase_in(self, outcome: dict[str, str]) -> PhaseView:
         if not int(outcome["status"], 16):
             raise ChainError(Reason.UNKNOWN_EXECUTION)
         (view,) = self.calls.machine.answer("getPhase", as_bytes(outcome["returnData"]))

@@ -70,7 +70,7 @@ async def debug(
     named = one_of(execution, execution_id)
     with working("Asking the chain, aggregators and the bus"):
         wanted = None if named is None else await execution_known(named, network.chain)
-        asked = Asked(wanted, workflow_id, limit, since, is_short=output is not Format.json)
+        asked = AttemptFilter(wanted, workflow_id, limit, since, is_short=output is not Format.json)
         verdicts, looked_back_to = await _analyse(network, asked, files)
     if output is Format.json:
         show(output, "", [as_row(one, network.names) for one in verdicts])
@@ -86,7 +86,7 @@ async def debug(
 
 
 @dataclass(frozen=True, slots=True)
-class Asked:
+class AttemptFilter:
     """The attempts that the options ask for."""
 
     execution: ExecutionId | None
@@ -98,7 +98,7 @@ class Asked:
 
 
 async def _analyse(
-    network: NetworkConfig, asked: Asked, files: Sequence[Path]
+    network: NetworkConfig, asked: AttemptFilter, files: Sequence[Path]
 ) -> tuple[list[Verdict], ChainTime | None]:
     """The verdicts, and how far back the events were read; None: all."""
     execution = asked.execution
@@ -121,7 +121,7 @@ async def _analyse(
 
 
 async def _latest(
-    chain: Chain, log: EventLog, network: NetworkConfig, asked: Asked
+    chain: Chain, log: EventLog, network: NetworkConfig, asked: AttemptFilter
 ) -> tuple[list[AttemptEvents[LoggedEvent]], ChainTime | None]:
     """Attempts of all executions, or of one workflow's. Reads the newest blocks first, until there are enough."""
     which = (

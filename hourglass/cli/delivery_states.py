@@ -77,7 +77,7 @@ class FeedDelivery(DeliveryState):
 
 
 States = dict[int, tuple[DeliveryState, ...]]
-"""By phase, for those that have completed and have a consumer, and for streams with feeds."""
+"""The deliveries of each completed phase that has a consumer, and of each stream with feeds."""
 
 
 async def delivery_states(

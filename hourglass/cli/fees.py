@@ -204,7 +204,7 @@ async def _allowance(vault: FeeVault, who: Address, deliveries: str | None) -> d
 
 async def _find_vault(chain: EvmChain, named: str | None) -> FeeVault:
     """The named vault, or the state machine's. Raises ConfigError(NO_FEE_VAULT) if there is none."""
-    return await FeeVault.of(chain) if named is None else FeeVault(chain, address_of(named))
+    return await FeeVault.require(chain) if named is None else FeeVault(chain, address_of(named))
 
 
 async def _find_paying_vault(chain: EvmChain, named: str | None) -> FeeVault:

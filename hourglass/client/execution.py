@@ -9,7 +9,7 @@ from hourglass.certificate.digests import definition_hash
 from hourglass.chain.calls import CancelExecution, ExecuteWorkflow, Trigger
 from hourglass.chain.client import EvmChain
 from hourglass.chain.fees.vault import FeeVault
-from hourglass.chain.port import ChainView, ExecutionView
+from hourglass.chain.port import ExecutionView, PhaseView
 from hourglass.chain.results import result_of
 from hourglass.chain.tables.operator_sets import require_valid_tables
 from hourglass.chain.transactions.sender import TransactionSender
@@ -146,7 +146,7 @@ class Execution:
             raise ConfigError(Reason.UNKNOWN_NAME, f"The chain has no execution {self}.")
         return None
 
-    async def _phase(self, definition: WorkflowDefinition, index: PhaseIndex) -> ChainView:
+    async def _phase(self, definition: WorkflowDefinition, index: PhaseIndex) -> PhaseView:
         view = await self._connection.confirmed.phase(self.id, index)
         if view is None:
             raise ChainError(Reason.ENDPOINT_REFUSED, f"It knows execution {self} and not its phase {index}.")

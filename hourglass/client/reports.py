@@ -19,7 +19,7 @@ class SignedReport(NamedTuple):
 def signed_report(
     aggregators: Sequence[str], token: str, chain_id: int, arguments: DeliveryArguments
 ) -> SignedReport:
-    """By the first aggregator that has it. Raises ConfigError(CALL_REFUSED) if none does."""
+    """The report from the first aggregator that has it. Raises ConfigError(CALL_REFUSED) if none does."""
     errors = []
     for url in aggregators:
         found = ask_report(url, chain_id, arguments, token)

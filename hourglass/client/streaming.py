@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any, Generic, TypeVar
 from hourglass.bls.signatures import default_backend
 from hourglass.certificate.stream_proofs import StreamProof, StreamSource
 from hourglass.chain.client import EvmChain
-from hourglass.chain.port import ChainView
+from hourglass.chain.port import PhaseView
 from hourglass.client.connection import Connection
 from hourglass.client.execution import index_of
 from hourglass.errors import ConfigError, HourglassError, RefusedError
@@ -38,7 +38,7 @@ RETRY_S = 1.0
 SILENCE_S = 45.0
 """An aggregator that says nothing for so long is gone: it says at least that it has nothing new."""
 MAX_LINE_BYTES = 256 * 1024
-"""Of an aggregator's answer."""
+"""The longest line of an aggregator's answer."""
 DATA = b"data:"
 """Before what an event says."""
 MOST_KNOWN = 64
@@ -72,7 +72,7 @@ class StreamChecks:
     registered: RegisteredWorkflow
     phase_index: PhaseIndex
     payload: bytes
-    _views: dict[tuple[ExecutionId, Attempt], ChainView] = field(default_factory=dict)
+    _views: dict[tuple[ExecutionId, Attempt], PhaseView] = field(default_factory=dict)
 
     async def check(self, proof: StreamProof) -> None:
         """Raises RefusedError(CERTIFICATE_REJECTED) for a value that the operators have not signed, and ChainError."""
@@ -95,7 +95,7 @@ class StreamChecks:
             operator_set,
         )
 
-    async def _view(self, execution: ExecutionId, attempt: Attempt) -> ChainView:
+    async def _view(self, execution: ExecutionId, attempt: Attempt) -> PhaseView:
         """The attempt as the contract has pinned it: nothing in it changes."""
         which = execution, attempt
         if which not in self._views:

@@ -130,7 +130,7 @@ class VerdictText:
         return f"{enough}: {summary(verdict.code)}{self._in_brackets(problem)}"
 
     def _because(self) -> str:
-        """Whose stake is missing, by reason, the most first; or what kept aggregators from asking."""
+        """The missing stake, by reason, the most first; or what kept aggregators from asking."""
         groups = self.verdict.misses_by_code
         if self.verdict.code not in groups and self.verdict.is_aggregators_fault:
             return self._because_of_aggregators()

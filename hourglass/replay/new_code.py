@@ -25,7 +25,7 @@ from hourglass.workflow.trigger_encoding import decode
 from hourglass.workflow.trigger_rules import chain_events
 
 MAX_CHARACTERS = 120
-"""Of a result."""
+"""Characters of a result that are shown."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -18,7 +18,7 @@ from hourglass.certificate.ecdsa import recover_signer
 from hourglass.certificate.phase_certificates import PhaseCertificate
 from hourglass.certificate.slots import ObservationSlot, Slot
 from hourglass.certificate.ticks import CertifiedTick, TickScope, are_signed
-from hourglass.chain.port import ChainView
+from hourglass.chain.port import PhaseView
 from hourglass.errors import RefusedError
 from hourglass.replay.attempts import RecordedAttempt
 from hourglass.replay.past_chain import PastChain, whole_payload_of
@@ -193,7 +193,7 @@ def _decided_at(attempt: RecordedAttempt, tick: Tick) -> ChainTime:
 def _evidence(attempt: RecordedAttempt, workflow: RegisteredWorkflow, as_of: ChainTime) -> Evidence:
     """What an agent read from the chain while the attempt was open."""
     terms, started = attempt.terms, attempt.terms.started
-    view = ChainView(
+    view = PhaseView(
         as_of=as_of,
         execution_status=ExecutionStatus.RUNNING,
         workflow_id=workflow.workflow_id,

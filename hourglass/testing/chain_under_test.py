@@ -22,7 +22,7 @@ from hourglass.chain.config import ChainConfig
 from hourglass.chain.memory.chain import MemoryChain
 from hourglass.chain.memory.ledger import Ledger
 from hourglass.chain.memory.rules import MachineSettings
-from hourglass.chain.port import Chain, ChainView
+from hourglass.chain.port import Chain, PhaseView
 from hourglass.chain.registration import register
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.testing.deployment import (
@@ -147,7 +147,7 @@ class ChainUnderTest:
         table = await self.chain.operator_table(view.operator_set, view.reference_timestamp)
         return certified(self.chain, execution, phase, result, view, table, signers, round)
 
-    async def view(self, execution: ExecutionId, phase: PhaseIndex) -> ChainView:
+    async def view(self, execution: ExecutionId, phase: PhaseIndex) -> PhaseView:
         """The phase's state, which must exist."""
         found = await self.chain.phase(execution, phase)
         assert found is not None
@@ -159,7 +159,7 @@ def certified(
     execution: ExecutionId,
     phase: PhaseIndex,
     result: bytes,
-    view: ChainView,
+    view: PhaseView,
     table: AnyTable,
     signers: Sequence[int] | None = None,
     round: Round = ROUND_0,

@@ -1,4 +1,4 @@
-"""Whose turn it is. Both sides compute it alone, so nobody is elected and nobody is asked."""
+"""The order of aggregators. Both sides compute it alone, so nobody is elected and nobody is asked."""
 
 from collections.abc import Sequence
 

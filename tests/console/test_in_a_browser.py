@@ -232,7 +232,7 @@ async def test_results_that_compete_stand_side_by_side(shown: Scene, visit: Open
 async def test_operators_are_told_by_what_they_did(shown: Scene, visit: Open) -> None:
     for _ in range(2):
         await shown.completed(b"ETH/USD")
-    shown.network.aggregator_nodes[0].accusations.take(equivocation())
+    shown.network.aggregator_nodes[0].accusations.keep(equivocation())
     page = await visit(shown.url + "operators")
     worst = page.locator(".operators tbody tr").first
     await expect(worst).to_contain_text("operator-5")

@@ -22,7 +22,7 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
 from hourglass.chain.config import ChainConfig
 from hourglass.chain.endpoints.rpc import RpcRefusedError
-from hourglass.chain.port import ChainView
+from hourglass.chain.port import PhaseView
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.testing.anvil import Anvil
 from hourglass.testing.chain_under_test import phase
@@ -59,7 +59,7 @@ class Open:
     machine: Address
     verifier: Address
     execution: ExecutionId
-    phases: tuple[ChainView, ...]
+    phases: tuple[PhaseView, ...]
 
     def case(self, index: int, table: OperatorTable, signers: tuple[int, ...]) -> Case:
         """A certificate of this phase's result."""

@@ -17,7 +17,7 @@ from hourglass.certificate.certification import AnyTable
 from hourglass.chain import watcher
 from hourglass.chain.calls import Call, CheckPhaseTimeout
 from hourglass.chain.memory.chain import MemoryChain
-from hourglass.chain.port import Block, ChainView, LoggedEvent
+from hourglass.chain.port import Block, LoggedEvent, PhaseView
 from hourglass.chain.transactions.nonces import NonceTracker
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
@@ -299,7 +299,7 @@ async def test_an_aggregator_that_is_listed_in_another_s_place_takes_up_what_is_
         async def aggregators(_: MemoryChain) -> tuple[Address, ...]:
             return tuple(listed)
 
-        async def phase(chain: MemoryChain, *which: Any) -> ChainView | None:
+        async def phase(chain: MemoryChain, *which: Any) -> PhaseView | None:
             view = await honest_phase(chain, *which)
             return None if view is None else replace(view, aggregators=tuple(listed))
 

@@ -49,7 +49,7 @@ from hourglass.chain.calls import (
     SubmitPhaseResult,
     Trigger,
 )
-from hourglass.chain.port import ChainView
+from hourglass.chain.port import PhaseView
 from hourglass.testing.chain_under_test import (
     STRANGER,
     certified,
@@ -82,7 +82,7 @@ from hourglass.workflow.trigger_encoding import decode, encode_log
 
 T = TypeVar("T")
 Work = Submit | Pull | TimeOut
-Target = tuple[ExecutionId, PhaseIndex, ChainView | None]
+Target = tuple[ExecutionId, PhaseIndex, PhaseView | None]
 NOBODYS_RUN = ExecutionId(NOBODYS)
 RECENT = 3
 """So many executions are compared after each action, all of them at the end."""
@@ -217,7 +217,7 @@ class Story:
                     assert found is not None
                     self.executions.append((execution_id, len(found.definition.phases)))
 
-    def _gap(self, when: When, execution: ExecutionId, view: ChainView | None) -> int:
+    def _gap(self, when: When, execution: ExecutionId, view: PhaseView | None) -> int:
         left = view.deadline - self.pair.now if view is not None else 0
         span = self.pair.ledger.newest.state.spans.get(execution)
         end = (span.deadline or self.pair.now) - self.pair.now if span is not None else 0
@@ -233,7 +233,7 @@ class Story:
             case _:
                 return 1
 
-    def _data(self, data: Data, execution: ExecutionId, index: PhaseIndex, view: ChainView | None) -> bytes:
+    def _data(self, data: Data, execution: ExecutionId, index: PhaseIndex, view: PhaseView | None) -> bytes:
         attempt = view.attempt if view is not None else Attempt(1)
         match data:
             case Data.FITTING if view is not None:
@@ -280,7 +280,7 @@ class Story:
         return abi.encode(["bytes[]"], [tuple(signatures[who] for who in sorted(signatures))])
 
     async def _submission(
-        self, action: Submit, execution: ExecutionId, index: PhaseIndex, view: ChainView | None
+        self, action: Submit, execution: ExecutionId, index: PhaseIndex, view: PhaseView | None
     ) -> SubmitPhaseResult:
         result = _result(action.result)
         if view is None:
@@ -303,14 +303,14 @@ class Story:
             return replace(call, certificate=nobody)
         return call
 
-    async def _any_view(self) -> ChainView:
+    async def _any_view(self) -> PhaseView:
         """Of a phase that is there: to make a certificate with, for one that is not."""
         execution, _ = self.executions[0]
         view = await self.pair.twin.phase(execution, PhaseIndex(0))
         assert view is not None
         return view
 
-    def _table(self, view: ChainView, newest: bool) -> OperatorTable:
+    def _table(self, view: PhaseView, newest: bool) -> OperatorTable:
         """The one that the phase has pinned; else, or if it pinned none, the set's newest."""
         state = self.pair.ledger.newest.state
         pinned = state.table(view.operator_set, view.reference_timestamp)

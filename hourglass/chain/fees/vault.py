@@ -105,7 +105,7 @@ class FeeVault:
         return None if address == ZERO_ADDRESS else cls(chain, address)
 
     @classmethod
-    async def of(cls, chain: EvmChain) -> "FeeVault":
+    async def require(cls, chain: EvmChain) -> "FeeVault":
         """The state machine's vault. Raises ConfigError(NO_FEE_VAULT) if there is none."""
         found = await cls.find(chain)
         if found is None:

@@ -19,7 +19,7 @@ from hourglass.chain.memory.logs import raw_delivery_log, raw_log
 from hourglass.chain.memory.report_rules import REPORTS, answer_of
 from hourglass.chain.memory.rules import AttemptStart
 from hourglass.chain.memory.schedule_state import Events
-from hourglass.chain.port import Block, ChainLog, ChainView, ExecutionView, LoggedEvent
+from hourglass.chain.port import Block, ChainLog, ExecutionView, LoggedEvent, PhaseView
 from hourglass.chain.transactions.plan import TransactionPlan
 from hourglass.chain.transactions.storage_costs import USUAL_SLOT
 from hourglass.errors import ChainError, RevertedError
@@ -168,7 +168,7 @@ class MemoryChain:
             resolved=frozenset(filter(found.is_resolved, map(PhaseIndex, range(phases)))),
         )
 
-    async def phase(self, execution_id: ExecutionId, phase_index: PhaseIndex) -> ChainView | None:
+    async def phase(self, execution_id: ExecutionId, phase_index: PhaseIndex) -> PhaseView | None:
         """None for an unknown execution or phase."""
         await self.before("phase")
         seen = self._seen
@@ -185,7 +185,7 @@ class MemoryChain:
         execution_id: ExecutionId,
         certified: Sequence[PhaseCertificate],
         indices: Sequence[PhaseIndex],
-    ) -> tuple[ChainView, ...] | None:
+    ) -> tuple[PhaseView, ...] | None:
         """These phases as they would stand after the results."""
         await self.before("phases_after")
         if not self.ledger.takes_batches:
@@ -363,7 +363,7 @@ class MemoryChain:
 
 def _view(
     seen: Mined, execution: ExecutionState, workflow: RegisteredWorkflow, index: PhaseIndex
-) -> ChainView:
+) -> PhaseView:
     """`getPhase`: zeros for everything that has not happened."""
     definition, phase = workflow.definition.phases[index], execution.phase(index)
     started, completed = phase.started, phase.completed
@@ -377,7 +377,7 @@ def _view(
     stored = completed is not None and len(completed.result) <= (
         WORD_BYTES if hash_only else MAX_STORED_RESULT_BYTES
     )
-    return ChainView(
+    return PhaseView(
         as_of=seen.header.timestamp,
         execution_status=execution.status,
         workflow_id=execution.workflow_id,

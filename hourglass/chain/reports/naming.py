@@ -63,7 +63,7 @@ async def name_remote_consumers(
 
 
 def _settled(consumer: Consumer, home: ChainId) -> Consumer:
-    """With the usual confirmations on this chain, if the author names none."""
+    """The consumer with the usual confirmations on this chain, if the author names none."""
     if consumer.confirmations is not None:
         return consumer
     return replace(consumer, confirmations=0 if home == LOCAL_CHAIN else USUAL_CONFIRMATIONS)

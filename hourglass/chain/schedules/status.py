@@ -11,7 +11,7 @@ from hourglass.chain.schedules.port import Overview, Run
 from hourglass.reasons import Reason
 
 PATIENCE_S = 120
-"""By then one of the aggregators has had its turn."""
+"""One of the aggregators has had its turn by then."""
 WARN_S = 3 * 86_400
 """Warn if a deposit lasts no longer than this."""
 DIGITS = 4

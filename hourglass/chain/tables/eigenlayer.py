@@ -222,7 +222,7 @@ async def _reference_block(updater: _View, timestamp: ReferenceTimestamp, where:
 
 
 def open_tables(config: EigenLayerConfig, chain_id: ChainId, ask_core: AskAt) -> EigenLayerTables:
-    """With the configured contracts, or the known ones of `chain_id`, the chain where stake lives.
+    """The tables of the configured contracts, or of the known ones of `chain_id`, the chain where stake lives.
 
     Raises ConfigError(INVALID_CONFIG) if they are unknown.
     """

@@ -6,7 +6,7 @@ So the code that requests, works, signs and tallies phases also handles tasks. O
 
 from hourglass.certificate.digests import inputs_hash
 from hourglass.certificate.slots import ObservationSlot, task_slot
-from hourglass.chain.port import ChainView
+from hourglass.chain.port import PhaseView
 from hourglass.chain.tasks.values import TaskCreated, TaskStatus, TaskView
 from hourglass.keccak import keccak
 from hourglass.workflow.definition import PhaseDefinition
@@ -77,10 +77,10 @@ def task_phase(
     )
 
 
-def view_of(task: TaskView) -> ChainView:
+def view_of(task: TaskView) -> PhaseView:
     """The task's state as an agent judges a request by it. Tasks have no proposals, so it lists no aggregators."""
     execution_status, status = _STATUS[task.status]
-    return ChainView(
+    return PhaseView(
         as_of=task.as_of,
         execution_status=execution_status,
         workflow_id=NO_WORKFLOW,

@@ -114,12 +114,12 @@ async def _scrape(network: LocalNetwork) -> None:
 async def _collector() -> AsyncIterator[str]:
     """Takes traces and forgets them."""
 
-    async def take(request: web.Request) -> web.Response:
+    async def accept(request: web.Request) -> web.Response:
         await request.read()
         return web.Response()
 
     application = web.Application()
-    application.router.add_post("/v1/traces", take)
+    application.router.add_post("/v1/traces", accept)
     runner = web.AppRunner(application, access_log=None)
     await runner.setup()
     try:

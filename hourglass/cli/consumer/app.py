@@ -77,7 +77,7 @@ async def _read(address: Address, chain: EvmChain) -> dict[str, Any]:
 
 
 async def _believed(address: Address, remote: EvmRemoteDeliveries) -> dict[str, str]:
-    """Whose signatures have the contract act; nothing for one that no `deliveries` calls, as a stream's feed."""
+    """The stake that has the contract act; nothing for one that no `deliveries` calls, as a stream's feed."""
     caller = await _answer(remote.chain, FEED, address, "deliveries")
     if caller is None:
         return {}

@@ -42,7 +42,7 @@ async def load_pricer(
     Amounts are in the fee vault's currency: ether, or its token.
     """
     payer = await context.payer()
-    vault = await FeeVault.of(payer.chain)
+    vault = await FeeVault.require(payer.chain)
     schedule, contract = await vault.schedule(), load_contract("LoadPricer")
     currency = await currency_of(payer.chain, schedule.token)
     lowest, highest = currency.parsed(floor, "--floor"), currency.parsed(ceiling, "--ceiling")

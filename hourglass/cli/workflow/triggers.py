@@ -15,7 +15,7 @@ from hourglass.certificate.slots import Slot
 from hourglass.chain.calls import CancelExecution, Trigger
 from hourglass.chain.client import EvmChain
 from hourglass.chain.endpoints.block_ranges import in_ranges
-from hourglass.chain.port import ChainView
+from hourglass.chain.port import PhaseView
 from hourglass.cli.arguments import data_of, executed_workflow, phase_of
 from hourglass.cli.context import Context
 from hourglass.cli.covered_start import cancelling_covered
@@ -59,7 +59,7 @@ class _Target:
     execution_id: ExecutionId
     phase_index: PhaseIndex
     definition: PhaseDefinition
-    view: ChainView
+    view: PhaseView
 
 
 async def trigger_phase(

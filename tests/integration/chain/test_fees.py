@@ -58,13 +58,13 @@ async def executed(world: ChainUnderTest, value_wei: int = FEE) -> ExecutionId:
 async def test_without_a_vault_there_is_none_and_whoever_needs_one_is_told(world: ChainUnderTest) -> None:
     assert await FeeVault.find(evm(world)) is None
     with pytest.raises(ConfigError) as caught:
-        await FeeVault.of(evm(world))
+        await FeeVault.require(evm(world))
     assert caught.value.reason is Reason.NO_FEE_VAULT
     assert "has no fee vault" in str(caught.value)
 
 
 async def test_prices_are_read_as_they_were_set(world: ChainUnderTest, vault: FeeVault) -> None:
-    assert await FeeVault.of(evm(world)) == vault
+    assert await FeeVault.require(evm(world)) == vault
     assert await vault.schedule() == PRICES
     quoted = await vault.quote(await registered(world), world.admin.address, b"payload", 2)
     assert quoted == Price(None, FEE)

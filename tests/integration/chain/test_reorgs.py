@@ -184,7 +184,7 @@ async def test_a_workflow_that_is_registered_anew_with_other_phases_after_a_reor
     async with chain(shared_chain) as net:
         source = PhaseSource(net.client, Turns(STRANGER.address), net.follower.history)
         workflow = await _registered(net, before)
-        assert await source.definitions.of([workflow], TIMEOUT_S) == {workflow: before}
+        assert await source.definitions.look_up([workflow], TIMEOUT_S) == {workflow: before}
         await net.anvil.reorg(1)
         assert await _registered(net, now) == workflow
         started = await _anew(net).send(ExecuteWorkflow(workflow, b""))
@@ -196,7 +196,7 @@ async def test_a_workflow_that_is_registered_anew_with_other_phases_after_a_reor
         known = await net.client.workflow(workflow)
         assert known is not None
         assert known.definition == now
-        assert await source.definitions.of([workflow], TIMEOUT_S) == {workflow: now}, (
+        assert await source.definitions.look_up([workflow], TIMEOUT_S) == {workflow: now}, (
             "the console shows it, too"
         )
 

@@ -19,7 +19,7 @@ from hourglass.bls.signatures import sign
 from hourglass.certificate.certificates import certify
 from hourglass.certificate.digests import certificate_digest, workflow_id
 from hourglass.certificate.stream_proofs import StreamProof, StreamSource
-from hourglass.chain.port import ChainView, ExecutionView
+from hourglass.chain.port import ExecutionView, PhaseView
 from hourglass.client.connection import Connection
 from hourglass.client.streaming import proofs
 from hourglass.errors import ConfigError
@@ -78,7 +78,7 @@ class OneExecution:
     async def workflow(self, _: object) -> RegisteredWorkflow:
         return WORKFLOW
 
-    async def phase(self, execution_id: ExecutionId, _: object) -> ChainView | None:
+    async def phase(self, execution_id: ExecutionId, _: object) -> PhaseView | None:
         return samples.view(PhaseType.CONTINUOUS) if execution_id == EXECUTION else None
 
     async def operator_table(self, *_: object) -> Any:
@@ -112,7 +112,7 @@ async def telling(*told: StreamProof) -> AsyncIterator[tuple[Streams, str]]:
     """An aggregator that has certified these values, and its URL."""
     streams = Streams(OneExecution(), number_of)  # type: ignore[arg-type]
     for one in told:
-        await streams.take(*decided(one))
+        await streams.publish(*decided(one))
     routes = [web.get(path, answer, allow_head=False) for path, answer in stream_routes(streams)]
     async with listening(*routes) as url:
         yield streams, url

@@ -19,7 +19,7 @@ from agent.performers.port import Work
 from hourglass.certificate.digests import approval_digest
 from hourglass.certificate.ecdsa import sign_digest
 from hourglass.chain.codec import load_contract
-from hourglass.chain.port import Block, Chain, ChainLog, ChainView
+from hourglass.chain.port import Block, Chain, ChainLog, PhaseView
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import (
@@ -71,12 +71,12 @@ class Logs:
     """A chain of which only its logs and phases are asked, and for which logs it was."""
 
     found: Sequence[ChainLog] = ()
-    phases: Mapping[PhaseIndex, ChainView] = field(default_factory=dict)
+    phases: Mapping[PhaseIndex, PhaseView] = field(default_factory=dict)
     options: PhaseOptions = field(default_factory=PhaseOptions)
     """Of every phase."""
     asked: list[Any] = field(default_factory=list)
 
-    async def phase(self, _: object, index: PhaseIndex) -> ChainView | None:
+    async def phase(self, _: object, index: PhaseIndex) -> PhaseView | None:
         return self.phases.get(index)
 
     async def workflow(self, _: object) -> Any:

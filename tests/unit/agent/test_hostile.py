@@ -27,7 +27,7 @@ from agent.slot_reader import LAG_S
 from hourglass.certificate.slots import Slot
 from hourglass.certificate.ticks import CertifiedTick
 from hourglass.chain.calls import Account
-from hourglass.chain.port import ChainView
+from hourglass.chain.port import PhaseView
 from hourglass.errors import SignerError
 from hourglass.reasons import Reason
 from hourglass.workflow.aggregator_order import proposer
@@ -108,7 +108,7 @@ class Endpoint:
     def clock(self) -> float:
         return 0.0
 
-    async def phase(self, *_: Any) -> ChainView:
+    async def phase(self, *_: Any) -> PhaseView:
         return evidence(samples.STARTED_AT + 2 * samples.INTERVAL_S).view
 
     async def operator_table(self, *_: Any) -> Any:

@@ -80,7 +80,7 @@ class Scene:
         signer = ReportSigner(me, self, self)  # type: ignore[arg-type]
         async with asyncio.TaskGroup() as group:
             for one in requests:
-                signer.take(one, group)
+                signer.answer(one, group)
 
 
 async def test_the_contracts_word_is_signed_as_it_stands() -> None:

@@ -9,7 +9,7 @@ import samples
 
 from agent.checks import Identity, check_depth
 from agent.slot_reader import SHARED_S, SlotReader
-from hourglass.chain.port import ChainView
+from hourglass.chain.port import PhaseView
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.definition import PhaseDefinition, PhaseOptions, TriggerMode
 from hourglass.workflow.identifiers import BlockNumber, InputsHash, Tick
@@ -23,14 +23,14 @@ TRIGGERED = samples.phase(PhaseType.CONDITIONAL, options=PhaseOptions(trigger_mo
 class Endpoint:
     """Of a chain with one phase, which its source has triggered long after it began to wait."""
 
-    view: ChainView
+    view: PhaseView
     definition: PhaseDefinition = TRIGGERED
     reads: int = 0
 
     def clock(self) -> float:
         return float(self.view.as_of)
 
-    async def phase(self, *_: object) -> ChainView:
+    async def phase(self, *_: object) -> PhaseView:
         self.reads += 1
         return self.view
 

@@ -14,7 +14,7 @@ from aggregator.sources.port import OpenWork, WorkSource
 from aggregator.sources.tasks import TaskSource
 from aggregator.turns import Turns, insist
 from hourglass.certificate.operator_table import CurveType
-from hourglass.chain.port import Block, ChainView
+from hourglass.chain.port import Block, PhaseView
 from hourglass.chain.tasks.mailbox import EvmTaskMailbox
 from hourglass.chain.tasks.values import TaskStatus
 from hourglass.errors import ChainError
@@ -70,7 +70,7 @@ class Rationed:
     async def operator_table(self, *_: object) -> Any:
         return samples.TABLE
 
-    async def phase(self, *_: object) -> ChainView:
+    async def phase(self, *_: object) -> PhaseView:
         await self._request()
         return samples.view()
 

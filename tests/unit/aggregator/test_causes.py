@@ -106,7 +106,7 @@ class Scene:
 
 def cause_of(scene: Any, call: Call = CLOSING) -> Cause:
     async def main() -> Cause:
-        return await Causes(PhaseSource(scene, Turns(AGGREGATOR)), scene).of(call)
+        return await Causes(PhaseSource(scene, Turns(AGGREGATOR)), scene).cause_of(call)
 
     return run_simulated(main, 0)
 
@@ -158,7 +158,7 @@ def test_a_start_is_its_schedule_s() -> None:
         causes = Causes(PhaseSource(scene, Turns(AGGREGATOR)), scene, known)
         starts = [StartOccurrence(schedule, b"") for schedule in (*OWNERS, NAMES_ITS_OWNER, STRANGER)]
         unpaid = StartOccurrence(STRANGERS_SCHEDULE, b"", is_paid=False)
-        return [await causes.of(start) for start in (*starts, unpaid)]
+        return [await causes.cause_of(start) for start in (*starts, unpaid)]
 
     strangers = [Cause.PAYING_STRANGER] * 3 + [Cause.STRANGER]
     assert run_simulated(main, 0) == [Cause.CREATOR, Cause.CREATOR, *strangers]
@@ -174,7 +174,7 @@ def test_a_creator_s_own_executions_take_no_request_and_a_stranger_s_one_look_fo
             causes = Causes(source, scene)
             causes.expect(EXECUTION)
             for phase in range(5):
-                await causes.of(CheckPhaseTimeout(EXECUTION, PhaseIndex(phase)))
+                await causes.cause_of(CheckPhaseTimeout(EXECUTION, PhaseIndex(phase)))
             assert scene.asked == ["workflow"] + ["execution"] * (initiator == STRANGER)
 
     run_simulated(main, 0)
@@ -186,10 +186,10 @@ def test_a_chain_that_does_not_say_holds_nothing_up_and_is_asked_again(trouble: 
         scene: Any = Scene(CREATOR, **trouble)
         causes = Causes(PhaseSource(scene, Turns(AGGREGATOR)), scene)
         async with asyncio.timeout(2.0):
-            assert await causes.of(CLOSING) is Cause.STRANGER
+            assert await causes.cause_of(CLOSING) is Cause.STRANGER
         scene.is_down = False
         await asyncio.sleep(120.0)
-        assert await causes.of(CLOSING) is Cause.CREATOR
+        assert await causes.cause_of(CLOSING) is Cause.CREATOR
 
     run_simulated(main, 0)
 

@@ -29,49 +29,52 @@ def due(*occurrences: Occurrence, looks: int = 0, may_restart: bool = False) -> 
 
 def test_an_old_event_is_kept_until_no_reorg_can_take_its_start_back() -> None:
     starts, old = DueStarts(), event(FIRST, 50)
-    starts.of[FIRST] = due(old, looks=2)
+    starts.by_schedule[FIRST] = due(old, looks=2)
     starts.take_events(waiting(), BlockNumber(100), happened(400), 0.0)
-    assert list(starts.of[FIRST]) == [old]
-    starts.of[FIRST][old].progress.looks = 3
-    starts.of[FIRST][old].may_restart = True
+    assert list(starts.by_schedule[FIRST]) == [old]
+    starts.by_schedule[FIRST][old].progress.looks = 3
+    starts.by_schedule[FIRST][old].may_restart = True
     starts.take_events(waiting(), BlockNumber(100), happened(400), 0.0)
-    assert list(starts.of[FIRST]) == [old], "its execution may fail"
-    starts.of[FIRST][old].may_restart = False
+    assert list(starts.by_schedule[FIRST]) == [old], "its execution may fail"
+    starts.by_schedule[FIRST][old].may_restart = False
     starts.take_events(waiting(), BlockNumber(100), happened(400), 0.0)
-    assert starts.of == {}
+    assert starts.by_schedule == {}
 
 
 def test_an_event_that_a_reorg_has_taken_back_starts_nothing_any_more() -> None:
     starts = DueStarts()
     old, stands, replaced, unseen = (event(FIRST, block) for block in (50, 300, 301, 400))
-    starts.of[FIRST] = due(old, stands, replaced, unseen)
+    starts.by_schedule[FIRST] = due(old, stands, replaced, unseen)
     starts.take_events(waiting(), BlockNumber(100), happened(356, stands), 0.0)
-    assert list(starts.of[FIRST]) == [old, stands, unseen]
+    assert list(starts.by_schedule[FIRST]) == [old, stands, unseen]
 
 
 def test_events_from_before_a_schedule_was_resumed_start_nothing_any_more() -> None:
     starts, before, after = DueStarts(), event(FIRST, 50), event(FIRST, 70)
-    starts.of[FIRST] = due(before, after)
+    starts.by_schedule[FIRST] = due(before, after)
     starts.take_events(waiting(since=60), BlockNumber(100), happened(400), 0.0)
-    assert list(starts.of[FIRST]) == [after]
+    assert list(starts.by_schedule[FIRST]) == [after]
 
 
 def test_started_events_that_are_looked_at_again_are_limited() -> None:
     starts = DueStarts()
     many = [event(FIRST, 1, number) for number in range(MOST_FOLLOWED + 5)]
-    starts.of[FIRST] = due(*many, looks=1, may_restart=True)
+    starts.by_schedule[FIRST] = due(*many, looks=1, may_restart=True)
     starts.take_events(waiting(), BlockNumber(100), happened(400), 0.0)
-    assert list(starts.of[FIRST]) == many[5:]
+    assert list(starts.by_schedule[FIRST]) == many[5:]
 
 
 def test_what_is_no_longer_due_is_forgotten_unless_it_is_under_way() -> None:
     starts = DueStarts()
     starts.take_times([FIRST, SECOND], [Occurrence(FIRST, 5), Occurrence(SECOND, 5)], 0.0)
-    (begun,) = starts.of[FIRST].values()
+    (begun,) = starts.by_schedule[FIRST].values()
     begun.progress.is_under_way = True
     starts.take_times([FIRST, SECOND], [Occurrence(SECOND, 10)], 1.0)
-    assert {one.at for one in starts.of[FIRST]} | {one.at for one in starts.of[SECOND]} == {5, 10}
+    assert {one.at for one in starts.by_schedule[FIRST]} | {one.at for one in starts.by_schedule[SECOND]} == {
+        5,
+        10,
+    }
     begun.progress.is_under_way = False
     starts.take_times([FIRST], [], 2.0)
     starts.keep([SECOND])
-    assert list(starts.of) == [SECOND]
+    assert list(starts.by_schedule) == [SECOND]

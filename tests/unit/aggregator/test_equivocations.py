@@ -94,7 +94,7 @@ def test_a_flood_in_somebody_s_name_takes_few_pairings() -> None:
 
 def driver(accusations: Accusations) -> Driver:
     nothing: Any = None
-    edges = Edges(nothing, nothing, samples.AGGREGATORS[0], samples.BACKEND, accusations.take)
+    edges = Edges(nothing, nothing, samples.AGGREGATORS[0], samples.BACKEND, accusations.keep)
     return Driver(session(), edges, StepTimes())
 
 
@@ -112,7 +112,7 @@ def test_only_what_holds_is_kept() -> None:
 def test_evidence_is_written_once_and_whole(tmp_path: Path) -> None:
     accusations = Accusations(tmp_path / "evidence")
     for _ in range(3):
-        accusations.take(equivocation())
+        accusations.keep(equivocation())
     (file,) = (tmp_path / "evidence").iterdir()
     assert decode_evidence(file.read_bytes()) == equivocation()
     assert json.loads(file.read_bytes())["operator"] == str(samples.OPERATORS[0])
@@ -121,7 +121,7 @@ def test_evidence_is_written_once_and_whole(tmp_path: Path) -> None:
 def test_a_folder_that_takes_nothing_costs_the_file_and_not_the_evidence(tmp_path: Path) -> None:
     (tmp_path / "evidence").write_text("in the way")
     accusations = Accusations(tmp_path / "evidence")
-    accusations.take(equivocation())
+    accusations.keep(equivocation())
     assert accusations.found
 
 
@@ -129,7 +129,7 @@ def test_so_many_are_kept_and_no_more() -> None:
     accusations = Accusations()
     one = equivocation()
     for index in range(MAX_KEPT + 10):
-        accusations.take(replace(one, slot=samples.SLOT.observation_slot.in_round(Round(index))))
+        accusations.keep(replace(one, slot=samples.SLOT.observation_slot.in_round(Round(index))))
     assert len(accusations.found) == MAX_KEPT
 
 
@@ -137,10 +137,10 @@ def test_evidence_that_is_found_while_others_read_it_stops_nobody(monkeypatch: p
     """It is checked, and kept, in a thread of its own."""
     accusations, by = Accusations(), [replace(equivocation(), operator=who) for who in samples.OPERATORS[:3]]
     for known in by[:2]:
-        accusations.take(known)
+        accusations.keep(known)
 
     def encode_and_find(one: Equivocation) -> bytes:
-        accusations.take(by[2])
+        accusations.keep(by[2])
         return encode_evidence(one)
 
     monkeypatch.setattr("aggregator.report.encode_evidence", encode_and_find)
@@ -152,9 +152,9 @@ def test_more_by_an_operator_that_was_found_out_in_a_slot_is_no_news(monkeypatch
     accusations, clock = Accusations(), iter((10.0, 20.0, 30.0))
     monkeypatch.setattr("aggregator.equivocations.time.time", lambda: next(clock))
     for _ in range(2):
-        accusations.take(equivocation())
+        accusations.keep(equivocation())
     assert accusations.found_at == 10
-    accusations.take(replace(equivocation(), operator=samples.OPERATORS[1]))
+    accusations.keep(replace(equivocation(), operator=samples.OPERATORS[1]))
     assert accusations.found_at == 20
 
 
@@ -169,7 +169,7 @@ def test_however_often_somebody_looks_each_piece_is_made_readable_once(
         return encode_evidence(one)
 
     monkeypatch.setattr("aggregator.report.encode_evidence", encode)
-    accusations.take(replace(equivocation(), operator=samples.OPERATORS[4]))
+    accusations.keep(replace(equivocation(), operator=samples.OPERATORS[4]))
     node = NodeReport(cast(Any, SimpleNamespace(accusations=accusations)))
     assert node.evidence() == node.evidence()
     assert len(encoded) == 1

@@ -296,20 +296,20 @@ def test_who_was_missing_in_a_certificate_is_proven_under_its_table_alone() -> N
     known, today = ProvenOperators(), terms()
     timestamp = ReferenceTimestamp(today.started.reference_timestamp + 1)
     tomorrow = replace(today, started=replace(today.started, reference_timestamp=timestamp))
-    known.take(today, decided_by(0, 1, 2, 4))
-    known.take(today, decided_by(0, 1, 2, 3))
-    assert known.of(today) == {samples.OPERATORS[3], samples.OPERATORS[4]}
-    assert known.of(tomorrow) == frozenset()
+    known.note_absent(today, decided_by(0, 1, 2, 4))
+    known.note_absent(today, decided_by(0, 1, 2, 3))
+    assert known.in_table(today) == {samples.OPERATORS[3], samples.OPERATORS[4]}
+    assert known.in_table(tomorrow) == frozenset()
 
 
 def test_what_is_known_of_old_tables_is_forgotten() -> None:
     known, first = ProvenOperators(), terms()
     for later in range(MAX_TABLES + 1):
         timestamp = ReferenceTimestamp(first.started.reference_timestamp + later)
-        known.take(
+        known.note_absent(
             replace(first, started=replace(first.started, reference_timestamp=timestamp)), decided_by(0, 1, 2)
         )
-    assert known.of(first) == frozenset()
+    assert known.in_table(first) == frozenset()
     assert len(known._proven) == MAX_TABLES
 
 
@@ -324,7 +324,7 @@ def asking(fees: Callable[[], Awaitable[FeeQuote]], slot_gas: int = 22_100) -> D
 
     nothing: Any = None
     known = ProvenOperators()
-    known.take(terms(), decided_by(0, 1, 2, 3))
+    known.note_absent(terms(), decided_by(0, 1, 2, 3))
     edges = Edges(nothing, nothing, nothing, samples.BACKEND, costs=RecentRead(costs, 10.0), proven=known)
     return Driver(PhaseSession(terms()), edges, StepTimes())
 

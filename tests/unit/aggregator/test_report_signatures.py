@@ -53,7 +53,7 @@ class Scene:
         assert isinstance(request, ReportRequest)
         self.asked.append(request)
         for one in self.answers(request):
-            if (reason := self.signatures.take(one)) is not None:
+            if (reason := self.signatures.receive(one)) is not None:
                 self.refused.append(reason)
 
     async def certified(self) -> CertifiedReport:
@@ -98,7 +98,7 @@ def test_whoever_sends_bad_signatures_without_end_holds_up_nothing() -> None:
         waiting = asyncio.create_task(scene.certified())
         while not waiting.done():
             for number in (2, 4):
-                scene.signatures.take(signed(number, with_key=0))
+                scene.signatures.receive(signed(number, with_key=0))
             await asyncio.sleep(0.1)
         return await waiting
 
@@ -137,7 +137,7 @@ def test_the_bus_may_be_away_for_a_while() -> None:
         waiting = asyncio.create_task(scene.certified())
         await asyncio.sleep(10.0)
         for number in range(3):
-            scene.signatures.take(signed(number))
+            scene.signatures.receive(signed(number))
         return await waiting
 
     scene = Scene(lambda _: [])
