@@ -64,7 +64,7 @@ from hourglass.workflow.identifiers import (
     Tick,
 )
 from hourglass.workflow.phases import PLANS
-from hourglass.workflow.series import certified_value, is_stream
+from hourglass.workflow.series import certified_value
 from hourglass.workflow.streams import StreamValue
 from messages.types import (
     Attestation,
@@ -423,7 +423,7 @@ class Duty:
         if not isinstance(evidence, Evidence):
             return evidence
         scope = scope_of(self.slot, evidence)
-        keeps_latest = is_stream(evidence.phase)
+        keeps_latest = evidence.phase.is_stream
         if keeps_latest and self._scope == scope and one.tick <= max(self._ticks, default=0):
             return None
         objection = check_tick_certificate(certificate, evidence)

@@ -14,7 +14,6 @@ from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import TriggerMode
 from hourglass.workflow.identifiers import BlockNumber, ChainTime, ExecutionId, InputsHash, Tick
-from hourglass.workflow.series import is_stream
 from hourglass.workflow.tick_clock import TickClock
 
 MAX_EXECUTIONS = 1_024
@@ -103,7 +102,7 @@ class SlotReader:
         if view is None:
             raise ChainError(Reason.UNKNOWN_EXECUTION)
         evidence = await self._evidence(slot, view)
-        if slot.tick and slot.attempt == view.attempt and is_stream(evidence.phase):
+        if slot.tick and slot.attempt == view.attempt and evidence.phase.is_stream:
             now = asyncio.get_running_loop().time()
             self._streams[slot.at_tick(Tick(0))] = evidence, now
             self._streams.move_to_end(slot.at_tick(Tick(0)))

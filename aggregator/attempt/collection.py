@@ -52,7 +52,7 @@ from hourglass.workflow.identifiers import (
     Round,
     StakeWeight,
 )
-from hourglass.workflow.series import TickSchedule, is_stream, tick_schedule_of
+from hourglass.workflow.series import TickSchedule, tick_schedule_of
 from messages.types import Attestation, Observation, Proposal, Refusal, SeriesProposal
 
 USED_ROUND_SHARE = 3
@@ -450,7 +450,7 @@ class Collection:
 
     def _steps_in(self, current: Round, now: float) -> bool:
         """Is it a stream's tick of which nobody has proposed anything in time? Agents take the next round early."""
-        if current or not self.slot.tick or self._proposal is not None or not is_stream(self.terms.phase):
+        if current or not self.slot.tick or self._proposal is not None or not self.terms.phase.is_stream:
             return False
         return (
             len(self.terms.aggregators) > 1

@@ -28,7 +28,6 @@ from hourglass.workflow.identifiers import (
     WorkflowId,
 )
 from hourglass.workflow.phases import PLANS
-from hourglass.workflow.series import is_stream
 
 MAX_ENDED = 10_000
 """Executions that are over and remembered, for the console: a network that runs for months has no end of them."""
@@ -156,7 +155,7 @@ class PhaseSource:
             started, workflow
         )
         is_declined = False
-        if is_stream(phase) and self.is_own_start is not None:
+        if phase.is_stream and self.is_own_start is not None:
             is_declined = not await self.is_own_start(started.execution_id)
         return AttemptTerms(
             is_declined=is_declined,
@@ -245,7 +244,7 @@ class PhaseSource:
 
     async def is_stream(self, workflow_id: WorkflowId, phase_index: PhaseIndex) -> bool:
         """Does this phase keep the latest value? Raises ChainError."""
-        return is_stream((await self.workflow(workflow_id)).definition.phases[phase_index])
+        return (await self.workflow(workflow_id)).definition.phases[phase_index].is_stream
 
     async def _time_of(self, number: BlockNumber) -> ChainTime | None:
         block = await self.chain.block(number)

@@ -385,7 +385,7 @@ components:
               certified:
                 allOf:
                 - $ref: '#/components/schemas/phase_certificates'
-                description: As in a request.
+                description: The certificates that will start the phase, as in a request.
     tick_certificate:
       name: tick_certificate
       title: TickCertificate

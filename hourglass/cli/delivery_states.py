@@ -18,7 +18,6 @@ from hourglass.records.event_log import EventLog
 from hourglass.workflow.events import PhaseCompleted
 from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId, PhaseIndex, WorkflowId
-from hourglass.workflow.series import is_stream
 
 DECLINED = "the consumer does not need it"
 UNTRUSTED = "the workflow's creator does not trust the account that started it"
@@ -94,7 +93,7 @@ async def delivery_states(
     done = {
         one.event.phase_index: one.block
         for one in log.for_executions({execution_id}).events
-        if isinstance(one.event, PhaseCompleted) and not is_stream(phases[one.event.phase_index])
+        if isinstance(one.event, PhaseCompleted) and not phases[one.event.phase_index].is_stream
     }
     workflow, number = log.execution(execution_id).workflow_id, 0
     states: dict[int, DeliveryState] = {}
@@ -113,7 +112,7 @@ async def delivery_states(
         number = number or await deliveries.number_of(execution_id)
         for phase, elsewhere in await _remote_states(chain, network, execution_id, workflow, number, done):
             found[phase] = (*found.get(phase, ()), elsewhere)
-    if any(map(is_stream, phases)) and log.execution(execution_id).status is ExecutionStatus.RUNNING:
+    if any(one.is_stream for one in phases) and log.execution(execution_id).status is ExecutionStatus.RUNNING:
         for phase, feed in await asyncio.to_thread(_feed_deliveries, network, execution_id):
             found[phase] = (*found.get(phase, ()), feed)
     return found

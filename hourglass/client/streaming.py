@@ -26,7 +26,6 @@ from hourglass.workflow.authored_phase import Phase
 from hourglass.workflow.authoring import Workflow
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.identifiers import Attempt, ExecutionId, PhaseIndex
-from hourglass.workflow.series import is_stream
 from hourglass.workflow.streams import Latest
 
 if TYPE_CHECKING:
@@ -169,7 +168,7 @@ async def _reading(connection: Connection, checks: StreamChecks) -> AsyncIterato
     import aiohttp
 
     definition, urls = checks.registered.definition.phases[checks.phase_index], connection.sources.aggregators
-    if not is_stream(definition):
+    if not definition.is_stream:
         detail = f'Phase {definition.name!r} is not a stream: it needs keep="latest".'
         raise ConfigError(Reason.INVALID_CONFIG, detail)
     if not urls:

@@ -15,7 +15,7 @@ from hourglass.workflow.definition import (
 )
 from hourglass.workflow.identifiers import PhaseIndex
 from hourglass.workflow.phases import PLANS
-from hourglass.workflow.series import is_stream, tick_schedule_of
+from hourglass.workflow.series import tick_schedule_of
 from hourglass.workflow.trigger_conditions import Condition
 from hourglass.workflow.trigger_encoding import decode, decode_filtered, encode_filtered
 from hourglass.workflow.trigger_rules import awaited_deliveries, reads_data
@@ -157,7 +157,7 @@ def _check_deliveries(
             )
         for one in whole.stand_ins(index):
             found = whole.phases[one]
-            if is_stream(found):
+            if found.is_stream:
                 raise DefinitionError(
                     f"{waits}, but {found.name!r} is a stream: its feeds get values, not its result."
                 )

@@ -3,7 +3,14 @@
 from dataclasses import dataclass, field, replace
 from enum import IntEnum
 
-from hourglass.workflow.identifiers import Address, BasisPoints, OperatorSetId, PhaseIndex, WorkflowId
+from hourglass.workflow.identifiers import (
+    WORD_BYTES,
+    Address,
+    BasisPoints,
+    OperatorSetId,
+    PhaseIndex,
+    WorkflowId,
+)
 from hourglass.workflow.phases import PhaseType
 
 
@@ -71,6 +78,17 @@ class Consumer:
     128 blocks."""
 
 
+KEEPS_LATEST = "keep=latest "
+"""Stands before the reducer's name in the metadata of a phase that keeps the latest value. The contract does not read
+the name, and sees one update: the result holds one value."""
+
+
+def marks_stream(metadata: bytes) -> bool:
+    """Does a CONTINUOUS phase's metadata say that it keeps the latest value?"""
+    updates, reducer = metadata[WORD_BYTES : 2 * WORD_BYTES], metadata[4 * WORD_BYTES :]
+    return int.from_bytes(updates, "big") == 1 and reducer.startswith(KEEPS_LATEST.encode())
+
+
 @dataclass(frozen=True, slots=True)
 class PhaseDefinition:
     """The contract's `PhaseDefinition` with the same fields in the same order, and its options."""
@@ -93,6 +111,11 @@ class PhaseDefinition:
     machine."""
     remote_consumers: tuple[Consumer, ...] = field(default=(), compare=False)
     """The contracts on other chains that do, one on each. Not compared either: they are stored in Reports."""
+
+    @property
+    def is_stream(self) -> bool:
+        """Whether it is a CONTINUOUS phase that keeps the latest value."""
+        return self.phase_type is PhaseType.CONTINUOUS and marks_stream(self.metadata)
 
 
 @dataclass(frozen=True, slots=True)

@@ -13,10 +13,9 @@ from typing import Any, Generic, TypeVar
 
 from hourglass.workflow import abi
 from hourglass.workflow.abi import WORD
-from hourglass.workflow.definition import MAX_OBSERVATION_BYTES, MAX_RESULT_BYTES, PhaseDefinition
+from hourglass.workflow.definition import KEEPS_LATEST, MAX_OBSERVATION_BYTES, MAX_RESULT_BYTES, marks_stream
 from hourglass.workflow.feed_updates import UpdateRule
 from hourglass.workflow.identifiers import BasisPoints, ChainTime, Tick
-from hourglass.workflow.phases import PLANS
 from hourglass.workflow.reducers import stake_weighted_median
 from hourglass.workflow.streams import END_S, END_SHARE, LARGEST_VALUE, StreamValue, latest_result
 from hourglass.workflow.tick_clock import LEAD_S, TOLERANCE_S
@@ -33,11 +32,8 @@ MAX_STREAM_TICKS = 7 * 24 * 3_600
 
 DEFAULT_REDUCER = stake_weighted_median.name
 """Omitted from the metadata, so that interval and updates alone are complete."""
-KEEPS_LATEST = "keep=latest "
-"""Stands before the reducer's name in the metadata of a phase that keeps the latest value. The contract does not read
-the name, and sees one update: the result holds one value."""
 DELIVERS = re.compile(r"deliver=([0-9]{1,5}),([0-9]{1,6}) ")
-"""Follows it if the stream has a `deliver_when`: basis points, and seconds."""
+"""Follows `KEEPS_LATEST` if the stream has a `deliver_when`: basis points, and seconds."""
 
 
 @dataclass(frozen=True)  # without slots, so that authors may write Series[int](…)
@@ -186,7 +182,7 @@ def decode_continuous(metadata: bytes) -> ContinuousPlan:
         interval_s, updates = abi.decode(["uint256", "uint256"], metadata)
         return ContinuousPlan(interval_s, updates, DEFAULT_REDUCER)
     plan = ContinuousPlan(*abi.decode(["uint256", "uint256", "string"], metadata))
-    if _keeps_latest(metadata):
+    if marks_stream(metadata):
         reducer, rule = plan.reducer.removeprefix(KEEPS_LATEST), None
         if written := DELIVERS.match(reducer):
             reducer, rule = (
@@ -197,16 +193,6 @@ def decode_continuous(metadata: bytes) -> ContinuousPlan:
     if plan.reducer == DEFAULT_REDUCER:
         raise ValueError("it names the default reducer, which must be omitted")
     return plan
-
-
-def is_stream(phase: PhaseDefinition) -> bool:
-    """Is it a CONTINUOUS phase that keeps the latest value?"""
-    return PLANS[phase.phase_type].ticks and _keeps_latest(phase.metadata)
-
-
-def _keeps_latest(metadata: bytes) -> bool:
-    updates, reducer = metadata[WORD : 2 * WORD], metadata[4 * WORD :]
-    return int.from_bytes(updates, "big") == 1 and reducer.startswith(KEEPS_LATEST.encode())
 
 
 @dataclass(frozen=True, slots=True)
@@ -301,7 +287,7 @@ def tick_schedule_of(metadata: bytes, started_at: int, deadline: int) -> TickSch
     Raises ValueError for metadata that the contract would refuse.
     """
     interval_s, updates = abi.decode(["uint256", "uint256"], metadata[: 2 * abi.WORD])
-    if _keeps_latest(metadata):
+    if marks_stream(metadata):
         return TickSchedule(started_at, interval_s, 0, deadline, keeps_latest=True)
     return TickSchedule(started_at, interval_s, updates, deadline)
 

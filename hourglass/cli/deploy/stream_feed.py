@@ -19,7 +19,6 @@ from hourglass.cli.refusals import invalid_config
 from hourglass.keccak import keccak
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.identifiers import PhaseIndex
-from hourglass.workflow.series import is_stream
 
 TABLE_OVERLAP_S = 8 * 86_400
 """EigenLayer brings a new table each week."""
@@ -101,7 +100,7 @@ async def stream_feed(
 
 def stream_in(definition: WorkflowDefinition, named: str | None) -> PhaseIndex:
     """The phase that keeps the latest value. Raises ConfigError if there is none of this name, or more than one."""
-    streams = [PhaseIndex(index) for index, one in enumerate(definition.phases) if is_stream(one)]
+    streams = [PhaseIndex(index) for index, one in enumerate(definition.phases) if one.is_stream]
     if named is not None:
         index = phase_of(definition, named)
         streams = [one for one in streams if one == index]

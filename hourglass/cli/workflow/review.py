@@ -29,7 +29,6 @@ from hourglass.workflow.definition import Consumer, TriggerMode, WorkflowDefinit
 from hourglass.workflow.definition_warnings import Finding, Severity, review
 from hourglass.workflow.drawing.diagram import HASH_ONLY
 from hourglass.workflow.identifiers import Address, PhaseIndex
-from hourglass.workflow.series import is_stream
 from hourglass.workflow_files import load_workflow
 
 MARKS = {"error": "[red]✗[/red]", "warning": "[yellow]![/yellow]", "fine": "[green]✓[/green]"}
@@ -263,7 +262,7 @@ def print_review(report: WorkflowReview) -> None:
         lines = _lines(report.findings, index, names)
         if report.answers is not None:
             lines.append(f"[dim]≈ {report.answers.submission_gas[index]:,} gas to submit its result[/dim]")
-            if is_stream(phase) and (phase.consumer or phase.remote_consumers):
+            if phase.is_stream and (phase.consumer or phase.remote_consumers):
                 lines.append(
                     "[dim]Its feeds get values from aggregators whose `feeds_of` names its creator[/dim]"
                 )
