@@ -47,7 +47,8 @@ def played(story: Story = _nothing) -> tuple[SeedResult, list[int]]:
     async def script(network: SimulatedNetwork) -> None:
         for node in network.nodes:
             node.start()
-        await asyncio.sleep(3 * BLOCK_S)
+        # Just after a block: at the same moment the seed would decide whether `execute` sees the next one.
+        await asyncio.sleep(3 * BLOCK_S + 0.001)
         execution = await network.execute()
         deadline = asyncio.get_running_loop().time() + BLOCK_S
         while not network.witness.signed_ahead and asyncio.get_running_loop().time() < deadline:

@@ -31,6 +31,7 @@ MAY_BE_EMPTY = (
     "hourglass_agent_operator_set_counts",
     "hourglass_agent_bus_certificate_expiry_timestamp_seconds",
     "hourglass_aggregator_bus_certificate_expiry_timestamp_seconds",
+    "hourglass_aggregator_feeds",
     "hourglass_aggregator_remote_deliveries",
     "hourglass_aggregator_remote_delivery_wait_seconds",
 )

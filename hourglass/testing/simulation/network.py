@@ -6,6 +6,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import cache, partial
 from hashlib import sha256, sha384
+from types import SimpleNamespace
 from typing import Any, cast
 
 from agent import node as agent_node
@@ -320,7 +321,9 @@ class SimulatedNetwork:
                     None if self.services is None else MemorySchedules(chain),
                 )
                 if self.second is not None:
-                    there = aggregator_node.OtherChain(self.second, cast("Any", caller or self.second))
+                    send = (caller or self.second).send
+                    sender = SimpleNamespace(chain=self.second, account=submitter, send=send)
+                    there = aggregator_node.OtherChain(self.second, cast("Any", sender))
                     contracts = replace(contracts, reports=MemoryReports(chain), other_chains=(there,))
                 await aggregator_node.run(
                     _aggregator_config(tuple(PACE.items())),
