@@ -61,7 +61,11 @@ class SlotReader:
         evidence = self._streams_read(slot) if follows_tick else None
         if evidence is None:
             evidence = await (self._task(slot) if slot.kind is ContractKind.TASK else self._phase(slot))
-        evidence = replace(evidence, clock=self.tick_clock.now(self.chain.clock(), evidence.view.as_of))
+            clock = self.tick_clock.now(self.chain.clock(), evidence.view.as_of)
+        else:
+            # Another read may have seen a newer block meanwhile.
+            clock = self.tick_clock.now_without_news(self.chain.clock())
+        evidence = replace(evidence, clock=clock)
         return replace(evidence, known_s=self._known_s(slot, evidence))
 
     async def read_ahead(

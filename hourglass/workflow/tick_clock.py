@@ -37,3 +37,7 @@ class TickClock:
         if newest != self._newest:
             self._newest, self._known_since = newest, clock
         return tick_time(clock, newest, clock - self._known_since)
+
+    def now_without_news(self, clock: float) -> float:
+        """The same, by the block that it was told of last."""
+        return self.now(clock, self._newest)

@@ -78,3 +78,12 @@ def test_the_steps_of_a_stream_s_tick_share_one_read_for_a_second() -> None:
 
     assert run_simulated(lambda: reads_for(samples.streaming()), 0) == [1, 1, 1, 2, 3]
     assert run_simulated(lambda: reads_for(samples.continuous()), 0) == [1, 2, 3, 4, 5]
+
+
+async def test_a_shared_read_does_not_set_the_time_of_ticks_back() -> None:
+    chain = Endpoint(samples.view(PhaseType.CONTINUOUS), samples.streaming())
+    reader, tick = SlotReader(cast("Any", chain), None), samples.OBSERVATION_SLOT.at_tick(Tick(1))
+    await reader.read(tick)
+    chain.view = replace(chain.view, as_of=chain.view.as_of + 100)
+    await reader.read(samples.OBSERVATION_SLOT)
+    assert (await reader.read(tick, follows_tick=True)).tick_time == chain.view.as_of
