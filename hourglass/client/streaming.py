@@ -26,7 +26,7 @@ from hourglass.workflow.authored_phase import Phase
 from hourglass.workflow.authoring import Workflow
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.identifiers import Attempt, ExecutionId, PhaseIndex
-from hourglass.workflow.streams import Latest
+from hourglass.workflow.streams import MAX_STREAM_PAYLOAD_BYTES, Latest
 
 if TYPE_CHECKING:
     from aiohttp import ClientSession
@@ -170,6 +170,11 @@ async def _reading(connection: Connection, checks: StreamChecks) -> AsyncIterato
     definition, urls = checks.registered.definition.phases[checks.phase_index], connection.sources.aggregators
     if not definition.is_stream:
         detail = f'Phase {definition.name!r} is not a stream: it needs keep="latest".'
+        raise ConfigError(Reason.INVALID_CONFIG, detail)
+    if len(checks.payload) > MAX_STREAM_PAYLOAD_BYTES:
+        detail = (
+            f"A stream's payload has up to {MAX_STREAM_PAYLOAD_BYTES:,} bytes, not {len(checks.payload):,}."
+        )
         raise ConfigError(Reason.INVALID_CONFIG, detail)
     if not urls:
         raise ConfigError(Reason.INVALID_CONFIG, "Values come from an aggregator: name one in `aggregators`.")

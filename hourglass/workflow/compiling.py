@@ -1,6 +1,7 @@
 """Turns an author's phases into the definition for the contract."""
 
 from collections.abc import Mapping, Sequence
+from fractions import Fraction
 from typing import Any
 
 from hourglass.errors import DefinitionError
@@ -15,7 +16,8 @@ from hourglass.workflow.definition import (
 )
 from hourglass.workflow.identifiers import PhaseIndex
 from hourglass.workflow.phases import PLANS
-from hourglass.workflow.series import tick_schedule_of
+from hourglass.workflow.series import decode_continuous, tick_schedule_of
+from hourglass.workflow.streams import MAX_VALUES_PER_S
 from hourglass.workflow.trigger_conditions import Condition
 from hourglass.workflow.trigger_encoding import decode, decode_filtered, encode_filtered
 from hourglass.workflow.trigger_rules import awaited_deliveries, reads_data
@@ -33,6 +35,7 @@ def compile_workflow(name: str, timeout_s: int, phases: Sequence[Phase[Any]]) ->
     compiled = tuple(_compiled(phase, phases, index_of) for phase in phases)
     definition = WorkflowDefinition(name, compiled, timeout_s)
     validate(definition)
+    _check_values_per_second(definition)
     for phase, one in zip(phases, compiled, strict=True):
         if one.trigger_condition:
             _check_condition(phase, decode(one.trigger_condition, one.dependencies), definition)
@@ -183,6 +186,16 @@ def _check_room(phase: Phase[Any], compiled: PhaseDefinition) -> None:
         raise DefinitionError(
             f"phase {phase.name!r}: with {schedule.ticks} ticks each value has {schedule.largest_value} bytes, "
             "too few for a list: use fewer ticks, or return an int."
+        )
+
+
+def _check_values_per_second(definition: WorkflowDefinition) -> None:
+    streams = (decode_continuous(one.metadata) for one in definition.phases if one.is_stream)
+    per_s = sum(Fraction(1, one.interval_s) for one in streams)
+    if per_s > MAX_VALUES_PER_S:
+        raise DefinitionError(
+            f"its streams have {float(per_s):g} values a second, and {MAX_VALUES_PER_S} are allowed: give them a "
+            "longer `interval`, or have one stream return a list."
         )
 
 

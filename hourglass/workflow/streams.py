@@ -26,6 +26,10 @@ LARGEST_VALUE = MAX_OBSERVATION_BYTES - HEADER_BYTES
 END_S, END_SHARE = 60, 4
 """No tick is due so shortly before the deadline, or in the last of so many parts of a short phase: the result has to be
 mined in time."""
+MAX_VALUES_PER_S = 50
+"""The most that all streams of one workflow may have together: as many as `hourglass bench stream` serves."""
+MAX_STREAM_PAYLOAD_BYTES = 4_000
+"""Readers name the payload in a URL, in hexadecimal, and servers take request lines of 8,190 bytes."""
 KEPT_TICKS = 8
 """Ticks of a stream that an aggregator remembers and, after a restart, asks for."""
 

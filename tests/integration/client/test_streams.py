@@ -135,11 +135,13 @@ def forged() -> bytes:
     return json.dumps({"proof": "0x" + later.encode().hex()}).encode()
 
 
-async def followed(*urls: str, count: int = 1, phase: Any = None) -> list[StreamProof]:
+async def followed(
+    *urls: str, count: int = 1, phase: Any = None, payload: bytes = PAYLOAD
+) -> list[StreamProof]:
     connection = Connection(OneExecution(), None, 0.1, sources=Sources(urls))  # type: ignore[arg-type]
     workflow = WORKFLOW if phase is None else replace(WORKFLOW, definition=WorkflowDefinition("t", (phase,)))
     seen = []
-    async with aclosing(proofs(connection, workflow, PHASE, PAYLOAD)) as proven:
+    async with aclosing(proofs(connection, workflow, PHASE, payload)) as proven:
         async for one in proven:
             seen.append(one)
             if len(seen) == count:
@@ -175,6 +177,8 @@ async def test_without_an_aggregator_or_a_stream_the_cause_is_named() -> None:
         await followed()
     with pytest.raises(ConfigError, match="keep="):
         await followed("http://127.0.0.1:1", phase=samples.continuous())
+    with pytest.raises(ConfigError, match="up to 4,000 bytes"):
+        await followed("http://127.0.0.1:1", payload=bytes(4_001))
 
 
 async def test_the_api_tells_the_latest_value_of_the_stream_that_is_asked_for() -> None:
@@ -184,6 +188,7 @@ async def test_the_api_tells_the_latest_value_of_the_stream_that_is_asked_for() 
             (f"payload=0x{PAYLOAD.hex()}", 200),
             (f"payload=0x{PAYLOAD.hex()}&phase=other", 404),
             ("", 404),
+            (f"payload=0x{bytes(4_000).hex()}&phase={'x' * 64}", 404),
             ("payload=ETH", 400),
         ):
             async with session.get(f"{url}{path}?{query}") as answer:

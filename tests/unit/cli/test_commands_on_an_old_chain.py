@@ -75,7 +75,9 @@ async def test_logs_since_some_days_ago_read_these_days() -> None:
 
 async def timed_out(old: OldChain, **options: Any) -> tuple[list[ExecutionId], bool]:
     """The executions whose phases timed out, and whether there may be older ones."""
-    asked = debug.AttemptFilter(None, **{"workflow": None, "limit": 4, "since": None, "is_short": True} | options)
+    asked = debug.AttemptFilter(
+        None, **{"workflow": None, "limit": 4, "since": None, "is_short": True} | options
+    )
     log = EventLog(old.endpoint)
     found, looked_back_to = await debug._latest(old.endpoint, log, cast(Any, None), asked)
     return [one.started.execution_id for one in found], looked_back_to is not None

@@ -112,6 +112,21 @@ def test_a_feed_takes_numbers_and_no_phase_waits_for_it() -> None:
         workflow.compile()
 
 
+def test_a_workflow_has_up_to_fifty_values_a_second() -> None:
+    workflow = ticker()
+
+    def add(name: str, interval: int) -> None:
+        options: Any = {"operator_set": 1, "threshold": "66.67%", "timeout": "1d", "name": name}
+        workflow.continuous(interval=interval, keep="latest", **options)(workflow.phases[0].handler)
+
+    for number in range(49):
+        add(f"price-{number}", 1)
+    workflow.compile()
+    add("slow", 10)
+    with pytest.raises(DefinitionError, match=r"50\.1 values a second"):
+        workflow.compile()
+
+
 def test_times_may_be_written_as_text() -> None:
     assert ticker(timeout="1d", interval="1s").compile() == ticker().compile()
 
