@@ -23,6 +23,9 @@ DECLINED = "the consumer does not need it"
 UNTRUSTED = "the workflow's creator does not trust the account that started it"
 STRANGERS = ("InitiatorNotTrusted", "StartedByStranger")
 """Consumers' errors about that."""
+UP_TO_DATE = "up to date"
+FEED_STATES = {"declined": 0, "due": 1, "failing": 2, UP_TO_DATE: 3}
+"""If aggregators differ about a feed, the highest counts: one that has yet to try knows less than one that has."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,6 +54,10 @@ class DeliveryState:
         own = (one for one in Reason if self.error.startswith(one.summary))
         return next(own, Reason.CONSUMER_FAILED)
 
+    def sentence(self, phase: int) -> str:
+        """What `why` says of it."""
+        return f"The result of phase {phase} is {self}."
+
     def __str__(self) -> str:
         where = "" if self.chain_id is None else f" on chain {self.chain_id}"
         if self.is_delivered:
@@ -64,15 +71,17 @@ class DeliveryState:
 
 @dataclass(frozen=True, slots=True)
 class FeedDelivery(DeliveryState):
-    """The delivery of a stream's values. `is_delivered`: an aggregator keeps the feed up to date."""
+    """The delivery of a stream's values. `is_delivered`: it needs no newer one."""
 
     def __str__(self) -> str:
         feed = f"{self.consumer} on chain {self.chain_id}"
-        return (
-            f"kept up to date in {feed}"
-            if self.is_delivered
-            else f"not updated in {feed}: {self.error.rstrip('.')}"
-        )
+        if self.error:
+            return f"not updated in {feed}: {self.error.rstrip('.')}"
+        return f"kept up to date in {feed}" if self.is_delivered else f"about to be updated in {feed}"
+
+    def sentence(self, phase: int) -> str:
+        """What `why` says of it."""
+        return f"The value of phase {phase} is {self}."
 
 
 States = dict[int, tuple[DeliveryState, ...]]
@@ -121,14 +130,18 @@ async def delivery_states(
 def _feed_deliveries(
     network: NetworkConfig, execution_id: ExecutionId
 ) -> list[tuple[PhaseIndex, FeedDelivery]]:
-    """What aggregators say of each feed. One that keeps it up to date is enough; one that fails says more than one that
-    declines."""
+    """What aggregators say of each feed."""
     token = token_of(network)
     told = [one for url in network.aggregators for one in ask_feeds(url, execution_id, token)]
-    told.sort(key=lambda one: (not one["error"], one["state"] != "declined"))
+    told.sort(key=lambda one: FEED_STATES.get(one["state"], 0))
     best = {(one["phase"], one["chain_id"]): one for one in told}
     return [
-        (phase, FeedDelivery(Address.parse(one["feed"]), not one["error"], one["error"], chain_id=chain_id))
+        (
+            phase,
+            FeedDelivery(
+                Address.parse(one["feed"]), one["state"] == UP_TO_DATE, one["error"], chain_id=chain_id
+            ),
+        )
         for (phase, chain_id), one in sorted(best.items())
     ]
 

@@ -82,7 +82,7 @@ def _with_delivery(
     explained = None if asked is None or found.verdict is None else found.verdict.attempt.slot.phase_index
     for phase, state in ((phase, one) for phase, known in states.items() for one in known):
         if state.has_failed and explained in (None, phase):
-            sentence = f"{found.sentence} The result of phase {phase} is {state}."
+            sentence = f"{found.sentence} {state.sentence(phase)}"
             return replace(found, sentence=sentence, cause=found.cause or state.cause)
     return found
 

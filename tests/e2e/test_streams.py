@@ -2,6 +2,7 @@
 
 import asyncio
 import json
+import re
 from contextlib import aclosing
 from itertools import pairwise
 from pathlib import Path
@@ -103,7 +104,10 @@ async def test_aggregators_keep_a_feed_on_each_chain_up_to_date_whoever_of_them_
         await until_both_are_newer()
         (row,) = await made.command("status", f"0x{made.executions[0].hex()}")
         for one in made.places:
-            assert f"kept up to date in {one.feed} on chain {one.chain.chain_id}" in row["delivery"]
+            assert re.search(
+                f"(kept up to date|about to be updated) in {one.feed} on chain {one.chain.chain_id}",
+                row["delivery"],
+            )
         network = made.play.network
         workflow = (await made.play.phase(made.executions[0], 0)).workflow_id
         first = submission_order([one.account.address for one in network.aggregators], workflow, 0)[0]

@@ -44,7 +44,10 @@ def test_the_guide_does_what_it_says(tmp_path: Path) -> None:
         done(shell, register_again)
         execution = json.loads(done(shell, f"{execute_again} -o json"))["execution"]
         until("the price in the feed", lambda: "5001.00" in done(shell, look_at_feed, feed))
-        assert f"kept up to date in {feed}" in shell.ask("status", execution)[0]["delivery"]
+        until(
+            "its status",
+            lambda: f"kept up to date in {feed}" in shell.ask("status", execution)[0]["delivery"],
+        )
         assert not done(shell, f"{by_hand} --once", feed), "its price is new enough"
 
 
