@@ -143,7 +143,7 @@ class OwedResults:
     """Everyone who was named, as far as it is known, the latest last."""
     _undecided: dict[Key, _Completed] = field(default_factory=dict)
     _delivered: dict[Key, BlockNumber] = field(default_factory=dict)
-    """Deliveries of results whose completion is not known yet."""
+    """Deliveries of results whose completion is not known yet, or of which it is not known whether they were owed."""
     _acted_on: dict[tuple[Address, WorkflowId], int] = field(default_factory=dict)
     """The number of the latest execution whose result each consumer acted on."""
     _forgotten_through: BlockNumber = BlockNumber(-1)
@@ -187,19 +187,26 @@ class OwedResults:
             self._add_either(block, event, now)
         self.is_whole = self.is_whole or is_last
         self._decide()
-        # An ended execution is still needed while the consumer of one of its results may have been named earlier.
+        # An ended execution is still needed while the consumer of one of its results may have been named earlier, and
+        # while a reorg may take its end back.
         waiting = {execution_id for execution_id, _ in self._undecided}
         for _, begun in started:
-            if begun.execution_id in self._ended and begun.execution_id not in waiting:
+            if self._is_past(self._ended.get(begun.execution_id)) and begun.execution_id not in waiting:
                 del self._ended[begun.execution_id], self._started[begun.execution_id]
         self.owed = OrderedDict(sorted(self.owed.items(), key=lambda one: one[1].completed))
+
+    def _is_past(self, block: BlockNumber | None) -> bool:
+        """Is it before the first block that is followed? After a reorg of such a one, all is read again."""
+        return block is not None and block < self.first
 
     def _add_either(self, block: BlockNumber, event: Event, now: float) -> None:
         """What means the same whether it is new or was read late."""
         match event:
             case PhaseCompleted():
                 key = event.execution_id, event.phase_index
-                if self._delivered.pop(key, None) is None:
+                if self._is_past(self._delivered.get(key)):
+                    del self._delivered[key]
+                else:
                     self._undecided[key] = _Completed(block, event.result, now)
                     self._decide_one(key)
             case WorkflowCompleted() | WorkflowFailed() | WorkflowCancelled():
@@ -210,7 +217,9 @@ class OwedResults:
                     self._acted(event.consumer, started.workflow_id, started.number)
                 if (found := self.owed.get(key)) is not None:
                     found.delivered = block
-                elif self._undecided.pop(key, None) is None and not self.is_whole:
+                elif key in self._undecided and self._is_past(block):
+                    del self._undecided[key]
+                elif key in self._undecided or not self.is_whole:
                     self._delivered[key] = block
             case _:
                 pass
@@ -224,7 +233,7 @@ class OwedResults:
 
     def _decide_one(self, key: Key) -> None:
         """A consumer gets the results from its naming on: one that is named late would be flooded with old ones."""
-        one, started = self._undecided[key], self._started.get(key[0])
+        one, started, before = self._undecided[key], self._started.get(key[0]), []
         if started is not None:
             named = self._consumers.get((started.workflow_id, key[1]), [])
             before = [consumer for block, consumer in named if block <= one.block]
@@ -234,13 +243,11 @@ class OwedResults:
                 number, workflow = self.started_before + started.number, started.workflow_id
                 arguments = DeliveryArguments(*key, number, one.result, workflow)
                 start = None if started.initiator is None else (started.workflow_id, started.initiator)
-                progress = Progress(one.since, self.waits)
-                self.owed[key] = OwedResult(arguments, started.workflow_id, one.block, progress, start)
-            if before:
-                del self._undecided[key]
-                return
-        if self.is_whole:
+                progress, delivered = Progress(one.since, self.waits), self._delivered.get(key)
+                self.owed[key] = OwedResult(arguments, workflow, one.block, progress, start, delivered)
+        if before or self.is_whole:
             del self._undecided[key]
+            self._delivered.pop(key, None)
 
     @property
     def is_idle(self) -> bool:

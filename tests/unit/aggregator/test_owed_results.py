@@ -262,3 +262,35 @@ def test_a_consumer_may_act_in_the_very_block_of_a_result_unless_that_breaks_the
 
     chain.owed.only_mined.add((WORKFLOW, PHASE))
     assert expected(1) is None
+
+
+@pytest.mark.parametrize("first", [2, 3, 4, 5])
+@pytest.mark.parametrize("first_removed", [5, 6, 7])
+@pytest.mark.parametrize("knows_count", [True, False])
+def test_a_reorg_soon_after_a_restart_leaves_a_result_owed(
+    first: int, first_removed: int, knows_count: bool
+) -> None:
+    """The node follows from block `first` on, and reads the past afterwards. The reorg takes the delivery back."""
+    which = execution(1)
+    completed = PhaseCompleted(which, PHASE, Attempt(1), Round(0), b"1", 1, 1, ME)
+    mined = [
+        (1, ConsumerSet(WORKFLOW, PHASE, FEED)),
+        (2, WorkflowExecutionStarted(which, WORKFLOW, ME, b"")),
+        (4 if first_removed == 7 else 5, completed),
+        (5, WorkflowCompleted(which)),
+        (7, Delivered(which, PHASE, FEED.account)),
+    ]
+    started_before = int(first > 2)
+    owed = OwedResults(BlockNumber(first), started_before=started_before if knows_count else None)
+    for block, event in mined:
+        if block >= first:
+            owed.add(block, event, 0.0)
+    owed.add_earlier([one for one in mined if one[0] < first], 0.0, is_last=True)
+    owed.know_count(started_before)
+    assert not list(owed.open())
+
+    owed.rewind(BlockNumber(first_removed), 0.0)
+    for block, event in mined[:-1]:
+        if block >= first_removed:
+            owed.add(BlockNumber(8), event, 0.0)
+    assert [one.arguments.number for one in owed.open()] == [1]
