@@ -56,6 +56,7 @@ async def agree(ctx: Context) -> int:
 WARM_UP_S = 10
 """Until all streams have values, and tables are read."""
 PHASE_ROUNDS = 10
+UPDATES = 9
 SAMPLE_S = 0.1
 GAS_TIMEOUT_S = 60.0
 PRICE = PhaseIndex(0)
@@ -199,10 +200,10 @@ class _Bench:
             await self.network.anvil.set_automine(True)
         feed = await self._deploy()
         await self._update(feed, everybody=True)
-        rows = [_row("update of a feed, all signed", gas=await self._update(feed, everybody=True))]
+        rows = [_row("update of a feed, all signed", gas=await self._usual_gas(feed, everybody=True))]
         await self.network.agents[-1].process.stop()
         first = await self._update(feed, everybody=False)
-        later = await self._update(feed, everybody=False)
+        later = await self._usual_gas(feed, everybody=False)
         return [
             *rows,
             _row("one absent, for the first time", gas=first),
@@ -219,6 +220,10 @@ class _Bench:
         )
         code = load_contract("StreamFeed").creation(source, 1, 3_600, 2, bytes(32), "")
         return (await self.payer.deploy("StreamFeed", code))[0]
+
+    async def _usual_gas(self, feed: Address, everybody: bool) -> int:
+        """The median of several updates: the verifier tries points until one is on the curve, for 5,000 gas each."""
+        return statistics.median_high([await self._update(feed, everybody) for _ in range(UPDATES)])
 
     async def _update(self, feed: Address, everybody: bool) -> int:
         """The gas of bringing the next new value that as many have signed. Raises TimeoutError."""
