@@ -15,14 +15,13 @@ import yaml
 from commands import PATIENCE_S, Shell, local_network, until
 from fee_vaults import open_vault
 from foundry import COMPILER, Author, forge
+from guides import ROOT, blocks
 
 from hourglass.chain.client import EvmChain
 from hourglass.cli.context import paying_account
 from hourglass.cli.network import load_network
 
-ROOT = Path(__file__).parents[2]
-GUIDE = (ROOT / "docs" / "developers" / "act-on-results.md").read_text("utf-8")
-BLOCK = re.compile(r"^```(\w+)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
+GUIDE = ROOT / "docs" / "developers" / "act-on-results.md"
 NAMED = re.compile(r"(?:#|//) (\w+\.\w+)\n")
 SERVED = ("prices.py", "checked.py")
 CONTRACTS = Path(__file__).parent / "contracts"
@@ -69,21 +68,16 @@ class Reader:
         self.shell.file(name, text.replace(old, new))
 
 
-def blocks(marked: str) -> list[str]:
-    """Of the guide, in order."""
-    return [found[2] for found in BLOCK.finditer(GUIDE) if found[1] == marked]
-
-
 def commands() -> list[str]:
     """Of the guide, in order, each on one line."""
-    return [line for block in blocks("sh") for line in block.replace("\\\n", "").splitlines()]
+    return [line for block in blocks(GUIDE, "sh") for line in block.replace("\\\n", "").splitlines()]
 
 
 @pytest.fixture(scope="module")
 def reader(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Reader]:
     folder = tmp_path_factory.mktemp("empty")
     (folder / "hourglass-workflow").symlink_to(ROOT)
-    for block in (*blocks("python"), *blocks("solidity")):
+    for block in (*blocks(GUIDE, "python"), *blocks(GUIDE, "solidity")):
         named = NAMED.match(block)
         assert named is not None, f"a reader does not know where to save this:\n{block}"
         (folder / named[1]).write_text(block, "utf-8")
@@ -99,8 +93,8 @@ def test_the_guide_does_what_it_says(reader: Reader) -> None:
     assert serve == f"hourglass dev --workflow {SERVED[0]}"
 
     price_feed = address_in(reader.run(feed))
-    (edited,) = blocks("text")
-    before = next(line for line in blocks("python")[0].splitlines() if line.startswith("@"))
+    (edited,) = blocks(GUIDE, "text")
+    before = next(line for line in blocks(GUIDE, "python")[0].splitlines() if line.startswith("@"))
     reader.change("prices.py", before, edited.strip().replace("0x…", price_feed))
     reader.run(register)
     assert "COMPLETED" in reader.run(execute)
@@ -126,7 +120,7 @@ def test_the_guide_does_what_it_says(reader: Reader) -> None:
 
 
 def test_a_phase_of_the_guide_waits_for_a_delivery(reader: Reader) -> None:
-    (mentioned,) = re.findall(r"`(hourglass deploy price-feed checked\.py[^`]*)`", GUIDE)
+    (mentioned,) = re.findall(r"`(hourglass deploy price-feed checked\.py[^`]*)`", GUIDE.read_text("utf-8"))
     made = address_in(reader.run(mentioned))
     reader.change("checked.py", "0x5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAed", made)
     reader.shell.ask("workflow", "register", "checked.py")
