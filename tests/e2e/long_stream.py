@@ -129,7 +129,7 @@ class Run:
             )
 
     async def new_table(self) -> None:
-        """With the same reference timestamp on both chains, as EigenLayer's transporter brings it."""
+        """A new table, with one reference timestamp on both chains, as EigenLayer's transporter brings it."""
         network = self.play.network
         first, second, deployment = network.anvil, network.second.anvil, network.deployment
         data = load_contract("OperatorTable").call("publishTable", (str(deployment.avs), 1))

@@ -1,4 +1,4 @@
-"""The same price as a stream: a value each second, for no gas. Whoever needs one on a chain brings its proof."""
+"""The same price as a stream: a value each second, for no gas. Readers on a chain bring the value's proof."""
 
 from hourglass import Context, Workflow, moved_by
 
