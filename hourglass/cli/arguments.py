@@ -41,18 +41,11 @@ Spec = Annotated[
 ExecutionArgument = Annotated[
     str, typer.Argument(help="The execution's id, 0x and 64 hexadecimal digits.", autocompletion=executions)
 ]
-MaybeExecution = Annotated[
-    str | None,
-    typer.Argument(
-        metavar="EXECUTION", help="The execution's id, or its beginning.", autocompletion=executions
-    ),
-]
-KnownExecution = Annotated[
-    str,
-    typer.Argument(
-        metavar="EXECUTION", help="The execution's id, or its beginning.", autocompletion=executions
-    ),
-]
+BEGUN_EXECUTION = typer.Argument(
+    metavar="EXECUTION", help="The execution's id, or its beginning.", autocompletion=executions
+)
+MaybeExecution = Annotated[str | None, BEGUN_EXECUTION]
+KnownExecution = Annotated[str, BEGUN_EXECUTION]
 PhaseName = Annotated[str, typer.Argument(metavar="PHASE", help="The phase's name, or its number from 0.")]
 KeyOption = Annotated[
     Path | None,
@@ -75,6 +68,17 @@ StreamOption = Annotated[
 ]
 StreamInput = Annotated[
     str, typer.Option("--input", help="What the executions are started with: text, 0x…, or @FILE.")
+]
+DeployOnChain = Annotated[
+    int | None,
+    typer.Option(
+        "--chain",
+        metavar="ID",
+        help="Deploy it on this chain of the network file's `chains`. Default: the state machine's own.",
+    ),
+]
+FeedDescription = Annotated[
+    str, typer.Option(help='What the price is of, such as "ETH / USD". Default: the workflow\'s name.')
 ]
 WorkflowOption = Annotated[
     str | None,
@@ -112,7 +116,7 @@ ConfigFile = Annotated[
 
 def execution_of(text: str) -> ExecutionId:
     """Read an execution's id. Raises ConfigError(UNKNOWN_NAME)."""
-    raw = _hexadecimal(text)
+    raw = hexadecimal(text)
     if raw is None or len(raw) != WORD_BYTES:
         raise unknown_name(f"{text!r} is not an execution id: expected 0x and 64 hexadecimal digits.")
     return ExecutionId(raw)
@@ -229,7 +233,7 @@ async def registered_workflow(
     Raises ConfigError(UNKNOWN_NAME).
     """
     if text.startswith("0x"):
-        raw = _hexadecimal(text)
+        raw = hexadecimal(text)
         found = await chain.workflow(WorkflowId(raw)) if raw is not None and len(raw) == WORD_BYTES else None
         missing = f"No workflow has the id {text}."
     else:
@@ -281,13 +285,14 @@ def read_file(path: Path, decode: Callable[[bytes], T], what: str, most: int = -
 
 def data_of(text: str, option: str) -> bytes:
     """Read 0x-hexadecimal bytes. Raises ConfigError(INVALID_CONFIG)."""
-    raw = _hexadecimal(text)
+    raw = hexadecimal(text)
     if raw is None:
         raise invalid_config(f"{option} {text!r} is not hexadecimal.")
     return raw
 
 
-def _hexadecimal(text: str) -> bytes | None:
+def hexadecimal(text: str) -> bytes | None:
+    """The bytes in hexadecimal digits, with or without 0x; None for other text."""
     try:
         return bytes.fromhex(text.removeprefix("0x"))
     except ValueError:

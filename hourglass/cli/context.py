@@ -22,6 +22,7 @@ if TYPE_CHECKING:
     from hourglass.chain.client import EvmChain
     from hourglass.chain.port import Chain
     from hourglass.chain.reports.config import OtherChainConfig
+    from hourglass.chain.reports.remote import EvmRemoteDeliveries
     from hourglass.cli.network_config import NetworkConfig
     from hourglass.cli.sending import Payer
     from hourglass.workflow.definition import RegisteredWorkflow
@@ -94,12 +95,25 @@ class Context:
         """Something that is closed at the command's end."""
         return await self._stack.enter_async_context(what)
 
-    async def payer(self) -> "Payer":
-        """The account, ready to send. Raises ConfigError, ChainError."""
-        from hourglass.cli.sending import Payer, sender_of
+    async def remote(self, chain_id: int) -> "EvmRemoteDeliveries":
+        """The contract that delivers on another chain of the network's file. Raises ConfigError."""
+        from hourglass.chain.reports.remote import open_remote
 
-        account, chain = self.account, await self.chain()
-        return Payer(self.network, chain, sender_of(chain, self.network, account))
+        return await self.opened(open_remote(self.other_chain(chain_id).settings()))
+
+    async def payer(self, on_chain: int | None = None) -> "Payer":
+        """The account, ready to send on the state machine's chain, or on this other one.
+
+        On another chain the contract that delivers has the state machine's place. Raises ConfigError, ChainError.
+        """
+        from hourglass.cli.sending import payer_with
+
+        if on_chain is None:
+            account = self.account
+            return payer_with(account, await self.chain(), self.network)
+        remote = await self.remote(on_chain)
+        await remote.terms()
+        return payer_with(self.account, remote.chain, self.network, self.other_chain(on_chain))
 
 
 class AccountContext(Context):

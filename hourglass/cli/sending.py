@@ -12,6 +12,7 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
 from hourglass.chain.create2 import FACTORY, address_of_creation, deploy_once
 from hourglass.chain.fees.tokens import ERC20, ETHER
+from hourglass.chain.reports.config import OtherChainConfig
 from hourglass.chain.transactions.pricing import Cause
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.context import paying_account
@@ -94,6 +95,15 @@ async def quiet_payer(network: NetworkConfig) -> AsyncIterator[Payer]:
     account = paying_account(network)
     async with EvmChain.connect(network.chain, monotonic=True) as chain:
         yield Payer(network, chain, TransactionSender.from_config(chain, account, network.chain))
+
+
+def payer_with(
+    account: SigningAccount, chain: EvmChain, network: NetworkConfig, other: OtherChainConfig | None = None
+) -> Payer:
+    """A payer with the network's limits, or with those of this other chain."""
+    if other is not None:
+        network = network.model_copy(update={"chain": other.settings()})
+    return Payer(network, chain, sender_of(chain, network, account))
 
 
 def sender_of(chain: EvmChain, network: NetworkConfig, account: SigningAccount) -> ShownSender:

@@ -18,7 +18,6 @@ from hourglass.cli.arguments import (
     span_of,
 )
 from hourglass.cli.context import Context
-from hourglass.cli.deploy.other_chains import payer_for
 from hourglass.cli.deploy.stream_feed import stream_in
 from hourglass.cli.feed_updates import FeedUpdates
 from hourglass.cli.logs import log_only
@@ -82,7 +81,7 @@ async def stream(
         except DefinitionError as error:
             raise invalid_config(error.detail) from error
         rule = UpdateRule(moved, span_of(heartbeat, "--heartbeat"))
-        updates = FeedUpdates(await payer_for(context, on_chain), address_of(feed), rule)
+        updates = FeedUpdates(await context.payer(on_chain), address_of(feed), rule)
         await updates.check()
 
     async def follow() -> None:

@@ -7,7 +7,7 @@ import typer
 
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
-from hourglass.chain.reports.remote import EvmRemoteDeliveries, open_remote
+from hourglass.chain.reports.remote import EvmRemoteDeliveries
 from hourglass.cli.arguments import address_of
 from hourglass.cli.consumer.deploying import ether_missing, permission_missing
 from hourglass.cli.context import Context
@@ -41,13 +41,10 @@ async def consumer(
     accepts.
     """
     with working("Asking the chain"):
-        if on_chain is None:
-            fields = await _read(address_of(address), await context.chain())
-        else:
-            remote = await context.opened(open_remote(context.other_chain(on_chain).settings()))
-            fields = await _read(address_of(address), remote.chain) | await _believed(
-                address_of(address), remote
-            )
+        remote = None if on_chain is None else await context.remote(on_chain)
+        fields = await _read(address_of(address), await context.chain() if remote is None else remote.chain)
+        if remote is not None:
+            fields |= await _believed(address_of(address), remote)
     show_one(output, fields)
 
 
@@ -56,12 +53,12 @@ async def _read(address: Address, chain: EvmChain) -> dict[str, Any]:
     if creator is None:
         raise unknown_name(f"{address} is not based on ResultConsumer.")
     latest = await _answer(chain, FEED, address, "latestExecution")
-    fields = {"consumer": str(address), "creator": _written(creator)}
+    fields = {"consumer": str(address), "creator": str(creator)}
     if latest is not None:
         fields["latest execution"] = latest
     stands_in = await _answer(chain, REMOTE, address, "creatorHere")
     if stands_in is not None:
-        fields["stands in for the creator"] = _written(stands_in)
+        fields["stands in for the creator"] = str(stands_in)
     since = await _answer(chain, FEED, address, "notBefore")
     if since is not None:
         fields["counts executions since"] = clock(since)
@@ -81,7 +78,7 @@ async def _believed(address: Address, remote: EvmRemoteDeliveries) -> dict[str, 
     caller = await _answer(remote.chain, FEED, address, "deliveries")
     if caller is None:
         return {}
-    if _written(caller) != str(remote.address):
+    if caller != remote.address:
         return {"believes": "another contract than the network file's `deliveries` there"}
     terms = await remote.terms()
     return {"believes": f"{terms.threshold / 100:g} % of operator set {terms.operator_set}"}
@@ -101,15 +98,15 @@ async def _stream_feed(chain: EvmChain, feed: Address) -> dict[str, Any]:
     """It judges signatures by itself."""
     names = "threshold", "avs", "operatorSetId"
     threshold, avs, number = [await _answer(chain, STREAM, feed, name) for name in names]
-    believes = f"{threshold / 100:g} % of operator set {OperatorSetId(Address.parse(avs), number)}"
+    believes = f"{threshold / 100:g} % of operator set {OperatorSetId(avs, number)}"
     return await _feed(chain, feed) | {"believes": believes}
 
 
 async def _call(chain: EvmChain, guard: Address) -> dict[str, Any]:
     target, data = [await _answer(chain, CALL, guard, name) for name in ("target", "data")]
     shown = "0x" + data.hex()
-    missing = await permission_missing(chain, guard, Address.parse(target), data, shown)
-    return {"target": _written(target), "call": shown, "to do": missing}
+    missing = await permission_missing(chain, guard, target, data, shown)
+    return {"target": str(target), "call": shown, "to do": missing}
 
 
 async def _starter(chain: EvmChain, starter: Address) -> dict[str, Any]:
@@ -117,7 +114,7 @@ async def _starter(chain: EvmChain, starter: Address) -> dict[str, Any]:
         await _answer(chain, STARTER, starter, name) for name in ("next", "nextWorkflow", "fee")
     ]
     return {
-        "state machine": _written(machine),
+        "state machine": str(machine),
         "starts": "0x" + workflow.hex(),
         "to do": await ether_missing(chain, starter, fee),
     }
@@ -138,10 +135,6 @@ async def _answers(chain: EvmChain, contract: str, address: Address, function: s
         if error.reason is Reason.CONTRACT_MISSING:
             return None
         raise
-
-
-def _written(address: str) -> str:
-    return str(Address.parse(address))
 
 
 def _decimal(number: int, decimals: int) -> str:

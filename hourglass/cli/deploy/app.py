@@ -12,7 +12,7 @@ from hourglass.chain.deliveries.client import EvmDeliveries, open_deliveries
 from hourglass.chain.deliveries.consumers import require_deliveries
 from hourglass.chain.schedules.client import EvmSchedules, open_schedules
 from hourglass.cli.abi_values import calldata_of
-from hourglass.cli.arguments import address_of, registered_workflow
+from hourglass.cli.arguments import DeployOnChain, FeedDescription, address_of, registered_workflow
 from hourglass.cli.completion import workflows
 from hourglass.cli.consumer.deploying import (
     ConsumedWorkflow,
@@ -23,7 +23,7 @@ from hourglass.cli.consumer.deploying import (
 )
 from hourglass.cli.context import Context
 from hourglass.cli.deploy.adapters import execution_cover, load_pricer
-from hourglass.cli.deploy.other_chains import payer_on, remote_deliveries, reports, stand_in
+from hourglass.cli.deploy.other_chains import remote_deliveries, reports, stand_in
 from hourglass.cli.deploy.stream_feed import stream_feed
 from hourglass.cli.deploy.upgrade import upgrade
 from hourglass.cli.output import Format, Output, show, show_one
@@ -48,15 +48,6 @@ Results = Annotated[
 Creator = Annotated[
     str | None, typer.Option(help="The account that registers the workflow. Default: the network's own.")
 ]
-OnChain = Annotated[
-    int | None,
-    typer.Option(
-        "--chain",
-        metavar="ID",
-        help="Deploy it on this chain of the network file's `chains`. Default: the state machine's own.",
-    ),
-]
-
 CreatorThere = Annotated[
     str | None,
     typer.Option(
@@ -79,11 +70,9 @@ async def price_feed(
             help="How many digits of the result are decimals: 2 if it is in cents, for example.",
         ),
     ] = 8,
-    description: Annotated[
-        str, typer.Option(help='What the price is of, such as "ETH / USD". Default: the workflow\'s name.')
-    ] = "",
+    description: FeedDescription = "",
     creator: Creator = None,
-    on_chain: OnChain = None,
+    on_chain: DeployOnChain = None,
     creator_there: CreatorThere = None,
     output: Output = Format.table,
 ) -> None:
@@ -110,7 +99,7 @@ async def fixed_call(
         str, typer.Option(help="The function's arguments, separated by commas, such as 5,true.")
     ] = "",
     creator: Creator = None,
-    on_chain: OnChain = None,
+    on_chain: DeployOnChain = None,
     creator_there: CreatorThere = None,
     output: Output = Format.table,
 ) -> None:
@@ -139,7 +128,7 @@ async def workflow_starter(
         ),
     ] = None,
     creator: Creator = None,
-    on_chain: OnChain = None,
+    on_chain: DeployOnChain = None,
     creator_there: CreatorThere = None,
     output: Output = Format.table,
 ) -> None:
@@ -168,13 +157,14 @@ async def workflow_starter(
 
 
 async def _consumer_deployer(
-    context: Context, source: ConsumedWorkflow, on_chain: int | None = None, creator_there: str | None = None
+    context: Context, source: ConsumedWorkflow, on_chain: int | None, creator_there: str | None
 ) -> ConsumerDeployer:
     """Raises ChainError, or ConfigError if the network has no contract that delivers there."""
     if on_chain is not None:
         stands_in = await stand_in(await context.chain(), source.creator, on_chain, creator_there)
-        there, deliveries = await context.opened(payer_on(context, on_chain))
-        return ConsumerDeployer(there, EvmDeliveries(there.chain, deliveries), source, on_chain, stands_in)
+        payer = await context.payer(on_chain)
+        deliveries = EvmDeliveries(payer.chain, payer.chain.state_machine)
+        return ConsumerDeployer(payer, deliveries, source, on_chain, stands_in)
     if creator_there is not None:
         raise invalid_config("--creator-there needs --chain: here, the creator is the workflow's.")
     payer = await context.payer()

@@ -1,7 +1,5 @@
 """`hourglass deploy reports` and `remote-deliveries`: results that take effect on other chains."""
 
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
 from typing import Annotated
 
 import typer
@@ -19,7 +17,7 @@ from hourglass.cli.context import Context
 from hourglass.cli.output import Format, Output, show_one
 from hourglass.cli.refusals import invalid_config
 from hourglass.cli.screen import note
-from hourglass.cli.sending import Payer, sender_of
+from hourglass.cli.sending import Payer, payer_with
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address
 from hourglass.workflow.phase_arguments import basis_points
 
@@ -75,23 +73,16 @@ async def remote_deliveries(
             f"{context.file} has no `chain.reports`: `hourglass deploy reports` comes first."
         )
     share = basis_points(threshold, "--threshold")
-    whose = (
-        context.address(avs)
-        if avs
-        else Address((await home.view(home.machine, home.state_machine, "avs"))[0])
-    )
+    whose = address_of(avs) if avs else (await home.view(home.machine, home.state_machine, "avs"))[0]
     verifier, is_ecdsa = await verifier_of(home, whose, operator_set)
-    async with _payer_at(context, rpc_url) as payer:
-        there = payer.chain
-        if there.chain_id == home.chain_id:
-            raise invalid_config(f"{rpc_url} is the state machine's own chain, {home.chain_id}.")
-        if not await there.has_code(verifier):
-            raise invalid_config(
-                f"Chain {there.chain_id} has no verifier at {verifier}: EigenLayer brings it no stake."
-            )
-        believed = str(verifier), is_ecdsa, (str(whose), operator_set), share
-        code = load_contract("RemoteDeliveries").creation(home.chain_id, str(named.address), *believed)
-        address, gas_used = await payer.deploy("RemoteDeliveries", code)
+    payer = await _payer_at(context, rpc_url)
+    there = payer.chain
+    if there.chain_id == home.chain_id:
+        raise invalid_config(f"{rpc_url} is the state machine's own chain, {home.chain_id}.")
+    await require_verifier(there, verifier)
+    believed = str(verifier), is_ecdsa, (str(whose), operator_set), share
+    code = load_contract("RemoteDeliveries").creation(home.chain_id, str(named.address), *believed)
+    address, gas_used = await payer.deploy("RemoteDeliveries", code)
     fields = {
         "chain id": there.chain_id,
         "deliveries": str(address),
@@ -116,33 +107,21 @@ async def verifier_of(chain: EvmChain, avs: Address, number: int) -> tuple[Addre
     raise invalid_config(f"Operator set {number} of {avs} has no stake table on chain {chain.chain_id}.")
 
 
-@asynccontextmanager
-async def _payer_at(context: Context, rpc_url: str) -> AsyncIterator[Payer]:
+async def require_verifier(chain: EvmChain, verifier: Address) -> None:
+    """Raises ConfigError(INVALID_CONFIG) if this chain lacks the verifier."""
+    if not await chain.has_code(verifier):
+        raise invalid_config(
+            f"Chain {chain.chain_id} has no verifier at {verifier}: EigenLayer brings it no stake."
+        )
+
+
+async def _payer_at(context: Context, rpc_url: str) -> Payer:
     """The command's account, at an endpoint of any chain."""
     async with open_endpoint(EndpointConfig(rpc_url), ANSWER_S) as rpc:
         chain_id = int(await rpc.request("eth_chainId"), 16)
     named = OtherChainConfig(chain_id=chain_id, rpc_url=rpc_url, deliveries=str(ZERO_ADDRESS))
-    async with open_remote(named.settings()) as remote:
-        network = context.network.model_copy(update={"chain": named.settings()})
-        yield Payer(network, remote.chain, sender_of(remote.chain, network, context.account))
-
-
-@asynccontextmanager
-async def payer_on(context: Context, chain_id: int) -> AsyncIterator[tuple[Payer, Address]]:
-    """The command's account on another chain of the network's file, and the contract that delivers there."""
-    named = context.other_chain(chain_id)
-    async with open_remote(named.settings()) as remote:
-        await remote.terms()
-        network = context.network.model_copy(update={"chain": named.settings()})
-        yield Payer(network, remote.chain, sender_of(remote.chain, network, context.account)), remote.address
-
-
-async def payer_for(context: Context, on_chain: int | None) -> Payer:
-    """The command's account on the state machine's chain, or on this other one."""
-    if on_chain is None:
-        return await context.payer()
-    payer, _ = await context.opened(payer_on(context, on_chain))
-    return payer
+    remote = await context.opened(open_remote(named.settings()))
+    return payer_with(context.account, remote.chain, context.network, named)
 
 
 async def stand_in(home: EvmChain, creator: Address, chain_id: int, named: str | None) -> Address | None:

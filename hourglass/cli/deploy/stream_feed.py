@@ -6,19 +6,22 @@ import typer
 
 from hourglass.chain.codec import load_contract
 from hourglass.cli.arguments import (
+    DeployOnChain,
+    FeedDescription,
     RegisteredWorkflowArgument,
     StreamInput,
     StreamOption,
+    hexadecimal,
     payload_of,
     phase_of,
 )
 from hourglass.cli.context import Context
-from hourglass.cli.deploy.other_chains import payer_for, verifier_of
+from hourglass.cli.deploy.other_chains import require_verifier, verifier_of
 from hourglass.cli.output import Format, Output, show_one
 from hourglass.cli.refusals import invalid_config
 from hourglass.keccak import keccak
 from hourglass.workflow.definition import WorkflowDefinition
-from hourglass.workflow.identifiers import PhaseIndex
+from hourglass.workflow.identifiers import WORD_BYTES, PhaseIndex
 
 TABLE_OVERLAP_S = 8 * 86_400
 """EigenLayer brings a new table each week."""
@@ -31,9 +34,7 @@ async def stream_feed(
     decimals: Annotated[
         int, typer.Option(min=0, max=255, help="How many digits of the value are decimals.")
     ] = 8,
-    description: Annotated[
-        str, typer.Option(help='What the price is of, such as "ETH / USD". Default: the workflow\'s name.')
-    ] = "",
+    description: FeedDescription = "",
     price_id: Annotated[
         str,
         typer.Option(help="The id by which readers of Pyth's contract ask for it. Default: 32 zero bytes."),
@@ -42,14 +43,7 @@ async def stream_feed(
         int, typer.Option(min=1, max=2**32 - 1, help="The oldest value that it takes, in seconds.")
     ] = 60,
     payload: StreamInput = "",
-    on_chain: Annotated[
-        int | None,
-        typer.Option(
-            "--chain",
-            metavar="ID",
-            help="Deploy it on this chain of the network file's `chains`. Default: the state machine's own.",
-        ),
-    ] = None,
+    on_chain: DeployOnChain = None,
     output: Output = Format.table,
 ) -> None:
     """Deploy a price feed for a stream: whoever needs a new value brings it, and pays its gas.
@@ -64,13 +58,11 @@ async def stream_feed(
     if not one.consensus_threshold:
         raise invalid_config(f"Any operator alone may decide {one.name!r}: give the phase a threshold.")
     verifier, is_ecdsa = await verifier_of(home, operator_set.avs, operator_set.number)
-    raw_id = _word(price_id)
-    payer = await payer_for(context, on_chain)
-    there = payer.chain
-    if not await there.has_code(verifier):
-        raise invalid_config(
-            f"Chain {there.chain_id} has no verifier at {verifier}: EigenLayer brings it no stake."
-        )
+    raw_id = hexadecimal(price_id)
+    if raw_id is None or len(raw_id) not in (0, WORD_BYTES):
+        raise invalid_config(f"--price-id {price_id}: an id is 0x and 64 hexadecimal digits.")
+    payer = await context.payer(on_chain)
+    await require_verifier(payer.chain, verifier)
     source = (
         home.chain_id,
         str(home.state_machine),
@@ -84,7 +76,7 @@ async def stream_feed(
         one.consensus_threshold,
         TABLE_OVERLAP_S,
     )
-    rest = found.version, max_age, decimals, raw_id, description or found.definition.name
+    rest = found.version, max_age, decimals, raw_id or bytes(WORD_BYTES), description or found.definition.name
     address, gas_used = await payer.deploy("StreamFeed", load_contract("StreamFeed").creation(source, *rest))
     fields = {
         "contract": "StreamFeed",
@@ -92,7 +84,7 @@ async def stream_feed(
         "workflow": found.definition.name,
         "creator": str(found.creator),
         "phase": one.name,
-        "chain id": there.chain_id,
+        "chain id": payer.chain.chain_id,
         "gas used": gas_used,
     }
     show_one(output, fields)
@@ -111,13 +103,3 @@ def stream_in(definition: WorkflowDefinition, named: str | None) -> PhaseIndex:
         raise invalid_config(f"{definition.name!r} has several streams: choose one by --phase: {names}.")
     which = f"Phase {named!r}" if named else f"No phase of {definition.name!r}"
     raise invalid_config(f'{which} is {"no" if named else "a"} stream: that takes `keep="latest"`.')
-
-
-def _word(text: str) -> bytes:
-    try:
-        raw = bytes.fromhex(text.removeprefix("0x"))
-    except ValueError:
-        raw = b"?"
-    if len(raw) not in (0, 32):
-        raise invalid_config(f"--price-id {text}: an id is 0x and 64 hexadecimal digits.")
-    return raw.rjust(32, b"\0")

@@ -5,7 +5,6 @@ from typing import Any
 
 import typer
 
-from hourglass.chain.client import EvmChain
 from hourglass.chain.deliveries.client import EvmDeliveries
 from hourglass.chain.deliveries.consumers import require_deliveries
 from hourglass.chain.deliveries.port import DeliveryArguments, DeliveryRefusal, Refused
@@ -13,34 +12,35 @@ from hourglass.chain.reports.home import open_reports
 from hourglass.chain.reports.remote import EvmRemoteDeliveries
 from hourglass.cli.arguments import executed_workflow, phase_of
 from hourglass.cli.context import Context
-from hourglass.cli.deploy.other_chains import payer_on
 from hourglass.cli.network import token_of
 from hourglass.cli.output import Exit
-from hourglass.cli.progress import during
+from hourglass.cli.progress import during, working
 from hourglass.cli.screen import note
 from hourglass.client.reports import signed_report
 from hourglass.errors import ConfigError
 from hourglass.reasons import Reason
-from hourglass.workflow.definition import Consumer
 from hourglass.workflow.identifiers import Address, ExecutionId, WorkflowId
 
 
 async def deliver_result(context: Context, execution_id: ExecutionId, phase: str) -> dict[str, Any]:
     """Deliver it unless it was delivered before. Exits with 1 if the consumer refuses."""
     payer, gas_used = await context.payer(), 0
-    deliveries = await require_deliveries(payer.chain, payer.network.chain)
-    workflow_id, arguments = await during(
-        "Asking the chain", _delivery_arguments(payer.chain, deliveries, execution_id, phase)
-    )
-    consumer = (await _consumer(deliveries, workflow_id, arguments)).account
+    deliveries, workflow_id, arguments = await _delivery(context, execution_id, phase)
+    consumer = await deliveries.consumer_of(workflow_id, arguments.phase_index)
+    if consumer is None:
+        raise ConfigError(
+            Reason.CALL_REFUSED,
+            f"Phase {arguments.phase_index} has no consumer: the workflow's creator names one with `setConsumer` of "
+            f"{deliveries.address}.",
+        )
     ready = await deliveries.prepare(arguments, payer.address)
     if not isinstance(ready, DeliveryRefusal):
         gas_used = (await payer.send(ready)).gas_used
     elif ready.leads_to is Refused.DELIVERED:
         note("The result was already delivered. Nothing was sent.")
     else:
-        raise _refused(consumer, ready)
-    return _delivered(arguments, consumer, gas_used)
+        raise _refused(consumer.account, ready)
+    return _delivered(arguments, consumer.account, gas_used)
 
 
 async def deliver_elsewhere(
@@ -48,12 +48,9 @@ async def deliver_elsewhere(
 ) -> dict[str, Any]:
     """The same on another chain, with a certificate that an aggregator has operators sign."""
     home, network = await context.chain(), context.network
-    payer, address = await context.opened(payer_on(context, chain_id))
-    remote, gas_used = EvmRemoteDeliveries(payer.chain, address), 0
-    deliveries = await require_deliveries(home, network.chain)
-    workflow_id, arguments = await during(
-        "Asking the chain", _delivery_arguments(home, deliveries, execution_id, phase)
-    )
+    payer, gas_used = await context.payer(chain_id), 0
+    remote = EvmRemoteDeliveries(payer.chain, payer.chain.state_machine)
+    _, workflow_id, arguments = await _delivery(context, execution_id, phase)
     reports = await open_reports(home, network.chain)
     assert reports is not None, "settings with other chains name it"
     consumer = await reports.consumer_of(workflow_id, arguments.phase_index, remote.chain_id)
@@ -88,29 +85,18 @@ def _delivered(arguments: DeliveryArguments, consumer: Address, gas_used: int) -
     }
 
 
-async def _delivery_arguments(
-    chain: EvmChain, deliveries: EvmDeliveries, execution_id: ExecutionId, phase: str
-) -> tuple[WorkflowId, DeliveryArguments]:
+async def _delivery(
+    context: Context, execution_id: ExecutionId, phase: str
+) -> tuple[EvmDeliveries, WorkflowId, DeliveryArguments]:
     """The delivery's data. Raises ConfigError for an unknown execution or phase, or a phase without a result."""
-    workflow = await executed_workflow(chain, execution_id)
-    index = phase_of(workflow.definition, phase)
-    result = await deliveries.result_of(execution_id, index)
-    if result is None:
-        name = workflow.definition.phases[index].name
-        raise ConfigError(Reason.CALL_REFUSED, f"Phase {name!r} has not completed, so it has no result.")
-    number = await deliveries.number_of(execution_id)
-    return workflow.workflow_id, DeliveryArguments(execution_id, index, number, result)
-
-
-async def _consumer(
-    deliveries: EvmDeliveries, workflow_id: WorkflowId, arguments: DeliveryArguments
-) -> Consumer:
-    """The phase's consumer. Raises ConfigError if it has none."""
-    found = await deliveries.consumer_of(workflow_id, arguments.phase_index)
-    if found is None:
-        raise ConfigError(
-            Reason.CALL_REFUSED,
-            f"Phase {arguments.phase_index} has no consumer: the workflow's creator names one with `setConsumer` of "
-            f"{deliveries.address}.",
-        )
-    return found
+    chain = await context.chain()
+    deliveries = await require_deliveries(chain, context.network.chain)
+    with working("Asking the chain"):
+        workflow = await executed_workflow(chain, execution_id)
+        index = phase_of(workflow.definition, phase)
+        result = await deliveries.result_of(execution_id, index)
+        if result is None:
+            name = workflow.definition.phases[index].name
+            raise ConfigError(Reason.CALL_REFUSED, f"Phase {name!r} has not completed, so it has no result.")
+        number = await deliveries.number_of(execution_id)
+    return deliveries, workflow.workflow_id, DeliveryArguments(execution_id, index, number, result)
