@@ -11,18 +11,12 @@ from typing import Annotated, Any
 
 import typer
 
+from hourglass.cli.devkit import deployment, releasing, supervisor
 from hourglass.cli.devkit.call import CommandCall, read_call
 from hourglass.cli.devkit.context import chain_of, load_devkit_settings, read_context, settings_named
 from hourglass.cli.devkit.context import operator_registrations as registrations_of
 from hourglass.cli.devkit.context import operator_sets as sets_of
-from hourglass.cli.devkit.deployment import deploy_l1 as deploy_on_l1
-from hourglass.cli.devkit.deployment import deploy_l2 as deploy_on_l2
 from hourglass.cli.devkit.network import write_network
-from hourglass.cli.devkit.releasing import build as make
-from hourglass.cli.devkit.releasing import image_name
-from hourglass.cli.devkit.releasing import release as publish
-from hourglass.cli.devkit.supervisor import start_supervised
-from hourglass.cli.devkit.supervisor import supervise as stay
 from hourglass.cli.devkit.tasks import perform
 from hourglass.cli.refusals import invalid_config
 from hourglass.cli.screen import note
@@ -42,14 +36,14 @@ NO_TESTS = 5
 def deploy_l1(context: ContextJson) -> None:
     """Deploy the AVS's registrar on L1."""
     read = read_context(context)
-    _print(asyncio.run(deploy_on_l1(read, load_devkit_settings(read))))
+    _print(asyncio.run(deployment.deploy_l1(read, load_devkit_settings(read))))
 
 
 @app.command(name="deploy-l2")
 def deploy_l2(context: ContextJson) -> None:
     """Deploy the contracts on L2, with the context's certificate verifiers."""
     read = read_context(context)
-    _print(asyncio.run(deploy_on_l2(read, load_devkit_settings(read))))
+    _print(asyncio.run(deployment.deploy_l2(read, load_devkit_settings(read))))
 
 
 @app.command(name="operator-sets")
@@ -68,13 +62,13 @@ def operator_registrations(context: ContextJson) -> None:
 @app.command()
 def run(context: ContextJson) -> None:
     """Run the context's agents and aggregators until Ctrl-C."""
-    raise typer.Exit(start_supervised(context))
+    raise typer.Exit(supervisor.start_supervised(context))
 
 
 @app.command(hidden=True)
 def supervise() -> None:
     """Run the nodes that `run` requested until the input closes."""
-    asyncio.run(stay())
+    asyncio.run(supervisor.supervise())
 
 
 @app.command()
@@ -105,7 +99,7 @@ def build(
     context: ContextName = DEVNET,
 ) -> None:
     """Check the workflows, write the contracts' ABIs, and build the image."""
-    _print(make(settings_named(context), image or image_name(), tag, chain_of(context)))
+    _print(releasing.build(settings_named(context), image or releasing.image_name(), tag, chain_of(context)))
 
 
 @app.command(name="test")
@@ -133,7 +127,7 @@ def release(
     context: ContextName = DEVNET,
 ) -> None:
     """Build the image for all platforms, push it, and print the runtime of each operator set."""
-    _print(publish(settings_named(context), version, registry))
+    _print(releasing.release(settings_named(context), version, registry))
 
 
 def _run(*command: str, fine: tuple[int, ...] = (0,)) -> None:

@@ -2,7 +2,7 @@
 
 import json
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from hourglass.cli.abi_values import encode_value
 from hourglass.cli.refusals import invalid_config
@@ -15,18 +15,16 @@ class Verb:
     command: tuple[str, ...]
     arguments: tuple[str, ...]
     """Required pairs in the command's order. A registration's `module` and `name` become one argument."""
-    options: Mapping[str, str]
-    flags: Mapping[str, tuple[str, str]]
+    options: Mapping[str, str] = field(default_factory=dict)
+    flags: Mapping[str, tuple[str, str]] = field(default_factory=dict)
     """Boolean pairs, and the flags for true and false."""
 
 
-NO_FLAGS: Mapping[str, tuple[str, str]] = {}
 VERBS: Mapping[str, Verb] = {
     "register": Verb(
         ("workflow", "register"),
         ("module", "name"),
         {"trigger_source": "--trigger-source", "max_fee": "--max-fee"},
-        NO_FLAGS,
     ),
     "execute": Verb(
         ("workflow", "execute"),
@@ -34,19 +32,16 @@ VERBS: Mapping[str, Verb] = {
         {"input": "--input", "creator": "--creator", "max_fee": "--max-fee", "timeout": "--timeout"},
         {"wait": ("--wait", "--no-wait")},
     ),
-    "status": Verb(("status",), ("execution",), {}, NO_FLAGS),
+    "status": Verb(("status",), ("execution",)),
     "trigger": Verb(
         ("workflow", "trigger"),
         ("execution", "phase"),
         {"data": "--data", "price": "--price", "approvals": "--approvals"},
-        NO_FLAGS,
     ),
-    "cancel": Verb(("workflow", "cancel"), ("execution",), {}, NO_FLAGS),
-    "logs": Verb(
-        ("logs",), (), {"id": "--workflow-id", "execution": "--execution-id", "phase": "--phase"}, NO_FLAGS
-    ),
+    "cancel": Verb(("workflow", "cancel"), ("execution",)),
+    "logs": Verb(("logs",), (), {"id": "--workflow-id", "execution": "--execution-id", "phase": "--phase"}),
     "debug": Verb(
-        ("debug", "--timeout-analysis"), (), {"id": "--workflow-id", "execution": "--execution-id"}, NO_FLAGS
+        ("debug", "--timeout-analysis"), (), {"id": "--workflow-id", "execution": "--execution-id"}
     ),
 }
 REPEATED = frozenset({"trigger_source"})
@@ -98,7 +93,8 @@ def _command(pairs: dict[str, str]) -> CommandCall:
     if missing or unknown:
         wrong = f"needs {_listed(missing)}" if missing else f"does not accept {_listed(unknown)}"
         raise invalid_config(f"workflow={word} {wrong}; it takes {_listed(sorted(known))}.")
-    arguments = [*verb.command, *_positional(word, verb, pairs)]
+    given = [pairs[name] for name in verb.arguments]
+    arguments = [*verb.command, *([":".join(given)] if word == "register" else given)]
     for name, option in verb.options.items():
         if name in pairs:
             values = pairs[name].split(",") if name in REPEATED else [pairs[name]]
@@ -110,12 +106,6 @@ def _command(pairs: dict[str, str]) -> CommandCall:
                 raise invalid_config(f"{name}={pairs[name]}: expected true or false.")
             arguments.append(yes if pairs[name] == "true" else no)
     return CommandCall((*arguments, "--output=json"))
-
-
-def _positional(word: str, verb: Verb, pairs: Mapping[str, str]) -> list[str]:
-    if word == "register":
-        return [f"{pairs['module']}:{pairs['name']}"]
-    return [pairs[name] for name in verb.arguments]
 
 
 def _listed(names: list[str]) -> str:

@@ -2,7 +2,7 @@
 
 from importlib import resources
 from pathlib import Path
-from typing import Any
+from typing import Any, Literal
 
 from hourglass.bls.signatures import default_backend, sign
 from hourglass.certificate.digests import key_registration_digest
@@ -25,7 +25,10 @@ from hourglass.workflow.identifiers import Address, OperatorSetId
 
 ABIS = Path("contracts/abi")
 """DevKit reads the ABIs from here."""
-MACHINE = "WorkflowStateMachine"
+MACHINE, TABLE, ECDSA_TABLE = "WorkflowStateMachine", "OperatorTable", "EcdsaOperatorTable"
+REGISTRAR, REGISTRAR_NAME = "WorkflowAVSRegistrar", "workflowAVSRegistrar"
+"""DevKit uses the deployed contract whose name contains "avsregistrar"."""
+NO_STALENESS = 0
 
 
 async def deploy_l2(context: DevkitContext, project: ProjectSettings) -> dict[str, Any]:
@@ -34,11 +37,9 @@ async def deploy_l2(context: DevkitContext, project: ProjectSettings) -> dict[st
 
     The deployer becomes admin; the application's account may register workflows.
     """
-    l2 = context.chains.l2
     app = address_of(secret_of(context.app_private_key, "app_private_key"))
     aggregators = [Address.parse(one.address) for one in project.aggregator.operators]
-    key = context.deployer_private_key
-    async with Wallet.open(l2.rpc_url, l2.chain_id, key, "deployer_private_key") as wallet:
+    async with Wallet.open(context.chains.l2, context.deployer_private_key, "deployer_private_key") as wallet:
         named = {f"aggregator.operators[{index}]": one for index, one in enumerate(aggregators)}
         accounts = {"deployer_private_key": wallet.address, "app_private_key": app, **named}
         await refuse_known_accounts(wallet.chain.rpc, accounts)
@@ -49,8 +50,8 @@ async def deploy_l2(context: DevkitContext, project: ProjectSettings) -> dict[st
             deployed["ecdsaOperatorTable"] = ECDSA_TABLE, ecdsa
             mailbox: Address | None = await own_mailbox(wallet, context, project, verifier, ecdsa)
         else:
-            verifier = await _eigenlayer_verifier(wallet, context, "bn254_certificate_verifier")
-            ecdsa = await _eigenlayer_verifier(wallet, context, "ecdsa_certificate_verifier")
+            verifier = await _eigenlayer_contract(wallet, context, "l2", "bn254_certificate_verifier")
+            ecdsa = await _eigenlayer_contract(wallet, context, "l2", "ecdsa_certificate_verifier")
             mailbox = await eigenlayer_mailbox(wallet, context, project)
         if mailbox is not None:
             deployed[TASK_MAILBOX] = "TaskMailbox", mailbox
@@ -75,15 +76,18 @@ async def deploy_l2(context: DevkitContext, project: ProjectSettings) -> dict[st
     return {"deployed_l2_contracts": [deployed_entry(name, *one) for name, one in deployed.items()]}
 
 
-async def _eigenlayer_verifier(wallet: Wallet, context: DevkitContext, name: str) -> Address:
-    verifier = context.eigenlayer_address("l2", name)
-    if not await wallet.chain.has_code(verifier):
+async def _eigenlayer_contract(
+    wallet: Wallet, context: DevkitContext, layer: Literal["l1", "l2"], name: str
+) -> Address:
+    """Raises ConfigError(INVALID_CONFIG) if the wallet's chain lacks it."""
+    address = context.eigenlayer_address(layer, name)
+    if not await wallet.chain.has_code(address):
         raise invalid_config(
-            f"There is no contract at the context's eigenlayer.l2.{name}, {verifier}: start the devnet as a fork of "
-            "a chain that has EigenLayer, or set workflow.verifier to `local` in "
+            f"There is no contract at the context's eigenlayer.{layer}.{name}, {address}: start the devnet as a fork "
+            "of a chain that has EigenLayer, or set workflow.verifier to `local` in "
             f".hourglass/context/{context.name}.yaml."
         )
-    return verifier
+    return address
 
 
 def deployed_entry(name: str, contract: str, address: Address) -> dict[str, str]:
@@ -100,11 +104,6 @@ def write_abi(contract: str) -> Path:
     return path
 
 
-CONTRACT = "WorkflowAVSRegistrar"
-NAME = "workflowAVSRegistrar"
-"""DevKit uses the deployed contract whose name contains "avsregistrar"."""
-
-
 async def deploy_l1(context: DevkitContext, project: ProjectSettings) -> dict[str, Any]:
     """Deploy the registrar on L1, and return the output of `deployL1Contracts`. A local verifier needs none.
 
@@ -113,21 +112,11 @@ async def deploy_l1(context: DevkitContext, project: ProjectSettings) -> dict[st
     if project.workflow.verifier == "local":
         note("The verifier is local: L1 needs no contracts.")
         return {"deployed_l1_contracts": []}
-    manager, l1 = context.eigenlayer_address("l1", "allocation_manager"), context.chains.l1
-    key = context.deployer_private_key
-    async with Wallet.open(l1.rpc_url, l1.chain_id, key, "deployer_private_key") as wallet:
-        if not await wallet.chain.has_code(manager):
-            raise invalid_config(
-                f"There is no contract at the context's eigenlayer.l1.allocation_manager, {manager}: start the "
-                "devnet as a fork of a chain that has EigenLayer, or set workflow.verifier to `local` in "
-                f".hourglass/context/{context.name}.yaml."
-            )
-        registrar = await wallet.create(CONTRACT, str(manager), context.avs.address)
-    return {"deployed_l1_contracts": [deployed_entry(NAME, CONTRACT, registrar)]}
-
-
-TABLE, ECDSA_TABLE = "OperatorTable", "EcdsaOperatorTable"
-NO_STALENESS = 0
+    manager = context.eigenlayer_address("l1", "allocation_manager")
+    async with Wallet.open(context.chains.l1, context.deployer_private_key, "deployer_private_key") as wallet:
+        await _eigenlayer_contract(wallet, context, "l1", "allocation_manager")
+        registrar = await wallet.create(REGISTRAR, str(manager), context.avs.address)
+    return {"deployed_l1_contracts": [deployed_entry(REGISTRAR_NAME, REGISTRAR, registrar)]}
 
 
 async def own_tables(

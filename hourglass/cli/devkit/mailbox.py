@@ -46,8 +46,7 @@ async def eigenlayer_mailbox(
             "The context has no avs_private_key, so the mailbox's terms can't be set: plain tasks are not available."
         )
         return None
-    l2, key = context.chains.l2, context.avs.avs_private_key
-    async with Wallet.open(l2.rpc_url, l2.chain_id, key, "avs.avs_private_key") as avs:
+    async with Wallet.open(context.chains.l2, context.avs.avs_private_key, "avs.avs_private_key") as avs:
         await _set_terms(avs, mailbox, context, project)
     return mailbox
 

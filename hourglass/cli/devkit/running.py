@@ -3,19 +3,13 @@
 import asyncio
 from contextlib import AsyncExitStack
 from pathlib import Path
-from typing import Any
+from typing import Any, Literal
 
 import yaml
 
 from hourglass.chain.client import EvmChain
-from hourglass.cli.devkit.context import (
-    TASK_MAILBOX,
-    DevkitContext,
-    DevkitOperator,
-    ProjectSettings,
-    RoleOperator,
-)
-from hourglass.cli.devkit.keystores import bls_path, ecdsa_path, keystore_of
+from hourglass.cli.devkit.context import TASK_MAILBOX, DevkitContext, DevkitOperator, ProjectSettings
+from hourglass.cli.devkit.keystores import keystore_of
 from hourglass.cli.devkit.network import RUN, chain_settings, write_network
 from hourglass.cli.devkit.wallet import secret_of
 from hourglass.cli.network import load_network
@@ -74,17 +68,16 @@ def aggregators(
     """The aggregators, not started, with settings and keys written. Raises ConfigError."""
     nodes = []
     for number, one in enumerate(project.aggregator.operators, start=1):
-        name = f"aggregator-{number}"
-        home = _made(folder / name)
+        home = _made(folder / f"aggregator-{number}")
         settings: dict[str, Any] = {
             "chain": chain_settings(context, project),
             "bus": {"url": bus_url},
-            "key": _account(context, project.aggregator.operatorSetId, one, home),
+            "key": _account(context, one.address, project.aggregator.operatorSetId, home),
             "api": {"port": project.workflow.api_port if number == 1 else 0},
         }
         if context.deployed(TASK_MAILBOX) is not None:
             settings["tasks"] = {"avss": [context.avs.address]}
-        nodes.append(_node(home, name, "aggregator", settings))
+        nodes.append(_node(home, "aggregator", settings))
     return nodes
 
 
@@ -92,22 +85,21 @@ def agents(context: DevkitContext, project: ProjectSettings, folder: Path, bus_u
     """The executors' agents, not started, with settings and keys written. Raises ConfigError."""
     nodes = []
     for number, one in enumerate(project.executor.operators, start=1):
-        name = f"executor-{number}"
-        home = _made(folder / name)
+        home, operator = _made(folder / f"executor-{number}"), context.operator(one.address)
         settings: dict[str, Any] = {
             "chain": chain_settings(context, project),
             "bus": {"url": bus_url},
-            "operator_key": _account(context, project.executor.operatorSetId, one, home),
+            "operator_key": _account(context, one.address, project.executor.operatorSetId, home),
             "journal": str((home / "journal.sqlite").resolve()),
             # All DevKit networks use the same few keys.
             "key_locks": str(home.resolve()),
-            "operator_sets": [_operator_set(context, project, one, home)],
+            "operator_sets": [{"avs": context.avs.address, **_signing_key(operator, project, home)}],
             "workflows": [_module(one) for one in project.workflow.modules],
             "environment": project.workflow.environment,
         }
         if project.workflow.performer is not None:
             settings["performer"] = project.workflow.performer
-        nodes.append(_node(home, name, "agent", settings))
+        nodes.append(_node(home, "agent", settings))
     return nodes
 
 
@@ -116,46 +108,36 @@ def _module(spec: str) -> str:
     return str(Path(spec).resolve()) if ".py:" in spec else spec
 
 
-def _operator_set(
-    context: DevkitContext, project: ProjectSettings, one: RoleOperator, home: Path
-) -> dict[str, Any]:
-    number, operator = project.executor.operatorSetId, context.operator(one.address)
-    named: dict[str, Any] = {"avs": context.avs.address, "number": number}
+def _signing_key(operator: DevkitOperator, project: ProjectSettings, home: Path) -> dict[str, Any]:
+    """The executors' set, with the operator's key for it."""
+    number = project.executor.operatorSetId
     if project.curve_of(number) == "ECDSA":
-        return named | {"ecdsa_key": _ecdsa_key(operator, number, home)}
-    password = write_secret(
-        home / "bls.password", keystore_of(operator, number).bls_keystore_password.get_secret_value()
-    )
-    keystore = bls_path(operator, number).resolve()
-    return named | {"bls_key": {"keystore": str(keystore), "password_file": str(password.resolve())}}
+        return {"number": number, "ecdsa_key": _keystore(operator, number, "ecdsa", home)}
+    return {"number": number, "bls_key": _keystore(operator, number, "bls", home)}
 
 
-def _account(context: DevkitContext, operator_set: int, one: RoleOperator, home: Path) -> dict[str, str]:
+def _account(context: DevkitContext, address: str, operator_set: int, home: Path) -> dict[str, str]:
     """The operator's own account: from the key or the keystore in the context."""
-    operator = context.operator(one.address)
-    if operator.ecdsa_key is not None and operator.ecdsa_key.get_secret_value():
-        what = f"ecdsa_key of operator {one.address}"
-        return _file(home, "operator", secret_of(operator.ecdsa_key, what).hex())
-    return _ecdsa_key(operator, operator_set, home)
+    operator = context.operator(address)
+    if operator.ecdsa_key is None or not operator.ecdsa_key.get_secret_value():
+        return _keystore(operator, operator_set, "ecdsa", home)
+    secret = secret_of(operator.ecdsa_key, f"ecdsa_key of operator {address}")
+    return {"file": str(write_secret(home / "operator.key", secret.hex()).resolve())}
 
 
-def _ecdsa_key(operator: DevkitOperator, operator_set: int, home: Path) -> dict[str, str]:
-    path = ecdsa_path(operator, operator_set)
-    password = write_secret(
-        home / "ecdsa.password",
-        keystore_of(operator, operator_set).ecdsa_keystore_password.get_secret_value(),
-    )
-    return {"file": str(path.resolve()), "password_file": str(password.resolve())}
+def _keystore(
+    operator: DevkitOperator, operator_set: int, kind: Literal["bls", "ecdsa"], home: Path
+) -> dict[str, str]:
+    """The settings for a keystore. Writes its password's file."""
+    path, password = keystore_of(operator, operator_set, kind)
+    password_file = write_secret(home / f"{kind}.password", password).resolve()
+    return {"keystore" if kind == "bls" else "file": str(path.resolve()), "password_file": str(password_file)}
 
 
-def _file(home: Path, name: str, text: str) -> dict[str, str]:
-    return {"file": str(write_secret(home / f"{name}.key", text).resolve())}
-
-
-def _node(home: Path, name: str, noun: str, settings: dict[str, Any]) -> NodeProcess:
+def _node(home: Path, noun: str, settings: dict[str, Any]) -> NodeProcess:
     config = home / "config.yaml"
     config.write_text(yaml.safe_dump(settings, sort_keys=False), "utf-8")
-    return NodeProcess(name, (noun, "run", "--config", str(config)), home / "log.jsonl")
+    return NodeProcess(home.name, (noun, "run", "--config", str(config)), home / "log.jsonl")
 
 
 def _made(folder: Path) -> Path:

@@ -4,6 +4,7 @@ import asyncio
 from typing import Any
 
 from hourglass.chain.codec import load_contract
+from hourglass.chain.decoding import named
 from hourglass.cli.devkit.context import TASK_MAILBOX, DevkitContext, ProjectSettings
 from hourglass.cli.devkit.mailbox import TERMS
 from hourglass.cli.devkit.wallet import Wallet
@@ -22,20 +23,25 @@ async def perform(
     context: DevkitContext, project: ProjectSettings, payload: bytes
 ) -> tuple[dict[str, Any], Exit]:
     """Create the task, and wait as long as the mailbox accepts a result. Raises ConfigError, ChainError."""
-    mailbox, l2 = context.deployed(TASK_MAILBOX), context.chains.l2
+    mailbox = context.deployed(TASK_MAILBOX)
     if mailbox is None:
         raise invalid_config(
             f"The context's deployed_l2_contracts have no {TASK_MAILBOX}: run `devkit avs deploy contracts l2` on a "
             "chain that has EigenLayer's, or with workflow.verifier `local`."
         )
-    key = context.app_private_key
-    async with Wallet.open(l2.rpc_url, l2.chain_id, key, "app_private_key") as wallet:
-        task_hash, block = await _create(wallet, mailbox, context, project, payload)
+    which = context.avs.address, project.executor.operatorSetId
+    async with Wallet.open(context.chains.l2, context.app_private_key, "app_private_key") as wallet:
+        sent = await wallet.call(MAILBOX, mailbox, "createTask", (str(wallet.address), which, payload))
+        receipt = await wallet.chain.rpc.request("eth_getTransactionReceipt", "0x" + sent.tx_hash.hex())
+        (created,) = _events("TaskCreated", receipt["logs"], mailbox)
+        task_hash = "0x" + created["taskHash"].hex()
         note(f"Task {task_hash} was created. Waiting for its result.")
-        patience_s = await _task_sla_s(wallet, mailbox, context, project) + GRACE_S
+        # The mailbox's terms count: the project's settings only apply to a mailbox without any.
+        ((_, sla_s, *_),) = await wallet.chain.view(load_contract(MAILBOX), mailbox, TERMS, which)
+        patience_s = sla_s + GRACE_S
         try:
             async with asyncio.timeout(patience_s):
-                return await _verified(wallet, mailbox, task_hash, block), Exit.FINE
+                return await _verified(wallet, mailbox, task_hash, receipt["blockNumber"]), Exit.FINE
         except TimeoutError:
             note(
                 f"There was no result within {patience_s:.0f} s. → `hourglass debug {task_hash}` shows the reason."
@@ -43,52 +49,23 @@ async def perform(
             return {"taskHash": task_hash, "status": "timeout"}, Exit.FAILED
 
 
-async def _task_sla_s(
-    wallet: Wallet, mailbox: Address, context: DevkitContext, project: ProjectSettings
-) -> int:
-    """The time limit in the mailbox's terms. The project's settings only apply to a mailbox without terms."""
-    which = context.avs.address, project.executor.operatorSetId
-    ((_, sla_s, *_),) = await wallet.chain.view(load_contract(MAILBOX), mailbox, TERMS, which)
-    return int(sla_s)
-
-
-async def _create(
-    wallet: Wallet, mailbox: Address, context: DevkitContext, project: ProjectSettings, payload: bytes
-) -> tuple[str, str]:
-    """The task's hash, and its block."""
-    task = str(wallet.address), (context.avs.address, project.executor.operatorSetId), payload
-    sent = await wallet.call(MAILBOX, mailbox, "createTask", task)
-    receipt = await wallet.chain.rpc.request("eth_getTransactionReceipt", "0x" + sent.tx_hash.hex())
-    (created,) = [one for one in _events(receipt["logs"], mailbox) if one[0] == "TaskCreated"]
-    return "0x" + created[1]["taskHash"].hex(), receipt["blockNumber"]
-
-
-def _events(logs: list[dict[str, Any]], mailbox: Address) -> list[tuple[str, dict[str, Any]]]:
-    """The mailbox's events in these logs, with names and fields."""
-    mine = [log for log in logs if Address.parse(log["address"]) == mailbox]
-    found = [
-        load_contract(MAILBOX).event([_bytes(topic) for topic in log["topics"]], _bytes(log["data"]))
-        for log in mine
-    ]
-    return [one for one in found if one is not None]
-
-
-def _bytes(text: str) -> bytes:
-    return bytes.fromhex(text[2:])
+def _events(name: str, logs: list[dict[str, Any]], mailbox: Address) -> list[dict[str, Any]]:
+    """The fields of the mailbox's events of this name in these logs."""
+    found = (named(load_contract(MAILBOX), log) for log in logs if Address.parse(log["address"]) == mailbox)
+    return [fields for event, fields in filter(None, found) if event == name]
 
 
 async def _verified(wallet: Wallet, mailbox: Address, task_hash: str, block: str) -> dict[str, Any]:
     first = load_contract(MAILBOX).topic("TaskVerified")
     wanted = {"address": str(mailbox), "fromBlock": block, "topics": ["0x" + first.hex(), None, task_hash]}
-    while True:
-        found = _events(await wallet.chain.rpc.request("eth_getLogs", wanted), mailbox)
-        if found:
-            fields = found[-1][1]
-            return {
-                "taskHash": task_hash,
-                "status": "verified",
-                "executorOperatorSetId": str(fields["executorOperatorSetId"]),
-                "executorCert": "0x" + fields["executorCert"].hex(),
-                "result": "0x" + fields["result"].hex(),
-            }
+    while not (
+        found := _events("TaskVerified", await wallet.chain.rpc.request("eth_getLogs", wanted), mailbox)
+    ):
         await asyncio.sleep(POLL_S)
+    return {
+        "taskHash": task_hash,
+        "status": "verified",
+        "executorOperatorSetId": str(found[-1]["executorOperatorSetId"]),
+        "executorCert": "0x" + found[-1]["executorCert"].hex(),
+        "result": "0x" + found[-1]["result"].hex(),
+    }

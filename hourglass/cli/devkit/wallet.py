@@ -17,6 +17,8 @@ from hourglass.chain.endpoints.lag import is_for_development
 from hourglass.chain.endpoints.monotonic_reads import MonotonicReads
 from hourglass.chain.endpoints.rpc import Requests
 from hourglass.chain.transactions.sender import TransactionSender
+from hourglass.cli.arguments import hexadecimal
+from hourglass.cli.devkit.context import DevkitChain
 from hourglass.cli.refusals import invalid_config, unusable_key
 from hourglass.cli.screen import note
 from hourglass.workflow.identifiers import WORD_BYTES, ZERO_ADDRESS, Address, ChainId
@@ -32,18 +34,20 @@ class Wallet:
 
     @classmethod
     @asynccontextmanager
-    async def open(cls, url: str, chain_id: int, key: SecretStr, what: str) -> AsyncIterator["Wallet"]:
+    async def open(cls, where: DevkitChain, key: SecretStr, what: str) -> AsyncIterator["Wallet"]:
         """Connect to the endpoint. `what`: the key's name in the context, for errors.
 
         Raises ConfigError(KEY_UNUSABLE), ConfigError(INVALID_CONFIG) for another chain, ChainError.
         """
         secret = secret_of(key, what)
-        async with open_rpc(url) as opened:
+        async with open_rpc(where.rpc_url) as opened:
             rpc = MonotonicReads(opened, bridges_outages=True)
             found = int(await rpc.request("eth_chainId"), 16)
-            if found != chain_id:
-                raise invalid_config(f"The endpoint serves chain {found}, but the context says {chain_id}.")
-            chain = EvmChain(rpc, ChainId(chain_id), ZERO_ADDRESS, load_contract("WorkflowStateMachine"))
+            if found != where.chain_id:
+                raise invalid_config(
+                    f"The endpoint serves chain {found}, but the context says {where.chain_id}."
+                )
+            chain = EvmChain(rpc, ChainId(found), ZERO_ADDRESS, load_contract("WorkflowStateMachine"))
             yield cls(chain, TransactionSender(chain, Account(address_of(secret), secret)))
 
     @property
@@ -69,11 +73,8 @@ class Wallet:
 
 def secret_of(key: SecretStr, what: str) -> bytes:
     """The key's 32 bytes. Raises ConfigError(KEY_UNUSABLE) with its name, never its digits."""
-    try:
-        secret = bytes.fromhex(key.get_secret_value().removeprefix("0x"))
-    except ValueError:
-        secret = b""
-    if len(secret) != WORD_BYTES:
+    secret = hexadecimal(key.get_secret_value())
+    if secret is None or len(secret) != WORD_BYTES:
         raise unusable_key(f"The context's {what} is not 64 hexadecimal digits.")
     return secret
 
@@ -95,6 +96,7 @@ KNOWN = frozenset(
         ),
     )
 )
+"""anvil's ten accounts, whose keys are public."""
 
 
 async def refuse_known_accounts(rpc: Requests, accounts: Mapping[str, Address]) -> None:
