@@ -102,7 +102,7 @@ async def _analyse(
 ) -> tuple[list[Verdict], ChainTime | None]:
     """The verdicts, and how far back the events were read; None: all."""
     execution = asked.execution
-    async with open_records(network, files, asked.execution) as (chain, log, sources):
+    async with open_records(network, files, execution) as (chain, log, sources):
         if execution is None:
             found, looked_back_to = await _latest(chain, log, network, asked)
         else:
@@ -124,9 +124,9 @@ async def _latest(
     chain: Chain, log: EventLog, network: NetworkConfig, asked: AttemptFilter
 ) -> tuple[list[AttemptEvents[LoggedEvent]], ChainTime | None]:
     """Attempts of all executions, or of one workflow's. Reads the newest blocks first, until there are enough."""
-    which = (
-        None if asked.workflow is None else (await find_workflow(chain, network, asked.workflow)).workflow_id
-    )
+    which = None
+    if asked.workflow is not None:
+        which = (await find_workflow(chain, network, asked.workflow)).workflow_id
     head, since, first = await chain.head(), ChainTime(0), BlockNumber(0)
     if asked.since is not None:
         since = since_of(asked.since, head.timestamp)

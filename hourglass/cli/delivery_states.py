@@ -98,13 +98,14 @@ async def delivery_states(
     deliveries = await open_deliveries(chain, network.chain)
     if deliveries is None:
         return None
-    phases = (await log.workflow_of(log.execution(execution_id))).definition.phases
+    execution = log.execution(execution_id)
+    phases = (await log.workflow_of(execution)).definition.phases
     done = {
         one.event.phase_index: one.block
         for one in log.for_executions({execution_id}).events
         if isinstance(one.event, PhaseCompleted) and not phases[one.event.phase_index].is_stream
     }
-    workflow, number = log.execution(execution_id).workflow_id, 0
+    workflow, number = execution.workflow_id, 0
     states: dict[int, DeliveryState] = {}
     for phase in done:
         consumer = await deliveries.consumer_of(workflow, phase)
@@ -121,7 +122,7 @@ async def delivery_states(
         number = number or await deliveries.number_of(execution_id)
         for phase, elsewhere in await _remote_states(chain, network, execution_id, workflow, number, done):
             found[phase] = (*found.get(phase, ()), elsewhere)
-    if any(one.is_stream for one in phases) and log.execution(execution_id).status is ExecutionStatus.RUNNING:
+    if any(one.is_stream for one in phases) and execution.status is ExecutionStatus.RUNNING:
         for phase, feed in await asyncio.to_thread(_feed_deliveries, network, execution_id):
             found[phase] = (*found.get(phase, ()), feed)
     return found
@@ -139,10 +140,10 @@ def _feed_deliveries(
         (
             phase,
             FeedDelivery(
-                Address.parse(one["feed"]), one["state"] == UP_TO_DATE, one["error"], chain_id=chain_id
+                Address.parse(one["feed"]), one["state"] == UP_TO_DATE, one["error"], chain_id=chain
             ),
         )
-        for (phase, chain_id), one in sorted(best.items())
+        for (phase, chain), one in sorted(best.items())
     ]
 
 
@@ -183,17 +184,15 @@ async def _remote_states(
 
 
 def _explained(state: DeliveryState, told: dict[str, Any]) -> DeliveryState:
-    return replace(state, error=told["error"], next_step=_next_step(told))
-
-
-def _next_step(told: dict[str, Any]) -> str:
+    """The state with an aggregator's error, and what it will do about that."""
     match told["state"]:
         case "given up":
-            return f"given up after {told['tries']} tries"
+            next_step = f"given up after {told['tries']} tries"
         case "declined":
-            return UNTRUSTED if told["error"].startswith(STRANGERS) else DECLINED
+            next_step = UNTRUSTED if told["error"].startswith(STRANGERS) else DECLINED
         case _:
-            return f"tried again in {told['next_try_in_s']} s"
+            next_step = f"tried again in {told['next_try_in_s']} s"
+    return replace(state, error=told["error"], next_step=next_step)
 
 
 def ask_of_deliveries(network: NetworkConfig, execution_id: ExecutionId) -> list[dict[str, Any]]:

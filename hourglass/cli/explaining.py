@@ -11,23 +11,16 @@ from hourglass.chain.schedules.status_reader import inquire
 from hourglass.cli.arguments import address_of, execution_known, phase_of
 from hourglass.cli.context import Context
 from hourglass.cli.delivery_states import DeliveryState, delivery_states
-from hourglass.cli.network_config import NetworkConfig
 from hourglass.cli.open_records import open_records, task_named
 from hourglass.cli.refusals import unknown_name
 from hourglass.records.explanation import Explanation, explain_attempt, explain_execution
 from hourglass.records.node_logs import log_files
 from hourglass.records.sentences import VerdictText
-from hourglass.workflow.identifiers import ExecutionId, PhaseIndex
+from hourglass.workflow.identifiers import PhaseIndex
 
 ADDRESS = re.compile(r"0x[0-9a-fA-F]{40}")
 """A schedule's. Nobody writes forty digits of an execution's id."""
-WITHOUT_EXECUTION: dict[str, Any] = {
-    "execution": None,
-    "phase": None,
-    "attempt": None,
-    "ticks": [],
-    "proofs": [],
-}
+WITHOUT_EXECUTION = {"execution": None, "phase": None, "attempt": None, "ticks": (), "proofs": ()}
 
 
 async def explain(
@@ -38,7 +31,18 @@ async def explain(
         return await _about_schedule(context, text)
     network, files = context.network, log_files(context.file, log_options)
     execution_id = await execution_known(text, network.chain)
-    return as_row(await _why(network, execution_id, phase, attempt, files), network.names)
+    async with open_records(network, files, execution_id) as (chain, log, sources):
+        task = await task_named(chain, network, execution_id)
+        if task is not None:
+            return as_row(await explain_attempt(sources, task), network.names)
+        await log.read_execution(execution_id)
+        index = None
+        if phase is not None:
+            workflow = await log.workflow_of(log.execution(execution_id))
+            index = phase_of(workflow.definition, phase)
+        found = await explain_execution(log, sources, execution_id, index, attempt)
+        states = await delivery_states(chain, log, network, execution_id) or {}
+    return as_row(_with_delivery(found, states, index), network.names)
 
 
 async def _about_schedule(context: Context, address: str) -> dict[str, Any]:
@@ -52,27 +56,6 @@ async def _about_schedule(context: Context, address: str) -> dict[str, Any]:
     cause = None if found.cause is None else found.cause.code
     told = {"sentence": found.sentence, "cause": cause, "advice": found.advice, "schedule": address}
     return told | WITHOUT_EXECUTION
-
-
-async def _why(
-    network: NetworkConfig,
-    execution_id: ExecutionId,
-    phase: str | None,
-    attempt: int | None,
-    files: Sequence[Path],
-) -> Explanation:
-    async with open_records(network, files, execution_id) as (chain, log, sources):
-        task = await task_named(chain, network, execution_id)
-        if task is not None:
-            return await explain_attempt(sources, task)
-        await log.read_execution(execution_id)
-        index = None
-        if phase is not None:
-            workflow = await log.workflow_of(log.execution(execution_id))
-            index = phase_of(workflow.definition, phase)
-        found = await explain_execution(log, sources, execution_id, index, attempt)
-        states = await delivery_states(chain, log, network, execution_id) or {}
-        return _with_delivery(found, states, index)
 
 
 def _with_delivery(

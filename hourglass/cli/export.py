@@ -70,13 +70,11 @@ async def export(
         if html:
             data = _page(network, found.hex())
         else:
-            data, counts = _recorded(await read_recording(network, found))
+            recording = await read_recording(network, found)
+            data = encode_recording(recording)
+            counts = {"events": len(recording.events), "messages": len(recording.messages)}
     path.write_bytes(data)
     show_one(output, {"file": str(path), "bytes": len(data)} | counts)
-
-
-def _recorded(recording: Recording) -> tuple[bytes, dict[str, int]]:
-    return encode_recording(recording), {"events": len(recording.events), "messages": len(recording.messages)}
 
 
 async def read_recording(network: NetworkConfig, execution: ExecutionId) -> Recording:

@@ -4,8 +4,8 @@ import os
 import secrets
 import sys
 from collections import Counter
-from collections.abc import AsyncIterator, Sequence
-from contextlib import AsyncExitStack, asynccontextmanager, redirect_stdout
+from collections.abc import Sequence
+from contextlib import redirect_stdout
 from pathlib import Path
 from typing import Annotated, Any
 
@@ -75,7 +75,7 @@ async def replay(
     if handlers is None:
         await _replay(recording, output)
     else:
-        await _rerun(recording, handlers, context.named, output)
+        await _rerun(recording, handlers, context, output)
 
 
 def _file_content(named: str) -> Recording | None:
@@ -135,7 +135,7 @@ def _finding(finding: ReplayFinding) -> None:
     out.print(text, soft_wrap=True)
 
 
-async def _rerun(recording: Recording, spec: str, network: Path | None, output: Format) -> None:
+async def _rerun(recording: Recording, spec: str, context: Context, output: Format) -> None:
     from hourglass.testing.direct_performer import DirectPerformer
 
     os.environ[CHAIN] = str(recording.chain_id)
@@ -143,39 +143,33 @@ async def _rerun(recording: Recording, spec: str, network: Path | None, output: 
     performer = DirectPerformer({recording.workflow.definition_hash: workflow})
     handlers = Handlers(performer, HANDLER_TIMEOUT_S)
     with working("Running the handlers"), redirect_stdout(sys.stderr):
-        async with _past_chain(recording, network) as past:
-            tools = ReplayTools(recording.workflow, handlers, default_backend(), secrets.token_bytes, past)
-            found = await rerun(recording, workflow, tools)
+        past = await _past_chain(recording, context)
+        tools = ReplayTools(recording.workflow, handlers, default_backend(), secrets.token_bytes, past)
+        found = await rerun(recording, workflow, tools)
     # The table has what differs, JSON everything.
     rows = [one for one in found if output is Format.json or one.verdict is not ReplayVerdict.EXACT]
     show(output, f"{recording.workflow.definition.name}, {spec}", [_compared(one) for one in rows])
     _conclude([one.verdict.value for one in found], "It signs what was signed", output)
 
 
-@asynccontextmanager
-async def _past_chain(recording: Recording, network: Path | None) -> AsyncIterator[PastChain | None]:
+async def _past_chain(recording: Recording, context: Context) -> PastChain | None:
     """The chain that the handlers read; None if no network is named or near by, or if it is another one.
 
     Raises ChainError if a network was named and does not answer.
     """
-    settings = load_network_if_any(None if network is None else str(network))
-    theirs = str(recording.state_machine).lower()
-    if settings is None or (settings.chain.chain_id, settings.chain.state_machine.lower()) != (
-        recording.chain_id,
-        theirs,
-    ):
-        yield None
-        return
-    deliveries = settings.chain.deliveries
-    async with AsyncExitStack() as stack:
-        try:
-            chain = await stack.enter_async_context(EvmChain.connect(settings.chain))
-        except ChainError:
-            if network is not None:
-                raise
-            yield None
-            return
-        yield PastChain(chain, None if deliveries is None else Address.parse(deliveries))
+    network = load_network_if_any(None if context.named is None else str(context.named))
+    if network is None:
+        return None
+    settings, recorded = network.chain, (recording.chain_id, recording.state_machine)
+    if (settings.chain_id, Address.parse(settings.state_machine)) != recorded:
+        return None
+    try:
+        chain = await context.opened(EvmChain.connect(settings))
+    except ChainError:
+        if context.named is not None:
+            raise
+        return None
+    return PastChain(chain, None if settings.deliveries is None else Address.parse(settings.deliveries))
 
 
 def _compared(one: RerunResult) -> dict[str, Any]:

@@ -29,8 +29,8 @@ from hourglass.records.scores import scores_of
 from hourglass.records.standings import JudgedAttempt, Participation, judge_all
 from hourglass.workflow.identifiers import ChainTime
 from hourglass.workflow.validation import MAX_TIMEOUT_S
-from messages.wire import Message
 
+RECORD = "a record of `hourglass operator score --record`"
 WITHOUT_BUS = (
     "Without the bus, the chain tells who is in each certificate. Of the others it is not known whether they were "
     "late, wrong or silent, unless a record has them: they are `absent`. Phases without a result count for nobody."
@@ -80,7 +80,7 @@ async def score(
     network = context.network
     who = None if operator is None else operator_of(operator, network.names)
     files = [*(from_ or ()), *([record] if record is not None and record.exists() else ())]
-    kept = merged(*map(_read, files))
+    kept = merged(*(read_file(path, decode_record, RECORD) for path in files))
     with working("Reading the chain and the bus"):
         judged = await _judged(network, since, workflow_id, kept, with_bus=not from_)
     if record is not None:
@@ -137,16 +137,10 @@ async def _attempts(
         found, mailbox = await ended.phases(None), await open_mailbox(chain, network.chain)
         found += [] if mailbox is None else await ended.tasks(mailbox)
     for (operator_set, reason), number in ended.unreadable.items():
-        detail = f"Left out: {number} phase attempts of operator set {operator_set}. {reason.summary}"
-
-        note(detail)
+        note(f"Left out: {number} phase attempts of operator set {operator_set}. {reason.summary}")
     return found
 
 
 def _is_meant(part: Participation, operator_set: str | None) -> bool:
     which = part.operator_set
     return operator_set is None or operator_set.lower() in (str(which.number), str(which).lower())
-
-
-def _read(path: Path) -> dict[Message, int]:
-    return read_file(path, decode_record, "a record of `hourglass operator score --record`")

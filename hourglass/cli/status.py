@@ -34,8 +34,8 @@ LONGEST_PAUSE_S = 5.0
 PATIENCE_S = 60.0
 """How long errors are tolerated: the endpoint may be down or rate-limited, and users watch for hours."""
 T = TypeVar("T")
-Look = Callable[["EvmChain", "EventLog"], Awaitable[tuple[str, str, list[dict[str, Any]]]]]
-"""Reads a title, the state of the execution if it is about a single one, and rows, as of now."""
+Seen = tuple[str, str, list[dict[str, Any]]]
+"""A title, the state of the execution if it is about a single one, and rows."""
 ENDED = {
     "COMPLETED": Exit.FINE,
     "FAILED": Exit.FAILED,
@@ -113,33 +113,29 @@ async def status(
     network = context.network
     filters = Filters(workflow, state, since, operator, limit)
     named = one_of(execution, execution_id)
-    look: Look = partial(_list, network, output, filters)
-    if named is not None:
-        if filters != Filters():
-            raise typer.BadParameter("Filters are for the list: leave them out, or the execution.")
-        look = partial(_phases, network, await execution_known(named, network.chain))
-    raise typer.Exit(await _show(network, look, watch, output))
-
-
-async def _show(network: "NetworkConfig", look: Look, watch: bool, output: Format) -> Exit:
+    if named is not None and filters != Filters():
+        raise typer.BadParameter("Filters are for the list: leave them out, or the execution.")
+    one = None if named is None else await execution_known(named, network.chain)
     from hourglass.chain.client import EvmChain
     from hourglass.chain.deliveries.execution_numbers import executions_until
     from hourglass.records.event_log import EventLog
 
-    async with EvmChain.connect(network.chain) as chain:
-        log = EventLog(chain, on_progress=got_to, count=partial(executions_until, chain))
-        again = partial(look, chain, log)
-        first = await during("Asking the chain", again())
-        is_plain = output is Format.json or not (watch or first[1])
-        with nullcontext() if is_plain else _screen(watch) as draw:
-            async for title, state, rows in repeated(again, first):
-                if draw is None:
-                    show(output, title, rows)
-                else:
-                    draw(_picture(title, state, rows))
-                if not watch or state in ENDED:
-                    return ENDED.get(state, Exit.FINE)
-    raise AssertionError("it is repeated until it returns")
+    chain = await context.opened(EvmChain.connect(network.chain))
+    log = EventLog(chain, on_progress=got_to, count=partial(executions_until, chain))
+
+    def look() -> Awaitable[Seen]:
+        return _list(network, output, filters, log) if one is None else _phases(network, one, chain, log)
+
+    first = await during("Asking the chain", look())
+    is_plain = output is Format.json or not (watch or first[1])
+    with nullcontext() if is_plain else _screen(watch) as draw:
+        async for title, stands, rows in repeated(look, first):
+            if draw is None:
+                show(output, title, rows)
+            else:
+                draw(_picture(title, stands, rows))
+            if not watch or stands in ENDED:
+                raise typer.Exit(ENDED.get(stands, Exit.FINE))
 
 
 def _screen(live: bool) -> "AbstractContextManager[Callable[[RenderableType], None]]":
@@ -177,9 +173,7 @@ async def repeated(look: Callable[[], Awaitable[T]], seen: T) -> AsyncIterator[T
         yield seen
 
 
-async def _list(
-    network: "NetworkConfig", output: Format, filters: Filters, chain: "EvmChain", log: "EventLog"
-) -> tuple[str, str, list[dict[str, Any]]]:
+async def _list(network: "NetworkConfig", output: Format, filters: Filters, log: "EventLog") -> Seen:
     """Executions, as the options ask for them."""
     from hourglass.chain.execution_events import block_at
     from hourglass.records.executions import ExecutionFilter, listed, page_of
@@ -193,7 +187,7 @@ async def _list(
     wanted = ExecutionFilter(
         WorkflowId(data_of(workflow, "--workflow")) if workflow and is_id else workflow,
         None if filters.state is None else ExecutionStatus[filters.state.name.upper()],
-        None if since is None or position else since_of(since, (await chain.head()).timestamp),
+        None if since is None or position else since_of(since, (await log.chain.head()).timestamp),
         None if filters.operator is None else operator_of(filters.operator, network.names),
     )
 
@@ -203,7 +197,7 @@ async def _list(
     if position is not None:
         await log.read_since(BlockNumber(position.block))
     elif wanted.since is not None:
-        await log.read_since(await block_at(chain, wanted.since))
+        await log.read_since(await block_at(log.chain, wanted.since))
     else:
         await log.read_latest(is_enough)
     found = await listed(log, wanted)
@@ -219,7 +213,7 @@ async def _list(
 
 async def _phases(
     network: "NetworkConfig", execution_id: "ExecutionId", chain: "EvmChain", log: "EventLog"
-) -> tuple[str, str, list[dict[str, Any]]]:
+) -> Seen:
     """An execution's phases, or a plain task."""
     from hourglass.chain.tasks.mailbox import open_mailbox
     from hourglass.chain.tasks.values import TaskHash

@@ -55,11 +55,14 @@ class _Reader:
     phase: PhaseIndex | None
     operator: str | None
 
+    def executions(self) -> list[ExecutionId]:
+        """The executions as of now, with those that have started meanwhile."""
+        return self.log.executions_of(self.workflow) if self.execution is None else [self.execution]
+
     async def timeline(self) -> list[TimelineEntry]:
-        """The entries as of now, with executions that have started meanwhile."""
-        one = self.execution
-        executions = self.log.executions_of(self.workflow) if one is None else [one]
-        found = await read_timeline(self.log, self.sources, executions, with_bus=one is not None)
+        """The entries as of now."""
+        executions = self.executions()
+        found = await read_timeline(self.log, self.sources, executions, with_bus=self.execution is not None)
         return [each for each in found if concerns(each, frozenset(executions), self.phase, self.operator)]
 
 
@@ -72,14 +75,20 @@ async def print_timeline(
         with working("Reading the chain, the bus and logs"):
             one = asked.execution
             workflow = None if asked.workflow is None else await find_workflow(chain, network, asked.workflow)
-            if one is not None:
-                head = await log.read_execution(one)
-            else:
+            if one is None:
                 assert workflow is not None, "an execution or a workflow is named"
                 head = await _read_workflow(log, workflow, asked)
-            reader = await _reader(chain, log, sources, asked, workflow)
-            which = frozenset(log.executions_of(reader.workflow) if one is None else [one])
-            logs = [LogReader(path, which) for path in files]
+            else:
+                head = await log.read_execution(one)
+                mine = log.execution(one).workflow_id
+                if workflow is not None and mine != workflow.workflow_id:
+                    raise unknown_name(
+                        f"0x{one.hex()} is an execution of workflow 0x{mine.hex()}, not of {asked.workflow}."
+                    )
+                workflow = await log.workflow_of(log.execution(one))
+            phase = None if asked.phase is None else phase_of(workflow.definition, asked.phase)
+            reader = _Reader(log, sources, one, workflow.workflow_id, phase, asked.operator)
+            logs = [LogReader(path, frozenset(reader.executions())) for path in files]
             sources.logs = [line for each in logs for line in each.lines()]
             timeline = await reader.timeline()
         shown = timeline if asked.since is None else _since(asked.since, timeline, log.now)
@@ -157,23 +166,6 @@ async def _follow(
                     _print_all(fresh, output, all_read(timeline, block.number))
             case event:
                 log.events.append(event)
-
-
-async def _reader(
-    chain: Chain, log: EventLog, sources: Sources, asked: Asked, found: RegisteredWorkflow | None
-) -> _Reader:
-    """`found`: the workflow that is named."""
-    one = asked.execution
-    if one is not None:
-        mine = log.execution(one).workflow_id
-        if found is not None and mine != found.workflow_id:
-            raise unknown_name(
-                f"0x{one.hex()} is an execution of workflow 0x{mine.hex()}, not of {asked.workflow}."
-            )
-        found = await chain.workflow(mine)
-    assert found is not None, "a workflow or an execution is named, and both are looked up"
-    phase = None if asked.phase is None else phase_of(found.definition, asked.phase)
-    return _Reader(log, sources, one, found.workflow_id, phase, asked.operator)
 
 
 def _print_all(entries: Sequence[TimelineEntry], output: Format, cursor: ReadPosition) -> None:
