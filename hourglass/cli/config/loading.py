@@ -9,6 +9,7 @@ from typing import TypeVar
 from pydantic import BaseModel, ValidationError
 
 from hourglass.cli.config.given_settings import GivenSettings, Line
+from hourglass.cli.config.model_fields import name_of, values_in
 from hourglass.cli.config.yaml_text import YamlText, YamlTextError
 from hourglass.cli.refusals import invalid_config
 from hourglass.errors import ConfigError
@@ -102,14 +103,5 @@ def _refusal(sentences: list[str]) -> ConfigError:
 
 def files_named(settings: BaseModel, names: Collection[str]) -> list[Path]:
     """The files that settings of these names refer to, in any section, each once."""
-    return sorted(set(_named(settings, names)))
-
-
-def _named(settings: BaseModel, names: Collection[str]) -> Iterator[Path]:
-    for name, value in settings:
-        for one in value if isinstance(value, tuple) else (value,):
-            match one:
-                case BaseModel():
-                    yield from _named(one, names)
-                case Path() if name in names:
-                    yield one
+    files = ((path, value) for path, value in values_in(settings) if isinstance(value, Path))
+    return sorted({file for path, file in files if name_of(path) in names})

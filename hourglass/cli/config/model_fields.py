@@ -16,6 +16,11 @@ def spelled(path: SettingPath) -> str:
     return "".join(f"[{part}]" if isinstance(part, int) else f".{part}" for part in path).removeprefix(".")
 
 
+def name_of(path: SettingPath) -> str:
+    """A setting's own name; for an entry of a list, the list's."""
+    return next(part for part in reversed(path) if isinstance(part, str))
+
+
 def is_optional(annotation: Any) -> bool:
     """Whether the setting may be `null`."""
     return get_origin(annotation) in (UnionType, Union) and type(None) in get_args(annotation)
@@ -72,6 +77,14 @@ def settings_of(annotation: Any, path: SettingPath = ()) -> Iterator[SettingPath
     for name in names_in(annotation):
         yield (*path, name)
         yield from settings_of(part_of(annotation, name), (*path, name))
+
+
+def values_in(value: object, path: SettingPath = ()) -> Iterator[tuple[SettingPath, object]]:
+    """Each block, list and single value in these settings with its path, before its own parts."""
+    yield path, value
+    parts = value if isinstance(value, BaseModel) else enumerate(value) if isinstance(value, tuple) else ()
+    for name, part in parts:
+        yield from values_in(part, (*path, name))
 
 
 def meant_by(model: type[BaseModel], path: SettingPath) -> SettingPath | None:

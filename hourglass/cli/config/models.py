@@ -1,6 +1,7 @@
 """The kinds of settings files, and their models."""
 
 from enum import Enum
+from importlib import import_module
 
 from pydantic import BaseModel
 
@@ -23,27 +24,18 @@ class SettingsKind(Enum):
     project = "project"
 
 
+MODELS = {
+    "agent": ("agent.config", "AgentConfig"),
+    "aggregator": ("aggregator.config", "AggregatorConfig"),
+    "signer": ("agent.config", "SignerConfig"),
+    "network": ("hourglass.cli.network_config", "NetworkConfig"),
+    "project": ("hourglass.cli.project.settings", "ProjectConfig"),
+}
+"""Each kind's module and model. They are imported when needed, since they import half of the program."""
+
+
 def model_of(kind: SettingsKind | NodeType) -> type[BaseModel]:
     """The model of this kind of file."""
-    # Imported when needed: the models import half of the program.
-    match kind.value:
-        case "agent":
-            from agent.config import AgentConfig
-
-            return AgentConfig
-        case "signer":
-            from agent.config import SignerConfig
-
-            return SignerConfig
-        case "aggregator":
-            from aggregator.config import AggregatorConfig
-
-            return AggregatorConfig
-        case "project":
-            from hourglass.cli.project.settings import ProjectConfig
-
-            return ProjectConfig
-        case _:
-            from hourglass.cli.network_config import NetworkConfig
-
-            return NetworkConfig
+    module, name = MODELS[kind.value]
+    model: type[BaseModel] = getattr(import_module(module), name)
+    return model

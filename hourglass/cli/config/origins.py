@@ -8,7 +8,7 @@ from pydantic import BaseModel
 
 from hourglass.chain.endpoints.rpc import masked, socket_path
 from hourglass.cli.config.given_settings import GivenSettings, Line
-from hourglass.cli.config.model_fields import SettingPath, spelled
+from hourglass.cli.config.model_fields import SettingPath, name_of, spelled, values_in
 
 HIDDEN = "(not shown)"
 """Shown instead of possible secrets: the environment of handlers and performers."""
@@ -28,22 +28,14 @@ class Explained:
 
 def explained(settings: BaseModel, given: GivenSettings) -> Iterator[Explained]:
     """All settings, in the order of the documentation."""
-    yield from _explained(settings, given, ())
-
-
-def _explained(value: object, given: GivenSettings, path: SettingPath) -> Iterator[Explained]:
-    match value:
-        case BaseModel():
-            for name, inner in value:
-                yield from _explained(inner, given, (*path, name))
-        case tuple() if value:
-            for number, entry in enumerate(value):
-                yield from _explained(entry, given, (*path, number))
-        case dict() if value:
+    for path, value in values_in(settings):
+        if isinstance(value, dict) and value:
             for name in value:
                 yield Explained(spelled((*path, name)), HIDDEN, _told(given, (*path, name)))
-        case _:
-            yield Explained(spelled(path), _shown(value, _is_url(path)), _told(given, path))
+        elif value == () or not isinstance(value, BaseModel | tuple):
+            # The name decides, since a URL without its scheme may hold a secret, too.
+            is_url = name_of(path).endswith(("url", "urls"))
+            yield Explained(spelled(path), _shown(value, is_url), _told(given, path))
 
 
 def _told(given: GivenSettings, path: SettingPath) -> str:
@@ -54,12 +46,6 @@ def _told(given: GivenSettings, path: SettingPath) -> str:
             return DEFAULT
         case variable:
             return variable
-
-
-def _is_url(path: SettingPath) -> bool:
-    """Decides by the setting's name: a URL without its scheme may hold a secret, too."""
-    names = [part for part in path if isinstance(part, str)]
-    return names[-1].endswith(("url", "urls"))
 
 
 def _shown(value: object, is_url: bool) -> object:

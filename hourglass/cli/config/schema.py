@@ -58,8 +58,6 @@ def attribute_words(owner: ModuleType | type) -> dict[str, str]:
     match body:
         case [ast.ClassDef(body=inside)]:
             body = inside
-        case _:
-            pass
     words = {}
     for statement, following in pairwise(body):
         match statement, following:
@@ -68,8 +66,6 @@ def attribute_words(owner: ModuleType | type) -> dict[str, str]:
                 ast.Expr(ast.Constant(str(text))),
             ):
                 words[name] = one_line(text)
-            case _:
-                pass
     return words
 
 
