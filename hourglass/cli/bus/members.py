@@ -17,6 +17,7 @@ from messages.node_permissions import agent_access, aggregator_access, observer_
 from messages.subjects import agent_consumer, aggregator_consumer
 
 PLAIN = re.compile(r"[A-Za-z0-9_-]+")
+Sets = tuple[OperatorSetId, ...]
 
 
 @dataclass(frozen=True, slots=True)
@@ -30,51 +31,26 @@ class NamedMembers:
     public_keys: tuple[str, ...]
 
 
-@dataclass(frozen=True, slots=True)
-class _Nodes:
-    """The nodes that were found."""
-
-    sets_of: dict[Address, tuple[OperatorSetId, ...]]
-    """Each operator with its operator sets."""
-    aggregators: tuple[Address, ...]
-
-
 async def find_members(
     wanted: NamedMembers, connect: Callable[[], Awaitable[EvmChain]]
 ) -> tuple[BusMember, ...]:
-    """Find all members; those not named are read from the chain. Raises ChainError or ConfigError."""
-    if wanted.operators and wanted.aggregators and all("/" in one for one in wanted.operator_sets):
-        sets = tuple(map(operator_set_of, wanted.operator_sets))
-        nodes = _Nodes(
-            {address_of(one): sets for one in wanted.operators}, tuple(map(address_of, wanted.aggregators))
-        )
-    else:
-        nodes, sets = await _ask(await connect(), wanted)
-    return _members(nodes, sets, wanted)
+    """Find all members; those not named are read from the chain. Raises ChainError or ConfigError.
 
-
-async def _ask(chain: EvmChain, wanted: NamedMembers) -> tuple[_Nodes, tuple[OperatorSetId, ...]]:
-    (home,) = await chain.view(chain.machine, chain.state_machine, "avs")
-    sets = tuple(operator_set_of(one, str(home)) for one in wanted.operator_sets)
-    sets_of: dict[Address, tuple[OperatorSetId, ...]] = {address_of(one): sets for one in wanted.operators}
-    for which in sets if not sets_of else ():
-        table = (await operator_set_state(chain, which)).table
-        if table is None:
-            detail = f"The operators in {which} are unknown: set `chain.eigenlayer`, or name each --operator."
-            raise ConfigError(Reason.TABLE_UNAVAILABLE, detail)
-        for operator in table.operators:
-            sets_of[operator.address] = (*sets_of.get(operator.address, ()), which)
-    aggregators = tuple(map(address_of, wanted.aggregators)) or await chain.aggregators()
+    `connect` opens the chain once, and is only called if something is not named.
+    """
+    home = ""
+    if not (wanted.operators and wanted.aggregators and all("/" in one for one in wanted.operator_sets)):
+        chain = await connect()
+        (home,) = map(str, await chain.view(chain.machine, chain.state_machine, "avs"))
+    sets = tuple(operator_set_of(one, home) for one in wanted.operator_sets)
+    sets_of = {address_of(one): sets for one in wanted.operators} or await _operators(await connect(), sets)
+    aggregators = tuple(map(address_of, wanted.aggregators)) or await (await connect()).aggregators()
     if not aggregators:
         raise invalid_config(
             "The state machine lists no aggregator, and only aggregators create the streams: name --aggregator."
         )
-    return _Nodes(sets_of, aggregators), sets
-
-
-def _members(nodes: _Nodes, sets: tuple[OperatorSetId, ...], wanted: NamedMembers) -> tuple[BusMember, ...]:
-    plans = {agent_consumer(one): agent_access(one, its) for one, its in nodes.sets_of.items()}
-    plans |= {aggregator_consumer(one): aggregator_access(one, sets) for one in nodes.aggregators}
+    plans = {agent_consumer(one): agent_access(one, its) for one, its in sets_of.items()}
+    plans |= {aggregator_consumer(one): aggregator_access(one, sets) for one in aggregators}
     plans |= {f"observer-{_plain(name)}": observer_access() for name in wanted.observers}
     keys = dict(map(_public_key, wanted.public_keys))
     if strangers := sorted(keys.keys() - plans.keys()):
@@ -82,6 +58,19 @@ def _members(nodes: _Nodes, sets: tuple[OperatorSetId, ...], wanted: NamedMember
             f"--public-key {strangers[0]}: unknown node; there are {', '.join(sorted(plans))}."
         )
     return tuple(BusMember(name, plan, keys.get(name)) for name, plan in plans.items())
+
+
+async def _operators(chain: EvmChain, sets: Sets) -> dict[Address, Sets]:
+    """Each operator in the sets' newest tables, with its sets."""
+    sets_of: dict[Address, Sets] = {}
+    for which in sets:
+        table = (await operator_set_state(chain, which)).table
+        if table is None:
+            detail = f"The operators in {which} are unknown: set `chain.eigenlayer`, or name each --operator."
+            raise ConfigError(Reason.TABLE_UNAVAILABLE, detail)
+        for operator in table.operators:
+            sets_of[operator.address] = (*sets_of.get(operator.address, ()), which)
+    return sets_of
 
 
 def _public_key(text: str) -> tuple[str, str]:
