@@ -1,7 +1,6 @@
 """`hourglass aggregator change-account`: moves an aggregator to another account."""
 
 from collections.abc import Sequence
-from dataclasses import dataclass
 from typing import Any
 
 from hourglass.chain.calls import CallContract, SigningAccount
@@ -27,77 +26,69 @@ LISTED = (
 MOVED = "Start the aggregator with the new account."
 
 
-@dataclass(frozen=True, slots=True)
-class AccountChange:
-    """An aggregator's former and new account."""
-
-    admin: Payer
-    """The network's own account."""
-    former: SigningAccount
-    new: Address
-
-    async def set_list(self, wanted: Sequence[Address]) -> dict[str, Any]:
-        """Have the state machine list these aggregators, or print the call for its admin."""
-        chain, admin = self.admin.chain, self.admin.address
-        call = chain.machine.call("setAggregators", [str(one) for one in wanted])
-        (may,) = await chain.view(chain.machine, chain.state_machine, "hasRole", ADMIN, str(admin))
-        if not may:
-            told = "Have the state machine's admin send this call, then run the command again."
-            return {"next": told, "to": str(chain.state_machine), "data": "0x" + call.hex()}
-        receipt = await self.admin.send(CallContract(chain.state_machine, call), "Changing the list")
-        block = await chain.block(receipt.block)
-        assert block is not None
-        answer = await chain.call_at(chain.state_machine, chain.machine.call("aggregators"), block)
-        (found,) = chain.machine.answer("aggregators", answer)
-        if tuple(found) != tuple(wanted):
-            detail = f"In block {receipt.block} it lists {', '.join(map(str, found))}."
-            raise ChainError(Reason.TRANSACTION_FAILED, detail)
-        return {}
-
-    async def move_money(self) -> int:
-        """Send credit and ether to the new account; the ether in wei.
-
-        Raises ConfigError while the former account has transactions under way.
-        """
-        chain, former = self.admin.chain, self.former.address
-        if await chain.next_nonce(former) != await chain.mined_nonce(former):
-            raise invalid_config(f"{former} has transactions under way: wait until they are mined.")
-        sender = sender_of(chain, self.admin.network, self.former)
-        vault = await FeeVault.find(chain)
-        if vault is not None:
-            for token in await vault.tokens():
-                if await vault.credit(token, former):
-                    await during("Paying out credit", sender.send(vault.withdraw(token, self.new)))
-        quote = await chain.fees()
-        gas = TRANSFER_GAS * (100 + GAS_MARGIN_PERCENT) // 100
-        # The offer for the transfer is at most twice the base fee and the tip; the base fee may rise meanwhile.
-        kept = gas * 2 * (2 * quote.base_fee_wei + quote.priority_fee_wei)
-        if (left := await chain.balance(former) - kept) <= 0:
-            return 0
-        await during("Moving the ether", sender.send(CallContract(self.new, b"", left)))
-        return left
-
-
 async def change_account(
     context: Context, former: SigningAccount, new: Address, yes: bool, output: Format
 ) -> None:
     """List the new account first; once the aggregator has stopped, move the money and take the former one off."""
     if new == former.address:
         raise unusable_key(f"Both files have the key of {new}: make a new one.")
-    change = AccountChange(await context.payer(), former, new)
-    listed = list(await change.admin.chain.aggregators())
+    admin = await context.payer()
+    listed = list(await admin.chain.aggregators())
     shown: dict[str, Any] = {"former account": str(former.address), "new account": str(new)}
     if new not in listed:
         require_consent(f"List {new} as an aggregator?", yes)
-        missing = await change.set_list([*listed, new])
+        missing = await _set_list(admin, [*listed, new])
         show_one(output, shown | ({"next": LISTED} | missing))
         return
     require_consent(
         f"Is the aggregator stopped? All that {former.address} has goes to {new}, and it is taken off the list.",
         yes,
     )
-    moved = await change.move_money()
+    moved = await _move_money(admin, former, new)
     missing = {}
     if former.address in listed:
-        missing = await change.set_list([one for one in listed if one != former.address])
+        missing = await _set_list(admin, [one for one in listed if one != former.address])
     show_one(output, shown | {"ether moved": f"{moved / 10**18:g}"} | ({"next": MOVED} | missing))
+
+
+async def _set_list(admin: Payer, wanted: Sequence[Address]) -> dict[str, Any]:
+    """Have the state machine list these aggregators, or print the call for its admin."""
+    chain = admin.chain
+    call = chain.machine.call("setAggregators", [str(one) for one in wanted])
+    (may,) = await chain.view(chain.machine, chain.state_machine, "hasRole", ADMIN, str(admin.address))
+    if not may:
+        told = "Have the state machine's admin send this call, then run the command again."
+        return {"next": told, "to": str(chain.state_machine), "data": "0x" + call.hex()}
+    receipt = await admin.send(CallContract(chain.state_machine, call), "Changing the list")
+    block = await chain.block(receipt.block)
+    assert block is not None
+    answer = await chain.call_at(chain.state_machine, chain.machine.call("aggregators"), block)
+    (found,) = chain.machine.answer("aggregators", answer)
+    if tuple(found) != tuple(wanted):
+        detail = f"In block {receipt.block} it lists {', '.join(map(str, found))}."
+        raise ChainError(Reason.TRANSACTION_FAILED, detail)
+    return {}
+
+
+async def _move_money(admin: Payer, former: SigningAccount, new: Address) -> int:
+    """Send credit and ether to the new account; the ether in wei.
+
+    Raises ConfigError while the former account has transactions under way.
+    """
+    chain, address = admin.chain, former.address
+    if await chain.next_nonce(address) != await chain.mined_nonce(address):
+        raise invalid_config(f"{address} has transactions under way: wait until they are mined.")
+    sender = sender_of(chain, admin.network, former)
+    vault = await FeeVault.find(chain)
+    if vault is not None:
+        for token in await vault.tokens():
+            if await vault.credit(token, address):
+                await during("Paying out credit", sender.send(vault.withdraw(token, new)))
+    quote = await chain.fees()
+    gas = TRANSFER_GAS * (100 + GAS_MARGIN_PERCENT) // 100
+    # The offer for the transfer is at most twice the base fee and the tip; the base fee may rise meanwhile.
+    kept = gas * 2 * (2 * quote.base_fee_wei + quote.priority_fee_wei)
+    if (left := await chain.balance(address) - kept) <= 0:
+        return 0
+    await during("Moving the ether", sender.send(CallContract(new, b"", left)))
+    return left

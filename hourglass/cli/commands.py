@@ -3,7 +3,8 @@
 So a command starts without the libraries of the others, and shell completion is fast.
 """
 
-from collections.abc import Iterator, MutableMapping
+from collections.abc import Iterator, Mapping
+from functools import cache
 from importlib import import_module
 from typing import Any
 
@@ -97,23 +98,12 @@ SUMMARIES = {
 """The first sentences of their help, for `--help`, which imports none of them. Groups have no other."""
 
 
-class OnDemand(MutableMapping[str, Any]):
+class OnDemand(Mapping[str, Any]):
     """Imports each command at its first use."""
-
-    def __init__(self) -> None:
-        self._made: dict[str, Any] = {}
 
     def __getitem__(self, name: str) -> Any:
         """Raises KeyError for an unknown command."""
-        if name not in self._made:
-            self._made[name] = _made(name, COMMANDS[name])
-        return self._made[name]
-
-    def __setitem__(self, name: str, command: Any) -> None:
-        self._made[name] = command
-
-    def __delitem__(self, name: str) -> None:
-        del self._made[name]
+        return _made(name, COMMANDS[name])
 
     def __iter__(self) -> Iterator[str]:
         return iter(COMMANDS)
@@ -122,6 +112,7 @@ class OnDemand(MutableMapping[str, Any]):
         return len(COMMANDS)
 
 
+@cache
 def _made(name: str, place: str) -> Any:
     # The list of commands loads none of what they share.
     from hourglass.cli.context import with_options
@@ -143,7 +134,7 @@ class Root(TyperGroup):
 
     def __init__(self, **attributes: Any) -> None:
         super().__init__(**attributes)
-        self.commands = OnDemand()
+        self.commands: Any = OnDemand()
 
     def format_help(self, ctx: Any, formatter: Any) -> None:
         """List the commands by their summaries."""
