@@ -4,6 +4,7 @@ import asyncio
 import sys
 from collections.abc import AsyncGenerator, Mapping, Sequence
 from contextlib import AsyncExitStack, aclosing
+from datetime import UTC, datetime
 from functools import partial
 from typing import TYPE_CHECKING, Any, Self, TypeVar
 
@@ -29,7 +30,7 @@ from hourglass.client.following import Result, follow, newest
 from hourglass.client.paying import account_from
 from hourglass.client.registering import Registration
 from hourglass.client.reports import SignedReport, signed_report
-from hourglass.client.streaming import Streamed, stream
+from hourglass.client.streaming import Streamed, proofs
 from hourglass.errors import ChainError, ConfigError
 from hourglass.reasons import Reason
 from hourglass.records.sources import Sources
@@ -46,6 +47,7 @@ if TYPE_CHECKING:
     from hourglass.chain.endpoints.web3_provider import AsyncWeb3, Web3Requests
 
 T = TypeVar("T")
+NOT_OPEN = "The client is not connected: use it in `async with`."
 
 
 class Client:
@@ -125,11 +127,7 @@ class Client:
                 timeout_s = self._transaction_timeout_s
                 sender = TransactionSender(chain, account, timeout_s=timeout_s, spending=spending)
             self._opened = Connection(
-                chain,
-                sender,
-                self._poll_interval_s,
-                self._confirmations,
-                self._sources,
+                chain, sender, self._poll_interval_s, self._confirmations, self._sources
             )
             self._requests = requests
             self._stack = stack.pop_all()
@@ -236,10 +234,14 @@ class Client:
         registered the workflow, if not this account. Raises ConfigError without `aggregators`.
         """
         registered = await self._registered(workflow, creator)
-        values = stream(self._connection, workflow, phase, registered, payload)
-        async with aclosing(values) as streamed:
-            async for value in streamed:
-                yield value
+        value_type: Any = phase.value_type
+        async with aclosing(
+            proofs(self._connection, registered, index_of(workflow, phase), payload)
+        ) as proven:
+            async for proof in proven:
+                signed = proof.signed
+                at = datetime.fromtimestamp(signed.time, UTC)
+                yield Streamed(value_type.decode(signed.value), at, signed.count, proof.encode())
 
     async def report(self, execution: Execution, phase: Phase[Any], chain_id: int) -> SignedReport:
         """What brings a phase's result to its contract on another chain, if aggregators there don't: operators sign it.
@@ -278,9 +280,6 @@ class Client:
             detail = f"Version {found.version} of {workflow.name!r} is another definition: register this one."
             raise ConfigError(Reason.UNKNOWN_NAME, detail)
         return found
-
-
-NOT_OPEN = "The client is not connected: use it in `async with`."
 
 
 async def _open(requests: Requests, state_machine: Address) -> EvmChain:

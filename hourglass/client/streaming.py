@@ -6,27 +6,23 @@ share of it has to sign.
 
 import asyncio
 import json
-from collections.abc import AsyncGenerator, AsyncIterator
-from contextlib import aclosing, asynccontextmanager
+from collections.abc import AsyncGenerator
 from dataclasses import dataclass, field
-from datetime import UTC, datetime
+from datetime import datetime
 from http import HTTPStatus
-from typing import TYPE_CHECKING, Any, Generic, TypeVar
+from typing import TYPE_CHECKING, Generic, TypeVar
 
 from hourglass.bls.signatures import default_backend
 from hourglass.certificate.stream_proofs import StreamProof, StreamSource
 from hourglass.chain.client import EvmChain
 from hourglass.chain.port import PhaseView
 from hourglass.client.connection import Connection
-from hourglass.client.execution import index_of
 from hourglass.errors import ConfigError, HourglassError, RefusedError
 from hourglass.logger import Logger
 from hourglass.reasons import Reason
-from hourglass.workflow.authored_phase import Phase
-from hourglass.workflow.authoring import Workflow
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.identifiers import Attempt, ExecutionId, PhaseIndex
-from hourglass.workflow.streams import MAX_STREAM_PAYLOAD_BYTES, Latest
+from hourglass.workflow.streams import MAX_STREAM_PAYLOAD_BYTES
 
 if TYPE_CHECKING:
     from aiohttp import ClientSession
@@ -75,24 +71,13 @@ class StreamChecks:
 
     async def check(self, proof: StreamProof) -> None:
         """Raises RefusedError(CERTIFICATE_REJECTED) for a value that the operators have not signed, and ChainError."""
-        source = self._source()
+        chain, workflow, index = self.chain, self.registered, self.phase_index
+        named = chain.chain_id, chain.state_machine, workflow.creator, workflow.definition.name
+        source = StreamSource(*named, index, self.payload, workflow.operator_set(index))
         execution = proof.execution(source)
         view = await self._view(execution, proof.attempt)
-        table = await self.chain.operator_table(view.operator_set, view.reference_timestamp)
+        table = await chain.operator_table(view.operator_set, view.reference_timestamp)
         await asyncio.to_thread(proof.check, source, table, view.consensus_threshold, default_backend())
-
-    def _source(self) -> StreamSource:
-        chain, registered = self.chain, self.registered
-        operator_set = registered.operator_set(self.phase_index)
-        return StreamSource(
-            chain.chain_id,
-            chain.state_machine,
-            registered.creator,
-            registered.definition.name,
-            self.phase_index,
-            self.payload,
-            operator_set,
-        )
 
     async def _view(self, execution: ExecutionId, attempt: Attempt) -> PhaseView:
         """The attempt as the contract has pinned it: nothing in it changes."""
@@ -121,67 +106,37 @@ class _Newest:
         return 0 if self.proof is None else self.proof.signed.time
 
     def ended(self, reader: "asyncio.Task[None]") -> None:
-        """Whoever waits hears of it."""
+        """Wake the caller, which raises the reader's error."""
         if not reader.cancelled():
             self.failure = reader.exception()
             self.news.set()
 
 
-async def stream(
-    connection: Connection,
-    workflow: Workflow,
-    phase: Phase[Latest[T]],
-    registered: RegisteredWorkflow,
-    payload: bytes,
-) -> AsyncGenerator[Streamed[T], None]:
-    """Each new value, for ever. Whoever is slow gets the latest. Raises ConfigError as `proofs` does."""
-    value_type: Any = phase.value_type
-    async with aclosing(proofs(connection, registered, index_of(workflow, phase), payload)) as proven:
-        async for proof in proven:
-            signed = proof.signed
-            at = datetime.fromtimestamp(signed.time, UTC)
-            yield Streamed(value_type.decode(signed.value), at, signed.count, proof.encode())
-
-
 async def proofs(
     connection: Connection, registered: RegisteredWorkflow, phase_index: PhaseIndex, payload: bytes
 ) -> AsyncGenerator[StreamProof, None]:
-    """Each new value's proof, which has been checked, for ever.
+    """Each new value's proof, which has been checked, for ever. A slow caller gets the latest one.
 
+    Reads from all aggregators at once: one that holds values back changes nothing.
     Raises ConfigError(INVALID_CONFIG) without an aggregator, or for a phase that does not keep the latest value.
     """
-    checks = StreamChecks(connection.chain, registered, phase_index, payload)
-    async with _reading(connection, checks) as newest:
-        while True:
-            await newest.news.wait()
-            newest.news.clear()
-            if newest.failure is not None:
-                raise newest.failure
-            if newest.proof is not None:
-                yield newest.proof
-
-
-@asynccontextmanager
-async def _reading(connection: Connection, checks: StreamChecks) -> AsyncIterator[_Newest]:
-    """Reads from all aggregators at once: one that holds values back changes nothing."""
     # It takes a tenth of a second, and most programs follow no stream.
     import aiohttp
 
-    definition, urls = checks.registered.definition.phases[checks.phase_index], connection.sources.aggregators
+    definition, urls = registered.definition.phases[phase_index], connection.sources.aggregators
     if not definition.is_stream:
         detail = f'Phase {definition.name!r} is not a stream: it needs keep="latest".'
         raise ConfigError(Reason.INVALID_CONFIG, detail)
-    if len(checks.payload) > MAX_STREAM_PAYLOAD_BYTES:
-        detail = (
-            f"A stream's payload has up to {MAX_STREAM_PAYLOAD_BYTES:,} bytes, not {len(checks.payload):,}."
-        )
+    if len(payload) > MAX_STREAM_PAYLOAD_BYTES:
+        detail = f"A stream's payload has up to {MAX_STREAM_PAYLOAD_BYTES:,} bytes, not {len(payload):,}."
         raise ConfigError(Reason.INVALID_CONFIG, detail)
     if not urls:
         raise ConfigError(Reason.INVALID_CONFIG, "Values come from an aggregator: name one in `aggregators`.")
+    checks = StreamChecks(connection.chain, registered, phase_index, payload)
     token, newest = connection.sources.token, _Newest()
     headers = {"Authorization": f"Bearer {token}"} if token else {}
-    asked = {"phase": definition.name, "payload": "0x" + checks.payload.hex()}
-    path = f"/streams/0x{checks.registered.workflow_id.hex()}/events"
+    asked = {"phase": definition.name, "payload": "0x" + payload.hex()}
+    path = f"/streams/0x{registered.workflow_id.hex()}/events"
     timeout = aiohttp.ClientTimeout(total=None, connect=RETRY_S * 5, sock_read=SILENCE_S)
     async with aiohttp.ClientSession(
         headers=headers, timeout=timeout, read_bufsize=MAX_LINE_BYTES
@@ -192,7 +147,13 @@ async def _reading(connection: Connection, checks: StreamChecks) -> AsyncIterato
             reader.add_done_callback(newest.ended)
             readers.append(reader)
         try:
-            yield newest
+            while True:
+                await newest.news.wait()
+                newest.news.clear()
+                if newest.failure is not None:
+                    raise newest.failure
+                if newest.proof is not None:
+                    yield newest.proof
         finally:
             for reader in readers:
                 reader.cancel()
