@@ -58,7 +58,7 @@ async def register(
     from hourglass.chain.reports.naming import reports_for
     from hourglass.cli.covered_start import print_fee
     from hourglass.cli.project.changes import review_contracts
-    from hourglass.cli.workflow.review import tell, warn
+    from hourglass.cli.workflow.review import offline_findings, tell
     from hourglass.cli.workflow.serving import served
     from hourglass.client.registering import register
     from hourglass.workflow_files import load_workflow
@@ -68,7 +68,7 @@ async def register(
     workflow = load_workflow(spec)
     definition = workflow.compile()
     triggers = tuple(map(address_of, trigger_source or ()))
-    warn(workflow, definition, triggers)
+    tell(offline_findings(workflow, definition, triggers), definition)
     payer = await context.payer()
     deliveries = await deliveries_for(definition, payer.chain, network.chain)
     where = None if deliveries is None else deliveries.address

@@ -1,12 +1,10 @@
 """The network checks of `hourglass workflow validate`: operator sets, roles, prices, and simulated calls."""
 
-from collections.abc import Iterable
 from dataclasses import dataclass, replace
-from itertools import islice
 
 from hourglass.certificate.digests import workflow_id
 from hourglass.certificate.ecdsa_table import EcdsaOperatorTable
-from hourglass.certificate.operator_set_checks import OperatorSetState, check_operator_sets
+from hourglass.certificate.operator_set_checks import check_operator_sets
 from hourglass.chain.calls import Call, ExecuteWorkflow, RegisterWorkflow, StoreHashesOnly
 from hourglass.chain.client import EvmChain
 from hourglass.chain.deliveries.consumers import naming
@@ -21,7 +19,7 @@ from hourglass.chain.transactions.measured_gas import (
     execution_gas,
     submission_gas,
 )
-from hourglass.chain.transactions.simulation import Simulated, simulate
+from hourglass.chain.transactions.simulation import simulate
 from hourglass.chain.transactions.storage_costs import StoragePrices, guess_storage_prices
 from hourglass.errors import RevertedError
 from hourglass.reasons import Reason
@@ -84,7 +82,7 @@ class PlannedRegistration:
 
     async def review(self) -> RegistrationReview:
         """Check it against the network. Raises ChainError."""
-        sets = await operator_sets_of(self.chain, self.definition)
+        sets, phases = await operator_sets_of(self.chain, self.definition), self.definition.phases
         known = {one: await operator_set_state(self.chain, one) for one in dict.fromkeys(sets)}
         head = await self.chain.head()
         findings = [*check_operator_sets(self.definition, [known[one] for one in sets], head.timestamp)]
@@ -98,16 +96,12 @@ class PlannedRegistration:
             refused, costs = await _Simulation(self, self.creator, vault, prices).perform()
             findings += [one for one in refused if one.rule not in {known.rule for known in findings}]
         settles = costs.prices is not None and costs.prices.execute > 0
-        return RegistrationReview(
-            tuple(findings),
-            sets,
-            tuple(
-                submission_gas(prices, starts, settles, _ecdsa_keys(known[which]))
-                for starts, which in zip(_dependents(self.definition), sets, strict=True)
-            ),
-            DELIVER.at(prices),
-            costs,
-        )
+        gas = []
+        for index, which in enumerate(sets):
+            starts, table = sum(index in phase.dependencies for phase in phases), known[which].table
+            ecdsa_signers = len(table.operators) if isinstance(table, EcdsaOperatorTable) else 0
+            gas.append(submission_gas(prices, starts, settles, ecdsa_signers))
+        return RegistrationReview(tuple(findings), sets, tuple(gas), DELIVER.at(prices), costs)
 
     async def _role(self, creator: Address) -> Finding:
         machine, address = self.chain.machine, self.chain.state_machine
@@ -136,19 +130,6 @@ async def operator_sets_of(chain: EvmChain, definition: WorkflowDefinition) -> t
     )
 
 
-def _dependents(definition: WorkflowDefinition) -> tuple[int, ...]:
-    """The number of phases that each phase's end may start."""
-    phases = definition.phases
-    return tuple(
-        sum(index in phase.dependencies for phase in phases) for index in range(len(definition.phases))
-    )
-
-
-def _ecdsa_keys(state: OperatorSetState) -> int:
-    """The most signers in a set with ECDSA keys; 0 for other sets, or if unknown."""
-    return len(state.table.operators) if isinstance(state.table, EcdsaOperatorTable) else 0
-
-
 # ── Registering and executing, without sending anything ───────────────────────────────────────────────
 
 
@@ -163,23 +144,29 @@ class _Simulation:
 
     async def perform(self) -> tuple[tuple[Finding, ...], Costs]:
         """Errors and costs. Raises ChainError."""
-        workflow = await self._next_id()
+        chain, workflow = self.question.chain, await self._next_id()
         try:
             prices = await self._prices(workflow)
         except RevertedError as error:
             return (_refusal("The fee vault's price", error),), Costs()
-        in_ether = prices is not None and prices.currency.token is None
-        register = RegisterWorkflow(
-            self.question.definition, self.question.triggers, prices.register if prices and in_ether else 0
-        )
-        execute = ExecuteWorkflow(workflow, NO_PAYLOAD, prices.execute if prices and in_ether else 0)
-        first = await self._approvals(prices)
-        poor = await self._too_poor(prices)
-        if poor is not None:
-            return (poor,), Costs(prices=prices)
+        register_wei, execute_wei, first = 0, 0, tuple[Call, ...]()
+        if self.vault is not None and prices is not None:
+            total, currency = prices.register + prices.execute, prices.currency
+            if currency.token is None:
+                register_wei, execute_wei = prices.register, prices.execute
+            else:
+                first = await approvals(chain, currency.token, self.creator, self.vault.address, total)
+            owned = await balance_of(chain, currency.token, self.creator)
+            if owned < total:
+                text = (
+                    f"{self.creator} has {currency.shown(owned)}, but the fees are {currency.shown(total)}."
+                )
+                return (Finding(Severity.ERROR, "fees", text),), Costs(prices=prices)
+        register = RegisterWorkflow(self.question.definition, self.question.triggers, register_wei)
+        execute = ExecuteWorkflow(workflow, NO_PAYLOAD, execute_wei)
         hashes, consumers = await self._hashes(workflow), self._consumers(workflow)
         calls = (*first, register, *hashes, *consumers, execute)
-        outcomes = await simulate(self.question.chain, calls, self.creator)
+        outcomes = await simulate(chain, calls, self.creator)
         if outcomes is None:
             return await self._estimate(register, len(hashes), len(consumers), prices)
         registered, *others, executed = outcomes[len(first) :]
@@ -192,9 +179,10 @@ class _Simulation:
             prices=prices,
         )
         names = ("storeHashesOnly",) * len(hashes) + ("setConsumer",) * len(consumers)
-        refused = _refusals(zip((*names, "executeWorkflow"), (*others, executed), strict=True))
-        if refused:
-            return refused, costs
+        for name, outcome in zip((*names, "executeWorkflow"), (*others, executed), strict=True):
+            # Only the first refusal counts, since later calls may fail because of it.
+            if outcome.refusal is not None:
+                return (_refusal(name, outcome.refusal),), costs
         return self._too_much_gas(registered.gas_used), replace(costs, execute_gas=executed.gas_used)
 
     async def _hashes(self, workflow: WorkflowId) -> tuple[Call, ...]:
@@ -226,23 +214,6 @@ class _Simulation:
         currency = await currency_of(self.question.chain, schedule.token)
         return Prices(currency, schedule.workflow_fee, quoted.amount)
 
-    async def _approvals(self, prices: Prices | None) -> tuple[Call, ...]:
-        if self.vault is None or prices is None or prices.currency.token is None:
-            return ()
-        total = prices.register + prices.execute
-        token = prices.currency.token
-        return await approvals(self.question.chain, token, self.creator, self.vault.address, total)
-
-    async def _too_poor(self, prices: Prices | None) -> Finding | None:
-        if prices is None:
-            return None
-        total, currency = prices.register + prices.execute, prices.currency
-        owned = await balance_of(self.question.chain, currency.token, self.creator)
-        if owned >= total:
-            return None
-        text = f"{self.creator} has {currency.shown(owned)}, but the fees are {currency.shown(total)}."
-        return Finding(Severity.ERROR, "fees", text)
-
     async def _estimate(
         self, register: Call, hashes: int, consumers: int, prices: Prices | None
     ) -> tuple[tuple[Finding, ...], Costs]:
@@ -269,12 +240,6 @@ class _Simulation:
             f"Registering needs {used:,} gas, but a transaction may use only {allowed:,}: split the workflow."
         )
         return (Finding(Severity.ERROR, GAS_RULE, text),)
-
-
-def _refusals(outcomes: Iterable[tuple[str, Simulated]]) -> tuple[Finding, ...]:
-    """The first refused call, since later ones may fail because of it."""
-    refused = (_refusal(name, one.refusal) for name, one in outcomes if one.refusal is not None)
-    return tuple(islice(refused, 1))
 
 
 def _registration_refusal(error: RevertedError) -> Finding:

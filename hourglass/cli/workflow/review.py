@@ -25,13 +25,14 @@ from hourglass.cli.workflow.serving import served
 from hourglass.errors import ConfigError, DefinitionError
 from hourglass.workflow.authoring import Workflow
 from hourglass.workflow.code_review.review import review_code
-from hourglass.workflow.definition import Consumer, TriggerMode, WorkflowDefinition
+from hourglass.workflow.definition import TriggerMode, WorkflowDefinition
 from hourglass.workflow.definition_warnings import Finding, Severity, review
 from hourglass.workflow.drawing.diagram import HASH_ONLY
 from hourglass.workflow.identifiers import Address, PhaseIndex
 from hourglass.workflow_files import load_workflow
 
 MARKS = {"error": "[red]✗[/red]", "warning": "[yellow]![/yellow]", "fine": "[green]✓[/green]"}
+NO_SOURCE = "Only the state machine's own trigger sources can trigger it: name yours with --trigger-source."
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,19 +64,15 @@ async def review_workflow(
         definition = workflow.compile()
     except DefinitionError as error:
         return WorkflowReview(name, None, [Finding(Severity.ERROR, error.rule, error.detail)])
-    findings = _warnings(workflow, definition, triggers)
+    findings = offline_findings(workflow, definition, triggers)
     starts = len(workflow.schedules) + len(workflow.awaited) + len(workflow.awaited_results)
     if network is None:
         return WorkflowReview(name, definition, findings, starts=starts)
-    who = _creator(creator, network)
+    who = None if creator is None else address_of(creator)
+    if who is None and network.key is not None:
+        who = paying_account(network).address
     answers = await _ask(network, definition, triggers, who)
     return WorkflowReview(name, definition, [*findings, *answers.findings], network, who, answers, starts)
-
-
-def _creator(named: str | None, network: NetworkConfig) -> Address | None:
-    if named is not None:
-        return address_of(named)
-    return None if network.key is None else paying_account(network).address
 
 
 async def _ask(
@@ -143,11 +140,6 @@ async def _storage(chain: EvmChain, definition: WorkflowDefinition) -> tuple[Fin
     return ()
 
 
-def warn(workflow: Workflow, definition: WorkflowDefinition, triggers: tuple[Address, ...]) -> None:
-    """Print warnings that need no network."""
-    tell(_warnings(workflow, definition, triggers), definition)
-
-
 def tell(findings: Sequence[Finding], definition: WorkflowDefinition) -> None:
     """Print warnings on standard error."""
     for one in findings:
@@ -157,27 +149,18 @@ def tell(findings: Sequence[Finding], definition: WorkflowDefinition) -> None:
         err.print(marked(f"{MARKS['warning']} {where}{escape(one.text)} [dim]({one.rule})[/dim]"))
 
 
-def _warnings(
+def offline_findings(
     workflow: Workflow, definition: WorkflowDefinition, triggers: tuple[Address, ...]
 ) -> list[Finding]:
+    """Findings that need no network: in the definition, its trigger sources, its code and its contracts' names."""
     unknown = [Finding(Severity.WARNING, "unknown_contract", text) for text in unknown_contracts()]
-    return [*review(workflow, definition), *_sources(definition, triggers), *_code(workflow), *unknown]
-
-
-def _code(workflow: Workflow) -> list[Finding]:
-    """Findings in the handlers' code."""
-    found = review_code(workflow, lambda file: "".join(linecache.getlines(file)))
-    return [Finding(Severity.WARNING, one.rule.name, str(one), one.phase) for one in found]
-
-
-def _sources(definition: WorkflowDefinition, triggers: tuple[Address, ...]) -> list[Finding]:
-    """A phase that only a source can trigger needs a trigger source."""
-    text = "Only the state machine's own trigger sources can trigger it: name yours with --trigger-source."
-    return [
-        Finding(Severity.WARNING, "no_trigger_source", text, PhaseIndex(index))
-        for index, phase in enumerate(definition.phases)
-        if phase.options.trigger_mode is TriggerMode.SOURCE and not triggers
-    ]
+    found = list(review(workflow, definition))
+    for index, phase in enumerate(definition.phases):
+        if phase.options.trigger_mode is TriggerMode.SOURCE and not triggers:
+            found.append(Finding(Severity.WARNING, "no_trigger_source", NO_SOURCE, PhaseIndex(index)))
+    in_code = review_code(workflow, lambda file: "".join(linecache.getlines(file)))
+    found += [Finding(Severity.WARNING, one.rule.name, str(one), one.phase) for one in in_code]
+    return found + unknown
 
 
 # ── For programs ──────────────────────────────────────────────────────────────────────────────────────
@@ -267,7 +250,8 @@ def print_review(report: WorkflowReview) -> None:
                     "[dim]Its feeds get values from aggregators whose `feeds_of` names its creator[/dim]"
                 )
             elif phase.consumer is not None:
-                lines.append(f"[dim]{_delivery(phase.consumer, report.answers.delivery_gas)}[/dim]")
+                its = f"up to {phase.consumer.gas_limit:,} for {phase.consumer.account}"
+                lines.append(f"[dim]≈ {report.answers.delivery_gas:,} gas to deliver it, and {its}[/dim]")
         name = f"{index}  {escape(phase.name)}\n[dim]{phase.phase_type.name}[/dim]"
         if phase.hash_only:
             name += f"\n[dim]{HASH_ONLY}[/dim]"
@@ -280,10 +264,6 @@ def print_review(report: WorkflowReview) -> None:
         out.print("Operator sets, roles and costs were not checked, as no network was given.", style="dim")
     errors, warnings = report.count("error"), report.count("warning")
     out.print(f"{_counted(errors, 'error')}, {_counted(warnings, 'warning')}.")
-
-
-def _delivery(consumer: Consumer, gas: int) -> str:
-    return f"≈ {gas:,} gas to deliver it, and up to {consumer.gas_limit:,} for {consumer.account}"
 
 
 def _print_costs(costs: Costs) -> None:

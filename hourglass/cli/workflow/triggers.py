@@ -72,8 +72,7 @@ async def trigger_phase(
         raw = data_of(given.data, "--data")
     else:
         handed_in = () if given.approvals is not None else await _handed_in(payer.network, target)
-        data_found = _data(payer.chain, target, given, handed_in)
-        raw = await during("Looking for the condition's data", data_found)
+        raw = await during("Looking for the condition's data", _data(payer.chain, target, given, handed_in))
     receipt = await payer.send(Trigger(execution_id, target.phase_index, raw))
     return {
         "execution": "0x" + execution_id.hex(),
@@ -132,16 +131,14 @@ async def _handed_in(network: NetworkConfig, target: _Target) -> tuple[bytes, ..
     return tuple(given_in(told, target.phase_index).values())
 
 
-async def _data(
-    chain: EvmChain, target: _Target, given_data: GivenData, handed_in: tuple[bytes, ...]
-) -> bytes:
+async def _data(chain: EvmChain, target: _Target, given: GivenData, handed_in: tuple[bytes, ...]) -> bytes:
     condition = decode(target.definition.trigger_condition, target.definition.dependencies)
     digest = _approval_digest(chain, target)
     logs = {event: await _log(chain, target, event) for event in chain_events(condition)}
     return watched_data(
         condition,
-        None if given_data.price is None else _word(given_data.price),
-        handed_in if given_data.approvals is None else read_approvals(given_data.approvals),
+        None if given.price is None else _word(given.price),
+        handed_in if given.approvals is None else read_approvals(given.approvals),
         logs.get,
         lambda signature: recover_signer(digest, signature),
     )
