@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 from typing import Any
 
-from hourglass.chain.calls import CallContract
+from hourglass.chain.calls import Receipt
 from hourglass.chain.schedules.client import EvmSchedules, open_schedules
 from hourglass.cli.arguments import address_of
 from hourglass.cli.sending import Payer
@@ -17,9 +17,9 @@ class ScheduleAccount(Payer):
 
     schedules: EvmSchedules
 
-    def call(self, which: str, function: str, *arguments: Any) -> CallContract:
-        """A call of a schedule that only its owner may make."""
-        return self.schedules.owners_call(address_of(which), function, *arguments)
+    async def as_owner(self, which: str, function: str, *arguments: Any) -> Receipt:
+        """Make a call of a schedule that only its owner may make."""
+        return await self.send(self.schedules.owners_call(address_of(which), function, *arguments))
 
 
 async def with_schedules(payer: Payer) -> ScheduleAccount:

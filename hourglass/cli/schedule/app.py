@@ -1,14 +1,15 @@
 """The commands of `hourglass schedule`."""
 
 from datetime import UTC, datetime
-from typing import Annotated, Any
+from typing import Annotated
 
 import typer
 
-from hourglass.chain.calls import CallContract, Receipt
+from hourglass.chain.calls import CallContract
 from hourglass.chain.deliveries.consumers import require_deliveries
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.chain.schedules.port import Limits
+from hourglass.chain.schedules.status import WEI_PER_GWEI
 from hourglass.chain.schedules.status_reader import inquire
 from hourglass.cli.arguments import CreatorOption, address_of, payload_of
 from hourglass.cli.context import AccountContext, Context
@@ -27,7 +28,6 @@ from hourglass.workflow_files import load_workflow
 app = typer.Typer()
 
 SHOWN_OCCURRENCES = 5
-WEI_PER_GWEI = 10**9
 EVERYTHING = 2**256 - 1
 
 ScheduleAddress = Annotated[
@@ -142,21 +142,24 @@ async def show_(context: Context, which: ScheduleAddress, output: Output = Forma
 @app.command()
 async def pause(context: AccountContext, which: ScheduleAddress) -> None:
     """Pause a schedule until it is resumed."""
-    await _send(context, which, "setPaused", True)
+    account = await with_schedules(await context.payer())
+    await account.as_owner(which, "setPaused", True)
     note("It is paused.")
 
 
 @app.command()
 async def resume(context: AccountContext, which: ScheduleAddress) -> None:
     """Resume a schedule with its next occurrence; those during the pause are skipped."""
-    await _send(context, which, "setPaused", False)
+    account = await with_schedules(await context.payer())
+    await account.as_owner(which, "setPaused", False)
     note("The schedule is active again.")
 
 
 @app.command(name="run-now")
 async def run_now(context: AccountContext, which: ScheduleAddress, output: Output = Format.table) -> None:
     """Start an extra execution now. The account pays the gas, and the deposit the fee."""
-    receipt = await _send(context, which, "startNow")
+    account = await with_schedules(await context.payer())
+    receipt = await account.as_owner(which, "startNow")
     (started,) = (one.event for one in receipt.events if isinstance(one.event, WorkflowExecutionStarted))
     show_one(output, {"execution": "0x" + started.execution_id.hex()})
 
@@ -190,7 +193,7 @@ async def limit(
         now.runs if runs is None else runs,
     )
     await print_shortages_of(account, address_of(which), changed)
-    await account.send(account.call(which, "setLimits", changed.as_tuple()))
+    await account.as_owner(which, "setLimits", changed.as_tuple())
     note("It is changed.")
 
 
@@ -214,12 +217,6 @@ async def delete(context: AccountContext, which: ScheduleAddress) -> None:
     account = await with_schedules(await context.payer())
     now = await account.schedules.limits(address_of(which))
     ended = Limits(now.per_day_wei, now.max_gas_price_wei, 0)
-    await account.send(account.call(which, "setLimits", ended.as_tuple()))
-    await account.send(account.call(which, "withdraw", EVERYTHING))
+    await account.as_owner(which, "setLimits", ended.as_tuple())
+    await account.as_owner(which, "withdraw", EVERYTHING)
     note(f"The schedule has ended, and {account.address} has received the rest of its deposit.")
-
-
-async def _send(context: AccountContext, which: str, function: str, *arguments: Any) -> Receipt:
-    """Call a schedule as its owner."""
-    account = await with_schedules(await context.payer())
-    return await account.send(account.call(which, function, *arguments))

@@ -27,5 +27,5 @@ async def run_written(network: NetworkConfig, workflow: Workflow, ether: str) ->
         made = await creator.create(Starts.written_in(workflow), again=True)
         for one in made[: len(workflow.schedules)]:
             # Users who try a service should not have to wait for its first hour.
-            await account.send(account.call(one["schedule"], "startNow"))
+            await account.as_owner(one["schedule"], "startNow")
         return made
