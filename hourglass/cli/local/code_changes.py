@@ -151,8 +151,20 @@ class CodeChanges:
         mine.update(made)
 
     async def _ask(self, *arguments: str, as_json: bool = True) -> tuple[bool, str, str]:
-        form = ("-o", "json") if as_json else ()
-        return await _command(*arguments, "-n", str(self.network.network_file), *form)
+        """Run a command in a new process, which reads the changed files: whether it failed, its output, its errors."""
+        options = "-n", str(self.network.network_file), *(("-o", "json") if as_json else ())
+        command = await asyncio.create_subprocess_exec(
+            *(sys.executable, "-P", "-m", "hourglass.cli", *arguments, *options),
+            stdin=asyncio.subprocess.DEVNULL,
+            stdout=asyncio.subprocess.PIPE,
+            stderr=asyncio.subprocess.PIPE,
+        )
+        try:
+            told, complaints = await command.communicate()
+        except asyncio.CancelledError:
+            command.kill()
+            raise
+        return bool(command.returncode), told.decode(), complaints.decode(errors="replace")
 
 
 def _new_lines(log: BinaryIO) -> Iterator[object]:
@@ -165,22 +177,6 @@ def _new_lines(log: BinaryIO) -> Iterator[object]:
 
 def _tell_to_register(spec: str) -> None:
     out.print(f"  hourglass workflow register {quote(_near(spec))}", soft_wrap=True)
-
-
-async def _command(*arguments: str) -> tuple[bool, str, str]:
-    """Run a command in a new process, which reads the changed files: whether it failed, its output, and its errors."""
-    command = await asyncio.create_subprocess_exec(
-        *(sys.executable, "-P", "-m", "hourglass.cli", *arguments),
-        stdin=asyncio.subprocess.DEVNULL,
-        stdout=asyncio.subprocess.PIPE,
-        stderr=asyncio.subprocess.PIPE,
-    )
-    try:
-        told, complaints = await command.communicate()
-    except asyncio.CancelledError:
-        command.kill()
-        raise
-    return bool(command.returncode), told.decode(), complaints.decode(errors="replace")
 
 
 def _near(text: str) -> str:

@@ -32,14 +32,14 @@ from hourglass.cli.status import ask_aggregators
 from hourglass.records.event_log import EventLog
 from hourglass.records.phase_rows import phase_rows
 from hourglass.testing.forked_nodes import preload
+from hourglass.workflow.execution import ExecutionState, ExecutionStatus
+from hourglass.workflow.identifiers import ExecutionId
 from hourglass.workflow_files import load_workflow
 
 if TYPE_CHECKING:
     from hourglass.cli.network_config import NetworkConfig
     from hourglass.testing.local_network import LocalNetwork, NetworkPlan
     from hourglass.workflow.authoring import Workflow
-    from hourglass.workflow.execution import ExecutionState
-    from hourglass.workflow.identifiers import ExecutionId
 
 PRICES_CENTS = tuple(499_500 + 120 * step for step in range(13))
 """The replayed prices rise above 5,000 dollars."""
@@ -121,7 +121,7 @@ async def _run(project: LocalProject, network: "LocalNetwork") -> None:
             async with asyncio.TaskGroup() as group:
                 contracts = project.contracts(network)
                 telling = group.create_task(
-                    print_events(config, [workflow], contracts, _say, stage.executions.append)
+                    print_events(config, [workflow.name], contracts, _say, stage.executions.append)
                 )
                 drawing = group.create_task(stage.draw(live, network.name_of))
                 await project.play(network)
@@ -140,9 +140,9 @@ class ExecutionDisplay:
     log: EventLog
     network: "NetworkConfig"
     workflow: "Workflow"
-    executions: "list[ExecutionId]" = field(default_factory=list)
-    seen: "dict[ExecutionId, ExecutionProgress]" = field(default_factory=dict)
-    _ended: "set[ExecutionId]" = field(default_factory=set)
+    executions: list[ExecutionId] = field(default_factory=list)
+    seen: dict[ExecutionId, ExecutionProgress] = field(default_factory=dict)
+    _ended: set[ExecutionId] = field(default_factory=set)
 
     async def draw(self, live: Live, name_of: Callable[[str], str]) -> None:
         """Update the display until cancelled."""
@@ -162,9 +162,7 @@ class ExecutionDisplay:
             await asyncio.sleep(REFRESH_S)
         await asyncio.sleep(2 * REFRESH_S)
 
-    async def _look(self, found: "ExecutionState") -> None:
-        from hourglass.workflow.execution import ExecutionStatus
-
+    async def _look(self, found: ExecutionState) -> None:
         execution = found.execution_id
         workflow = await self.log.workflow_of(found)
         rows = phase_rows(

@@ -45,8 +45,7 @@ class ExecutionProgress:
     @property
     def outvoted(self) -> set[str]:
         """Addresses of operators who signed another value than the quorum."""
-        found = (one for phase in self.known for one in phase["operators"])
-        return {one["operator"] for one in found if one["reason"] == Reason.OUTVOTED.code}
+        return {one for phase in self.known for one in _outvoted(phase)}
 
 
 def progress_lines(seen: ExecutionProgress, name_of: Callable[[str], str]) -> RenderableType:
@@ -74,7 +73,9 @@ def _line(
         return begun
     if row["status"] == "PENDING":
         return *begun, Text(progress(phase), style="dim")
-    return *begun, _result(row, phase, written), *_stake(phase), _dissent(phase, name_of)
+    others = ", ".join(map(name_of, _outvoted(phase)))
+    dissent = Text(f"but {others}" if others else "", style="red")
+    return *begun, _result(row, phase, written), *_stake(phase), dissent
 
 
 def _result(row: StatusRow, phase: StatusRow, written: Phase[Any]) -> Text:
@@ -110,7 +111,5 @@ def _stake(phase: StatusRow) -> tuple[RenderableType, ...]:
     return ProgressBar(total=100, completed=share, width=BAR_WIDTH), Text(f"{share:.0f} % signed")
 
 
-def _dissent(phase: StatusRow, name_of: Callable[[str], str]) -> Text:
-    """The operators who signed another value."""
-    others = [name_of(one["operator"]) for one in phase["operators"] if one["reason"] == Reason.OUTVOTED.code]
-    return Text(f"but {', '.join(others)}" if others else "", style="red")
+def _outvoted(phase: StatusRow) -> list[str]:
+    return [one["operator"] for one in phase["operators"] if one["reason"] == Reason.OUTVOTED.code]

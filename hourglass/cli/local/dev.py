@@ -115,7 +115,7 @@ def dev(
     project = None if folder is None else LocalProject(folder, _say)
     if project is not None:
         served = served or project.specs
-    served = served or (example("workflow"),)
+    served = served or (f"{EXAMPLES}/price_agreement/workflow.py:oracle",)
     given, stakes = assignments(environment or ()), stakes_in(stake or (), operators)
 
     def plan(feed_url: str) -> "NetworkPlan":
@@ -187,8 +187,8 @@ async def _tell_effects(
     from hourglass.cli.local.event_messages import print_events
 
     contracts = {} if project is None else project.contracts(network)
-    workflows = [load_workflow(spec) for spec in served]
-    await print_events(load_network(network.network_file), workflows, contracts, _say)
+    names = [load_workflow(spec).name for spec in served]
+    await print_events(load_network(network.network_file), names, contracts, _say)
 
 
 def _say(what: str) -> None:
@@ -224,11 +224,6 @@ def _introduce(network: "LocalNetwork", served: tuple[str, ...]) -> None:
     settings = network.folder / network.agents[0].name / "config.yaml"
     out.print(f"  hourglass doctor --config {settings}", soft_wrap=True)
     out.print("\nWhen you save a change to a workflow's file, the operators run it at once.")
-
-
-def example(name: str, folder: str = "price_agreement", workflow: str = "oracle") -> str:
-    """An example workflow that comes with the package."""
-    return f"{EXAMPLES / folder / name}.py:{workflow}"
 
 
 def network_plan(

@@ -1,7 +1,7 @@
 """Prints what workflows cause on a local chain, as it happens."""
 
 import asyncio
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping
 from contextlib import aclosing
 from dataclasses import dataclass, field
 from typing import Any
@@ -16,12 +16,9 @@ from hourglass.chain.watcher import HeadAdvanced, Reorged, watch
 from hourglass.cli.delivery_states import ask_of_deliveries
 from hourglass.cli.network_config import NetworkConfig
 from hourglass.cli.output import readable
-from hourglass.workflow.authoring import Workflow
 from hourglass.workflow.definition import Consumer, WorkflowDefinition
 from hourglass.workflow.events import PhaseCompleted, WorkflowExecutionStarted, WorkflowFailed
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex, WorkflowId
-
-Tell = Callable[[str], None]
 
 
 @dataclass(slots=True)
@@ -88,13 +85,13 @@ class EventMessages:
 
 async def print_events(
     network: NetworkConfig,
-    workflows: Sequence[Workflow],
+    workflows: Collection[str],
     contracts: Mapping[Address, str],
-    tell: Tell,
+    tell: Callable[[str], None],
     started: Callable[[ExecutionId], None] = lambda _: None,
 ) -> None:
-    """Print events until cancelled. `started` is called for each execution."""
-    effects = EventMessages([one.name for one in workflows], contracts)
+    """Print the events of the workflows with these names, until cancelled. `started` is called for each execution."""
+    effects = EventMessages(workflows, contracts)
     async with EvmChain.connect(network.chain) as chain:
         deliveries = await open_deliveries(chain, network.chain)
         if deliveries is None:
@@ -104,8 +101,7 @@ async def print_events(
         async with aclosing(events):
             async for one in events:
                 if isinstance(one, HeadAdvanced):
-                    for refusal in await _refusals(effects, network):
-                        tell(refusal)
+                    await _tell_refusals(effects, network, tell)
                     continue
                 if isinstance(one, Reorged):
                     continue
@@ -118,11 +114,9 @@ async def print_events(
                     tell(said)
 
 
-async def _refusals(effects: EventMessages, network: NetworkConfig) -> list[str]:
-    """Failed deliveries that aggregators report."""
-    found = []
+async def _tell_refusals(effects: EventMessages, network: NetworkConfig, tell: Callable[[str], None]) -> None:
+    """Print failed deliveries that aggregators report."""
     for execution in effects.undelivered:
         for one in await asyncio.to_thread(ask_of_deliveries, network, execution):
-            said = effects.refusal(execution, PhaseIndex(one["phase"]), one["error"])
-            found += [said] if said else []
-    return found
+            if said := effects.refusal(execution, PhaseIndex(one["phase"]), one["error"]):
+                tell(said)
