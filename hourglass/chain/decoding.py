@@ -1,8 +1,9 @@
 """Converts an endpoint's answers to this project's own values. Pure."""
 
 from collections.abc import Sequence
+from dataclasses import fields
 from functools import lru_cache
-from typing import Any
+from typing import Any, get_args
 
 from hourglass.chain.codec import Contract
 from hourglass.chain.log_bloom import read_bloom
@@ -17,35 +18,17 @@ from hourglass.workflow.definition import (
     WorkflowDefinition,
 )
 from hourglass.workflow.events import (
-    ConditionalTriggerActivated,
-    PhaseCompleted,
-    PhaseFailed,
-    PhaseFellBack,
-    PhaseGivenUp,
-    PhaseSkipped,
-    PhaseStarted,
-    PhaseTimedOut,
-    WorkflowCancelled,
-    WorkflowCompleted,
     WorkflowEvent,
-    WorkflowExecutionStarted,
-    WorkflowFailed,
-    WorkflowRegistered,
 )
 from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
 from hourglass.workflow.identifiers import (
     ZERO_ADDRESS,
     Address,
-    Attempt,
-    BasisPoints,
     BlockNumber,
     ChainTime,
     ExecutionId,
-    InputsHash,
     OperatorSetId,
     PhaseIndex,
-    ReferenceTimestamp,
-    Round,
     TxHash,
     WorkflowId,
 )
@@ -110,72 +93,30 @@ def events(machine: Contract, logs: list[Json]) -> tuple[LoggedEvent, ...]:
     return tuple(one for log in logs if (one := event(machine, log)) is not None)
 
 
-def _workflow_event(machine: Contract, name: str, f: Json) -> WorkflowEvent | None:
-    if "attempt" in f:
-        return _attempt_event(machine, name, f)
-    match name:
-        case "WorkflowRegistered":
-            return WorkflowRegistered(
-                WorkflowId(f["workflowId"]),
-                f["creator"],
-                f["name"],
-                f["version"],
-                f["definitionHash"],
-            )
-        case "WorkflowExecutionStarted":
-            return WorkflowExecutionStarted(
-                ExecutionId(f["executionId"]),
-                WorkflowId(f["workflowId"]),
-                f["initiator"],
-                f["payload"],
-            )
-        case "WorkflowCompleted":
-            return WorkflowCompleted(ExecutionId(f["executionId"]))
-        case "WorkflowFailed":
-            return WorkflowFailed(ExecutionId(f["executionId"]), PhaseIndex(f["phaseIndex"]))
-        case "WorkflowCancelled":
-            return WorkflowCancelled(ExecutionId(f["executionId"]), f["initiator"])
-        case "PhaseFellBack":
-            return PhaseFellBack(
-                ExecutionId(f["executionId"]), PhaseIndex(f["phaseIndex"]), PhaseIndex(f["fallbackPhase"])
-            )
-        case "PhaseGivenUp":
-            return PhaseGivenUp(ExecutionId(f["executionId"]), PhaseIndex(f["phaseIndex"]))
-        case _:
-            return None
+def in_camel_case(name: str) -> str:
+    """The contract's name for a field of an event."""
+    first, *others = name.split("_")
+    return first + "".join(map(str.capitalize, others))
 
 
-def _attempt_event(machine: Contract, name: str, f: Json) -> WorkflowEvent | None:
-    which = (ExecutionId(f["executionId"]), PhaseIndex(f["phaseIndex"]), Attempt(f["attempt"]))
-    match name:
-        case "PhaseStarted" | "ConditionalTriggerSet":
-            return PhaseStarted(
-                *which,
-                OperatorSetId(f["avs"], f["operatorSetId"]),
-                ReferenceTimestamp(f["referenceTimestamp"]),
-                ChainTime(f["deadline"]),
-                InputsHash(f["inputsHash"]),
-                waiting=name == "ConditionalTriggerSet",
-            )
-        case "ConditionalTriggerActivated":
-            return ConditionalTriggerActivated(*which, f["source"], f["data"], InputsHash(f["inputsHash"]))
-        case "PhaseCompleted":
-            return PhaseCompleted(
-                *which,
-                Round(f["round"]),
-                f["result"],
-                f["signedWeight"],
-                f["totalWeight"],
-                f["submitter"],
-            )
-        case "PhaseFailed":
-            return PhaseFailed(*which, machine.error_name(f["errorSelector"]))
-        case "PhaseTimedOut":
-            return PhaseTimedOut(*which, ChainTime(f["deadline"]))
-        case "PhaseSkipped":
-            return PhaseSkipped(*which)
-        case _:
-            return None
+EVENTS: dict[str, tuple[type[WorkflowEvent], list[str]]] = {
+    kind.__name__: (kind, [in_camel_case(one.name) for one in fields(kind)])
+    for kind in get_args(WorkflowEvent)
+}
+"""Each event's class and the contract's names for its fields, by the event's name."""
+
+
+def _workflow_event(machine: Contract, name: str, values: Json) -> WorkflowEvent | None:
+    """Events and their fields have the contract's names, apart from those that are composed here."""
+    if name in ("PhaseStarted", "ConditionalTriggerSet"):
+        values["operatorSet"] = OperatorSetId(values["avs"], values["operatorSetId"])
+        name, values["waiting"] = "PhaseStarted", name == "ConditionalTriggerSet"
+    elif name == "PhaseFailed":
+        values["error"] = machine.error_name(values["errorSelector"])
+    if name not in EVENTS:
+        return None
+    kind, names = EVENTS[name]
+    return kind(*[values[one] for one in names])
 
 
 def log(found: Json) -> ChainLog:
@@ -205,42 +146,31 @@ def workflow(
         tuple(_phase_definition(*both) for both in zip(phases, options, strict=True)),
         execution_timeout,
     )
-    return RegisteredWorkflow(
-        WorkflowId(found_id),
-        creator,
-        version,
-        hash_,
-        avs,
-        tuple(map(Address.parse, triggers)),
-        definition,
-    )
+    return RegisteredWorkflow(found_id, creator, version, hash_, avs, triggers, definition)
 
 
 def _phase_definition(defined: tuple[Any, ...], options: tuple[Any, ...]) -> PhaseDefinition:
-    (name, kind, timeout, dependencies, trigger, operator_set, metadata, stake, threshold) = defined
+    name, kind, timeout, dependencies, trigger, operator_set, metadata, stake, threshold = defined
+    avs, max_attempts, on_failure, fallback_phase, trigger_mode, skip_if_unmet = options
+    chosen = PhaseOptions(
+        None if avs == ZERO_ADDRESS else avs,
+        max_attempts,
+        FailurePolicy(on_failure),
+        fallback_phase,
+        TriggerMode(trigger_mode),
+        skip_if_unmet,
+    )
     return PhaseDefinition(
         name,
         PhaseType(kind),
         timeout,
-        tuple(map(PhaseIndex, dependencies)),
+        dependencies,
         trigger,
         operator_set,
         metadata,
         stake,
-        BasisPoints(threshold),
-        _phase_options(options),
-    )
-
-
-def _phase_options(options: tuple[Any, ...]) -> PhaseOptions:
-    (avs, max_attempts, on_failure, fallback_phase, trigger_mode, skip_if_unmet) = options
-    return PhaseOptions(
-        None if avs == ZERO_ADDRESS else avs,
-        max_attempts,
-        FailurePolicy(on_failure),
-        PhaseIndex(fallback_phase),
-        TriggerMode(trigger_mode),
-        skip_if_unmet,
+        threshold,
+        chosen,
     )
 
 
@@ -269,48 +199,18 @@ def phases_in(bits: int, count: int) -> frozenset[PhaseIndex]:
 
 
 def phase(view: tuple[Any, ...]) -> PhaseView:
-    """From the contract's `PhaseView`."""
-    (
-        as_of,
-        execution_status,
-        workflow_id,
-        definition_hash,
-        phase_type,
-        status,
-        attempt,
-        avs,
-        operator_set_id,
-        threshold,
-        reference_timestamp,
-        started_at,
-        deadline,
-        block_number,
-        started_block,
-        inputs_hash,
-        result,
-        result_hash,
-        aggregators,
-        _curve,
-    ) = view
+    """From the contract's `PhaseView`, whose fields have the same order."""
+    as_of, execution_status, workflow_id, hash_, kind, status, attempt, avs, number, *others, _curve = view
     return PhaseView(
-        ChainTime(as_of),
+        as_of,
         ExecutionStatus(execution_status),
-        WorkflowId(workflow_id),
-        definition_hash,
-        PhaseType(phase_type),
+        workflow_id,
+        hash_,
+        PhaseType(kind),
         PhaseStatus(status),
-        Attempt(attempt),
-        OperatorSetId(avs, operator_set_id),
-        BasisPoints(threshold),
-        ReferenceTimestamp(reference_timestamp),
-        ChainTime(started_at),
-        ChainTime(deadline),
-        BlockNumber(block_number),
-        BlockNumber(started_block),
-        InputsHash(inputs_hash),
-        result,
-        result_hash,
-        aggregators,
+        attempt,
+        OperatorSetId(avs, number),
+        *others,
     )
 
 

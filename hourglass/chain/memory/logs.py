@@ -3,8 +3,10 @@
 from dataclasses import fields
 
 from hourglass.chain.codec import Contract, load_contract
-from hourglass.chain.deliveries.port import ConsumerSet, Delivered, LoggedDeliveryEvent
+from hourglass.chain.decoding import in_camel_case
+from hourglass.chain.deliveries.port import Delivered, LoggedDeliveryEvent
 from hourglass.chain.port import ChainLog, LoggedEvent
+from hourglass.workflow.definition import Consumer
 from hourglass.workflow.events import PhaseFailed, PhaseStarted, WorkflowEvent
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address
 
@@ -18,7 +20,7 @@ def raw_log(state_machine: Address, logged: LoggedEvent) -> ChainLog:
 def raw_event(machine: Contract, event: WorkflowEvent) -> tuple[tuple[bytes, ...], bytes]:
     """Topics and data. Fields have the contract's names, apart from those that are composed here."""
     name = type(event).__name__
-    values = {_camel_case(field.name): getattr(event, field.name) for field in fields(event)}
+    values = {in_camel_case(field.name): getattr(event, field.name) for field in fields(event)}
     match event:
         case PhaseStarted(operator_set=operator_set, waiting=waiting):
             values |= {"avs": operator_set.avs, "operatorSetId": operator_set.number}
@@ -32,23 +34,13 @@ def raw_event(machine: Contract, event: WorkflowEvent) -> tuple[tuple[bytes, ...
 
 def raw_delivery_log(deliveries: Address, logged: LoggedDeliveryEvent) -> ChainLog:
     """The same for an event of `Deliveries`."""
-    match logged.event:
-        case ConsumerSet(workflow_id, phase_index, consumer):
-            account, gas_limit = (
-                (ZERO_ADDRESS, 0) if consumer is None else (consumer.account, consumer.gas_limit)
-            )
-            name, values = (
-                "ConsumerSet",
-                {"workflowId": workflow_id, "consumer": account, "gasLimit": gas_limit},
-            )
-        case Delivered(execution_id, phase_index, account):
-            name, values = "Delivered", {"executionId": execution_id, "consumer": account}
-        case _:
-            raise ValueError("use raw_log for the state machine's events")
-    topics, data = load_contract("Deliveries").log(name, values | {"phaseIndex": phase_index})
+    event = logged.event
+    values: dict[str, object]
+    if isinstance(event, Delivered):
+        values = {"executionId": event.execution_id, "consumer": event.consumer}
+    else:
+        named = event.consumer or Consumer(ZERO_ADDRESS, 0)
+        values = {"workflowId": event.workflow_id, "consumer": named.account, "gasLimit": named.gas_limit}
+    values["phaseIndex"] = event.phase_index
+    topics, data = load_contract("Deliveries").log(type(event).__name__, values)
     return ChainLog(logged.block, deliveries, topics, data, logged.tx_hash, logged.log_index)
-
-
-def _camel_case(name: str) -> str:
-    first, *others = name.split("_")
-    return first + "".join(map(str.capitalize, others))
