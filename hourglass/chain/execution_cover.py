@@ -10,6 +10,7 @@ from hourglass.chain.calls import CallContract, Receipt
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import Contract, load_contract, read_contract
 from hourglass.chain.create2 import address_of_creation
+from hourglass.chain.deployed_contract import DeployedContract
 from hourglass.chain.endpoints.shared_reads import all_of
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.errors import ConfigError, RevertedError
@@ -53,14 +54,9 @@ class CoverOffer:
         return -(-amount_wei * self.premium_bps // BASIS_POINTS)
 
 
-@dataclass(frozen=True, slots=True)
-class EvmCover:
-    """An `ExecutionCover` contract of one state machine."""
-
-    chain: EvmChain
-    address: Address
-    contract: Contract
-    """The contract, of this version or the first, which sold cover for executions that had started."""
+class EvmCover(DeployedContract):
+    """A state machine's `ExecutionCover`: this version, or the first, which sold cover for executions that had
+    started."""
 
     @classmethod
     async def find(cls, chain: EvmChain, named: Address | None = None) -> "EvmCover":
@@ -101,7 +97,7 @@ class EvmCover:
         return tuple(sorted(wanted, key=lambda one: (one.premium_bps, one.number)))
 
     async def _page(self, first: int) -> list[CoverOffer]:
-        (page,) = await self.chain.view(self.contract, self.address, "offersFrom", first, PAGE)
+        (page,) = await self.read("offersFrom", first, PAGE)
         return [_offer(number, fields) for number, fields in enumerate(page, first)]
 
     async def _one_by_one(self, first: int) -> list[CoverOffer]:
@@ -131,30 +127,24 @@ class EvmCover:
 
     async def offer(self, number: int) -> CoverOffer:
         """The offer with this number."""
-        return _offer(number, await self.chain.view(self.contract, self.address, "offers", number))
+        return _offer(number, await self.read("offers", number))
 
     # ── Accounts ──────────────────────────────────────────────────────────────────────────────────────
 
     async def account_of(self, buyer: Address) -> Address:
         """The account that starts this buyer's covered executions. It may not exist yet."""
-        (account,) = await self.chain.view(self.contract, self.address, "accountOf", str(buyer))
-        return Address.parse(account)
+        return Address.parse(await self.read_one("accountOf", buyer))
 
     async def covered_wei(self, execution_id: ExecutionId) -> int:
         """The amount locked for an execution; 0 without cover, or once it is settled."""
-        _, amount, _ = await self.chain.view(self.contract, self.address, "covers", execution_id)
+        _, amount, _ = await self.read("covers", execution_id)
         return int(amount)
 
     async def owed_wei(self, account: Address) -> int:
         """The amount that the account can withdraw."""
-        (amount,) = await self.chain.view(self.contract, self.address, "owed", str(account))
-        return int(amount)
+        return int(await self.read_one("owed", account))
 
     # ── Calls ─────────────────────────────────────────────────────────────────────────────────────────
-
-    def call(self, function: str, *arguments: object, value_wei: int = 0) -> CallContract:
-        """One of its functions, ready to be sent."""
-        return CallContract(self.address, self.contract.call(function, *arguments), value_wei)
 
     def starting(self, offer: CoverOffer, amount_wei: int, payload: bytes, fee_wei: int) -> CallContract:
         """Start an execution under cover, with its fee and the premium."""
@@ -164,10 +154,8 @@ class EvmCover:
 
 
 def _offer(number: int, fields: Sequence[Any]) -> CoverOffer:
-    underwriter, free, workflow_id, most, premium_bps, *more = fields
-    return CoverOffer(
-        number, Address.parse(underwriter), WorkflowId(workflow_id), free, most, premium_bps, *more
-    )
+    underwriter, free, workflow_id, *others = fields
+    return CoverOffer(number, underwriter, workflow_id, free, *others)
 
 
 def started_in(receipt: Receipt) -> ExecutionId:

@@ -1,10 +1,8 @@
 """The contract `Deliveries` on the real chain, through the same endpoint as the state machine."""
 
 import asyncio
-from collections.abc import AsyncIterator
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from functools import partial
-from typing import Any
 
 from hourglass.chain import decoding
 from hourglass.chain.calls import CallContract
@@ -24,10 +22,10 @@ from hourglass.chain.deliveries.port import (
 )
 from hourglass.chain.deliveries.receivers import is_receiver, judges_for_receivers
 from hourglass.chain.deliveries.simulation import gas_to_deliver
+from hourglass.chain.deployed_contract import FollowedContract
 from hourglass.chain.endpoints.block_ranges import in_ranges
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.chain.fees.vault import FeeVault
-from hourglass.chain.port import Block
 from hourglass.chain.results import result_of
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
@@ -45,47 +43,41 @@ STARTED = "WorkflowExecutionStarted"
 WEI_PER_GWEI = 10**9
 
 
-@dataclass(frozen=True, slots=True)
-class EvmDeliveries:
-    """A `deliveries_port.Deliveries`."""
+@dataclass(slots=True)
+class EvmDeliveries(FollowedContract[LoggedDeliveryEvent]):
+    """A `port.Deliveries`."""
 
-    chain: EvmChain
-    address: Address
+    contract: Contract = field(default_factory=partial(load_contract, "Deliveries"), init=False)
     only_paid: bool = False
     """Skip results whose delivery nobody pays for?"""
     judges_for_receivers: bool = True
     """Does the contract keep strangers' and old results from consumers written for CRE? Earlier ones don't."""
 
-    # ── Events ────────────────────────────────────────────────────────────────────────────────────────
-
-    async def events(self, first: BlockNumber, last: BlockNumber) -> tuple[LoggedDeliveryEvent, ...]:
-        """Its events in these blocks."""
-        return await self.chain.other_events(self.address, first, last, _events)
-
-    async def events_of(self, block: Block) -> tuple[LoggedDeliveryEvent, ...]:
-        """In exactly this block (EIP-234)."""
-        return await self.chain.other_events_of(self.address, block, _events)
+    def logged(self, log: decoding.Json, name: str, f: decoding.Json) -> LoggedDeliveryEvent | None:
+        """A consumer that was named, or a delivery."""
+        event: ConsumerSet | Delivered
+        if name == "ConsumerSet":
+            event = ConsumerSet(f["workflowId"], f["phaseIndex"], _consumer(f["consumer"], f["gasLimit"]))
+        elif name == "Delivered":
+            event = Delivered(f["executionId"], f["phaseIndex"], f["consumer"])
+        else:
+            return None
+        return LoggedDeliveryEvent(*decoding.standing(log), event)
 
     # ── How things stand ──────────────────────────────────────────────────────────────────────────────
 
-    async def aggregators(self) -> tuple[Address, ...]:
-        """The aggregators that the state machine lists."""
-        return await self.chain.aggregators()
-
     async def consumer_of(self, workflow_id: WorkflowId, phase_index: PhaseIndex) -> Consumer | None:
         """The consumer that is called with the phase's results now."""
-        account, gas_limit = await self._read("consumerOf", workflow_id, phase_index)
+        account, gas_limit = await self.read("consumerOf", workflow_id, phase_index)
         return _consumer(account, gas_limit)
 
     async def is_delivered(self, workflow_id: WorkflowId, phase_index: PhaseIndex, number: int) -> bool:
         """Has the consumer processed the phase's result in the execution with this number?"""
-        (delivered,) = await self._read("isDelivered", workflow_id, phase_index, number)
-        return bool(delivered)
+        return bool(await self.read_one("isDelivered", workflow_id, phase_index, number))
 
     async def starts_for(self, creator: Address, starter: Address) -> bool:
         """Are executions started by this account treated as the creator's own?"""
-        (trusted,) = await self._read("startsFor", str(creator), str(starter))
-        return bool(trusted)
+        return bool(await self.read_one("startsFor", creator, starter))
 
     async def is_own_start(self, workflow_id: WorkflowId, initiator: Address) -> bool:
         """Does the workflow's creator answer for executions that this account starts?"""
@@ -100,16 +92,11 @@ class EvmDeliveries:
 
     def trusting(self, starter: Address) -> CallContract:
         """The call, from the creator's account, that makes the contract treat them so."""
-        return CallContract(self.address, _contract().call("setStarter", str(starter), True))
+        return self.call("setStarter", starter, True)
 
     async def executions_before(self, block: BlockNumber) -> int:
         """How many executions had started before this block."""
-        if not block:
-            return 0
-        count = await executions_until(self.chain, BlockNumber(block - 1))
-        if count is not None:
-            return count
-        return sum([count async for count in self._starts_until(BlockNumber(block - 1))])
+        return await self._count_until(BlockNumber(block - 1)) if block else 0
 
     async def workflow_of(self, execution_id: ExecutionId) -> WorkflowId | None:
         """The workflow of the execution."""
@@ -120,22 +107,21 @@ class EvmDeliveries:
         """The execution's number, counted from 1. Raises ChainError(UNKNOWN_EXECUTION) for an unknown id."""
         view = await self.chain.execution(execution_id)
         if view is not None:
-            count = await executions_until(self.chain, None)
-            if count is None:
-                head = await self.chain.head()
-                count = sum([count async for count in self._starts_until(head.number)])
-            which = self.chain.chain_id, self.chain.state_machine, view, count
+            which = self.chain.chain_id, self.chain.state_machine, view, await self._count_until(None)
             found = await asyncio.to_thread(number_among, *which)
             if found is not None:
                 return found
         raise ChainError(Reason.UNKNOWN_EXECUTION, f"The chain has no execution 0x{execution_id.hex()}.")
 
-    async def _starts_until(self, last: BlockNumber) -> AsyncIterator[int]:
-        """How many executions started in each range of blocks, from the first block on."""
+    async def _count_until(self, block: BlockNumber | None) -> int:
+        """How many executions had started by the end of this block, or the newest: from storage, else from events."""
+        count = await executions_until(self.chain, block)
+        if count is not None:
+            return count
+        last = (await self.chain.head()).number if block is None else block
         topic = self.chain.machine.topic(STARTED)
         read = partial(self.chain.logs_matching, self.chain.state_machine, (topic,))
-        async for _, logs in in_ranges(read, await self.chain.start_block(), last):
-            yield len(logs)
+        return sum([len(logs) async for _, logs in in_ranges(read, await self.chain.start_block(), last)])
 
     async def result_of(self, execution_id: ExecutionId, phase_index: PhaseIndex) -> bytes | None:
         """A completed phase's full result, also where the state machine stores only the hash."""
@@ -143,9 +129,6 @@ class EvmDeliveries:
         if phase is None or not any(phase.result_hash):
             return None
         return await result_of(self.chain, execution_id, phase_index, phase)
-
-    async def _read(self, function: str, *arguments: Any) -> tuple[Any, ...]:
-        return await self.chain.view(_contract(), self.address, function, *arguments)
 
     # ── Delivering ────────────────────────────────────────────────────────────────────────────────────
 
@@ -156,7 +139,7 @@ class EvmDeliveries:
 
         Raises ChainError(DELIVERY_UNPAID) if nobody pays for the delivery and such deliveries are skipped.
         """
-        data = _contract().call(
+        data = self.contract.call(
             "deliver", arguments.execution_id, arguments.phase_index, arguments.number, arguments.result
         )
         found = await gas_to_deliver(self.chain, self.address, data, sender, after_pool)
@@ -171,9 +154,9 @@ class EvmDeliveries:
 
     async def _with_limit(self, refusal: DeliveryRefusal, arguments: DeliveryArguments) -> DeliveryRefusal:
         """Names the consumer's gas limit, if that may be the cause."""
-        execution = (
-            await self.chain.execution(arguments.execution_id) if refusal.error == UNEXPLAINED else None
-        )
+        if refusal.error != UNEXPLAINED:
+            return refusal
+        execution = await self.chain.execution(arguments.execution_id)
         if execution is None:
             return refusal
         consumer = await self.consumer_of(execution.workflow_id, arguments.phase_index)
@@ -229,29 +212,6 @@ async def open_deliveries(
         return None
     address = await chain.contract_beside("Deliveries", config.deliveries)
     return EvmDeliveries(chain, address, only_paid, await judges_for_receivers(chain, address))
-
-
-def _contract() -> Contract:
-    return load_contract("Deliveries")
-
-
-def _events(logs: list[Any]) -> tuple[LoggedDeliveryEvent, ...]:
-    known = ((log, decoding.named(_contract(), log)) for log in logs)
-    found = ((log, None if named is None else _event(*named)) for log, named in known)
-    return tuple(
-        LoggedDeliveryEvent(*decoding.standing(log), event) for log, event in found if event is not None
-    )
-
-
-def _event(name: str, f: dict[str, Any]) -> ConsumerSet | Delivered | None:
-    match name:
-        case "ConsumerSet":
-            consumer = _consumer(f["consumer"], f["gasLimit"])
-            return ConsumerSet(WorkflowId(f["workflowId"]), PhaseIndex(f["phaseIndex"]), consumer)
-        case "Delivered":
-            return Delivered(ExecutionId(f["executionId"]), PhaseIndex(f["phaseIndex"]), f["consumer"])
-        case _:
-            return None
 
 
 def _consumer(account: Address, gas_limit: int) -> Consumer | None:

@@ -3,12 +3,14 @@
 from collections.abc import AsyncIterator, Iterator
 from contextlib import AsyncExitStack, asynccontextmanager, contextmanager
 from dataclasses import dataclass, field
+from functools import partial
 
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import load_contract
+from hourglass.chain.codec import Contract, load_contract
 from hourglass.chain.config import ChainConfig
 from hourglass.chain.deliveries.port import DeliveryRefusal
 from hourglass.chain.deliveries.simulation import gas_to_deliver
+from hourglass.chain.deployed_contract import DeployedContract
 from hourglass.chain.endpoints.opening import open_endpoints
 from hourglass.chain.loop_time import loop_time
 from hourglass.chain.reports.port import DeliverReport, RemoteTerms
@@ -16,7 +18,6 @@ from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import (
     Address,
-    BasisPoints,
     ChainId,
     ExecutionId,
     OperatorSetId,
@@ -33,11 +34,10 @@ TERMS = ("homeChain", "reports", "verifier", "avs", "operatorSetId", "threshold"
 
 
 @dataclass(slots=True)
-class EvmRemoteDeliveries:
+class EvmRemoteDeliveries(DeployedContract):
     """A `port.RemoteDeliveries`. It sends no request before it is asked something: the chain may be down."""
 
-    chain: EvmChain
-    address: Address
+    contract: Contract = field(default_factory=partial(load_contract, "RemoteDeliveries"), init=False)
     _terms: RemoteTerms | None = field(default=None, init=False)
     _delivered: dict[tuple[WorkflowId, PhaseIndex, int], tuple[float, int]] = field(
         default_factory=dict, init=False
@@ -55,21 +55,16 @@ class EvmRemoteDeliveries:
         if self._terms is None:
             with self._named():
                 await self.chain.check_id()
-                contract = load_contract("RemoteDeliveries")
-                read = [(await self.chain.view(contract, self.address, name))[0] for name in TERMS]
-            home, reports, verifier, avs, number, threshold = read
-            self._terms = RemoteTerms(
-                ChainId(home), reports, verifier, OperatorSetId(avs, number), BasisPoints(threshold)
-            )
+                home, reports, verifier, avs, number, threshold = [await self.read_one(one) for one in TERMS]
+            self._terms = RemoteTerms(home, reports, verifier, OperatorSetId(avs, number), threshold)
         return self._terms
 
     async def newest_table(self) -> ReferenceTimestamp:
         """The stake table by which the contract judges now."""
         terms = await self.terms()
-        operator_set = str(terms.operator_set.avs), terms.operator_set.number
         with self._named():
             (newest,) = await self.chain.view(
-                load_contract("OperatorTable"), terms.verifier, "latestReferenceTimestamp", operator_set
+                load_contract("OperatorTable"), terms.verifier, "latestReferenceTimestamp", terms.operator_set
             )
         if not newest:
             detail = f"Chain {self.chain_id} has no stake table of operator set {terms.operator_set} yet."
@@ -85,9 +80,8 @@ class EvmRemoteDeliveries:
         place = workflow_id, phase_index, word
         read_at, known = self._delivered.get(place, (-FRESH_S, 0))
         if loop_time() - read_at >= FRESH_S:
-            contract = load_contract("RemoteDeliveries")
             with self._named():
-                (known,) = await self.chain.view(contract, self.address, "deliveredAmong", *place)
+                known = await self.read_one("deliveredAmong", *place)
             if len(self._delivered) >= MAX_WORDS:
                 self._delivered.clear()
             self._delivered[place] = loop_time(), known
@@ -97,7 +91,7 @@ class EvmRemoteDeliveries:
         self, execution_id: ExecutionId, report: bytes, certificate: bytes, sender: Address
     ) -> DeliverReport | DeliveryRefusal:
         """Simulate the delivery."""
-        data = load_contract("RemoteDeliveries").call("deliver", report, certificate)
+        data = self.contract.call("deliver", report, certificate)
         with self._named():
             found = await gas_to_deliver(self.chain, self.address, data, sender)
             if isinstance(found, DeliveryRefusal) and found.reason is not Reason.CONSUMER_FAILED:
@@ -109,7 +103,7 @@ class EvmRemoteDeliveries:
 
     @contextmanager
     def _named(self) -> Iterator[None]:
-        """Whoever reads an error has several chains."""
+        """Names the chain in errors: a node may serve several."""
         try:
             yield
         except ChainError as error:

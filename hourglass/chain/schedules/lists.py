@@ -1,12 +1,11 @@
 """Reads the lists of the contract `Schedules`, of this release or the first, a limited number of pages at a time."""
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Any
 
-from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import load_contract
+from hourglass.chain.codec import Contract, load_contract
+from hourglass.chain.deployed_contract import DeployedContract
 from hourglass.chain.endpoints.block_ranges import RangeSize, in_ranges, wide_ranges
 from hourglass.chain.schedules.listing import MOST_PAGES, PAGE, Pages, is_too_much
 from hourglass.errors import ChainError, RevertedError
@@ -19,11 +18,10 @@ LONG_PAGE = 1_000
 
 
 @dataclass(slots=True)
-class ContractLists:
+class ContractLists(DeployedContract):
     """The lists of one contract: schedules with fixed times, and those for events."""
 
-    chain: EvmChain
-    address: Address
+    contract: Contract = field(default_factory=partial(load_contract, "Schedules"), init=False)
     _has_pages: bool | None = None
     _timed: Pages = field(default_factory=Pages)
     _for_events: Pages = field(default_factory=Pages)
@@ -38,7 +36,7 @@ class ContractLists:
         """Is the contract of this release? The first one tells all schedules for events at once, or none."""
         if self._has_pages is None:
             try:
-                await self._read("eventCount")
+                await self.read("eventCount")
                 self._has_pages = True
             except RevertedError:
                 self._has_pages = False
@@ -46,20 +44,20 @@ class ContractLists:
 
     async def timed(self) -> Sequence[Address]:
         """Schedules with fixed times that are worth a look."""
-        (count,) = await self._read("count")
+        (count,) = await self.read("count")
         if count <= SHORT:
-            return _addresses((await self._read("list", 1, SHORT))[0])
+            return _addresses(await self.read_one("list", 1, SHORT))
         if await self.has_pages():
-            return await self._funded(count, self._timed, for_events=False)
-        pages = [await self._read("list", first, PAGE) for first in self._timed.next(count, PAGE)]
+            return await self._funded(self._timed.next(count, LONG_PAGE), for_events=False)
+        pages = [await self.read("list", first, PAGE) for first in self._timed.next(count, PAGE)]
         return [one for (page,) in pages for one in _addresses(page)]
 
     async def for_events(self) -> Sequence[Address]:
         """Schedules for events that are worth a look."""
         if await self.has_pages():
-            (count,) = await self._read("eventCount")
+            (count,) = await self.read("eventCount")
             if count > SHORT:
-                return await self._funded(count, self._for_events, for_events=True)
+                return await self._funded(self._for_events.next(count, LONG_PAGE), for_events=True)
         found = await self._whole()
         if found is None:
             await self._read_created()
@@ -78,26 +76,24 @@ class ContractLists:
             while not await self._read_created():
                 pass
             return self._created_for_events()
-        (count,) = await self._read("eventCount")
-        pages = [
-            await self._read("funded", first, LONG_PAGE, True) for first in range(1, count + 1, LONG_PAGE)
-        ]
-        return [one for some, _ in pages for one in _addresses(some)]
+        (count,) = await self.read("eventCount")
+        return await self._funded(range(1, count + 1, LONG_PAGE), for_events=True)
 
     async def _whole(self) -> dict[Address, int] | None:
         """Every schedule for events with its balance; None if that is too much for the endpoint."""
         try:
-            made, balances = await self._read("forEvents")
+            made, balances = await self.read("forEvents")
         except ChainError as error:
             if not is_too_much(error):
                 raise
             return None
-        return dict(zip(map(Address.parse, made), balances, strict=True))
+        return dict(zip(made, balances, strict=True))
 
-    async def _funded(self, count: int, pages: Pages, for_events: bool) -> list[Address]:
+    async def _funded(self, firsts: Iterable[int], for_events: bool) -> list[Address]:
+        """The schedules that hold ether, on the pages that begin with these numbers."""
         found: list[Address] = []
-        for first in pages.next(count, LONG_PAGE):
-            some, _ = await self._read("funded", first, LONG_PAGE, for_events)
+        for first in firsts:
+            some, _ = await self.read("funded", first, LONG_PAGE, for_events)
             found += _addresses(some)
         return found
 
@@ -110,7 +106,7 @@ class ContractLists:
         """Read on in what the contract has logged. Is it all now?"""
         head = (await self.chain.head()).number
         first = await self.chain.start_block() if self._read_to is None else self._read_to
-        created = (load_contract("Schedules").topic("ScheduleCreated"),)
+        created = (self.contract.topic("ScheduleCreated"),)
         read, pages = partial(self.chain.logs_matching, self.address, created), 0
         await self._read_timed()
         async for start, logs in in_ranges(read, first, head, size=self._range):
@@ -125,17 +121,14 @@ class ContractLists:
 
     async def _read_timed(self) -> None:
         """All schedules with fixed times, which the contract logs alike."""
-        (count,) = await self._read("count")
+        (count,) = await self.read("count")
         for _ in range(MOST_PAGES):
             known = max(0, len(self._with_times) - SETTLED_DEPTH)
-            (page,) = await self._read("list", known + 1, LONG_PAGE)
+            (page,) = await self.read("list", known + 1, LONG_PAGE)
             self._with_times |= dict.fromkeys(_addresses(page))
             if len(self._with_times) >= count:
                 break
 
-    async def _read(self, function: str, *arguments: Any) -> tuple[Any, ...]:
-        return await self.chain.view(load_contract("Schedules"), self.address, function, *arguments)
 
-
-def _addresses(found: Any) -> list[Address]:
-    return [one for one in map(Address.parse, found) if one != ZERO_ADDRESS]
+def _addresses(found: Sequence[Address]) -> list[Address]:
+    return [one for one in found if one != ZERO_ADDRESS]

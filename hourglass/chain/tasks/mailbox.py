@@ -10,8 +10,9 @@ from hourglass.certificate.operator_table import CurveType
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import Contract, load_contract
 from hourglass.chain.config import ChainConfig
-from hourglass.chain.decoding import NOT_UNDERSTOOD, named, standing
-from hourglass.chain.endpoints.shared_reads import JointReads, all_of
+from hourglass.chain.decoding import NOT_UNDERSTOOD, Json, standing
+from hourglass.chain.deployed_contract import FollowedContract
+from hourglass.chain.endpoints.shared_reads import all_of
 from hourglass.chain.port import Block
 from hourglass.chain.tasks.port import LoggedTaskEvent, StoreAbsent
 from hourglass.chain.tasks.values import (
@@ -46,14 +47,10 @@ NO_CONSENSUS = 0
 
 
 @dataclass(slots=True)
-class EvmTaskMailbox:
-    """A `mailbox_port.TaskMailbox`."""
+class EvmTaskMailbox(FollowedContract[LoggedTaskEvent]):
+    """A `port.TaskMailbox`."""
 
-    chain: EvmChain
-    address: Address
     contract: Contract = field(default_factory=partial(load_contract, "TaskMailbox"))
-    _looking: JointReads[Address, Block] = field(default_factory=partial(JointReads, is_current=True))
-    """Reads of the newest block in progress."""
 
     @property
     def chain_id(self) -> ChainId:
@@ -90,25 +87,15 @@ class EvmTaskMailbox:
                 high = middle
         return BlockNumber(low)
 
-    async def events(self, first: BlockNumber, last: BlockNumber) -> tuple[LoggedTaskEvent, ...]:
-        """Tasks created and answered in these blocks."""
-        return await self.chain.other_events(self.address, first, last, self._events)
-
-    async def events_of(self, block: Block) -> tuple[LoggedTaskEvent, ...]:
-        """Tasks created and answered in exactly this block (EIP-234)."""
-        return await self.chain.other_events_of(self.address, block, self._events)
-
-    def _events(self, logs: list[Any]) -> tuple[LoggedTaskEvent, ...]:
-        return tuple(
-            LoggedTaskEvent(*standing(log), event)
-            for log in logs
-            if (known := named(self.contract, log)) is not None and (event := task_event(*known)) is not None
-        )
+    def logged(self, log: Json, name: str, f: Json) -> LoggedTaskEvent | None:
+        """A task that was created or answered."""
+        event = task_event(name, f)
+        return None if event is None else LoggedTaskEvent(*standing(log), event)
 
     async def task(self, task_hash: TaskHash) -> TaskView | None:
         """The task by the newest state; `as_of` and `block` are those of the head, which may be a block earlier."""
-        head = await self._looking.read(self.address, self.head)
-        (found,) = await self.chain.view(self.contract, self.address, "getTaskInfo", task_hash)
+        head = await self.head()
+        found = await self.read_one("getTaskInfo", task_hash)
         try:
             return _view(head, task_hash, found)
         except NOT_UNDERSTOOD as error:
@@ -131,13 +118,12 @@ class EvmTaskMailbox:
         data = load_contract(VERIFIER).call("verifyCertificate", operator_set, certificate.as_tuple())
         return StoreAbsent(verifier, data)
 
-    async def _verifier(self, task_hash: TaskHash) -> tuple[tuple[str, int], Address]:
-        """The task's operator set in ABI form, and the mailbox's BN254 verifier."""
+    async def _verifier(self, task_hash: TaskHash) -> tuple[OperatorSetId, Address]:
+        """The task's operator set, and the mailbox's BN254 verifier."""
         task = await self.task(task_hash)
         if task is None:
             raise ChainError(Reason.TASK_UNKNOWN, "The endpoint no longer has this task.")
-        (verifier,) = await self.chain.view(self.contract, self.address, "BN254_CERTIFICATE_VERIFIER")
-        return (str(task.operator_set.avs), task.operator_set.number), Address.parse(verifier)
+        return task.operator_set, await self.read_one("BN254_CERTIFICATE_VERIFIER")
 
 
 async def open_mailbox(chain: EvmChain, config: ChainConfig) -> EvmTaskMailbox | None:
@@ -151,11 +137,11 @@ async def open_mailbox(chain: EvmChain, config: ChainConfig) -> EvmTaskMailbox |
         return None
     mailbox = EvmTaskMailbox(chain, Address.parse(config.task_mailbox))
     try:
-        (theirs,) = await chain.view(mailbox.contract, mailbox.address, "getMessageHash", *PROBE)
+        theirs = await mailbox.read_one("getMessageHash", *PROBE)
     except RevertedError:
         theirs = None
         try:
-            await chain.view(mailbox.contract, mailbox.address, "MAX_TASK_SLA")
+            await mailbox.read("MAX_TASK_SLA")
         except RevertedError as error:
             detail = (
                 f"`chain.task_mailbox`: {mailbox.address} on chain {chain.chain_id} is not a TaskMailbox."
@@ -216,10 +202,10 @@ def _view(head: Block, task_hash: TaskHash, found: Any) -> TaskView | None:
         result=result,
         curve=CurveType(curve),
         threshold=_threshold(*consensus),
-        hook=Address.parse(hook),
-        fee_token=Address.parse(fee_token),
+        hook=hook,
+        fee_token=fee_token,
         avs_fee=fee,
-        refund_collector=Address.parse(collector),
+        refund_collector=collector,
         is_fee_refunded=refunded,
     )
 
