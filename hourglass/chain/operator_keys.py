@@ -9,6 +9,7 @@ from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
 from enum import Enum, auto
+from functools import partial
 from typing import Any
 
 from hourglass.bls.curve import G1Point
@@ -76,19 +77,15 @@ class OperatorKeys:
     operator: Address
     operator_set: OperatorSetId
 
-    @property
-    def _which(self) -> tuple[str, int]:
-        return str(self.operator_set.avs), self.operator_set.number
-
     async def _ask(self, contract: Address, function: str, *arguments: Any) -> Any:
         return (await self.chain.view(CORE, contract, function, *arguments))[0]
 
     async def read(self) -> OperatorKeyState:
         """The present state. Raises ConfigError for a set whose keys are not on BN254."""
-        who = str(self.operator), self._which
-        if await self._ask(self.registrar, "getOperatorSetCurveType", self._which) != BN254:
+        who = self.operator, self.operator_set
+        if await self._ask(self.registrar, "getOperatorSetCurveType", self.operator_set) != BN254:
             raise ConfigError(Reason.INVALID_CONFIG, f"{self.operator_set} has no keys on BN254.")
-        x, y = await self._ask(self.registrar, "getBN254Key", self._which, str(self.operator))
+        x, y = await self._ask(self.registrar, "getBN254Key", self.operator_set, self.operator)
         return OperatorKeyState(
             G1Point(x, y) if (x, y) != (0, 0) else None,
             await self._ask(self.manager, "isMemberOfOperatorSet", *who),
@@ -109,21 +106,17 @@ class OperatorKeys:
         topics = CORE.topic(LEFT), bytes(12) + bytes(self.operator)
         left = BlockNumber(newest.number)
         first = BlockNumber(max(0, newest.number - delay))
-
-        async def read(start: BlockNumber, end: BlockNumber) -> Any:
-            return await self.chain.logs_matching(self.manager, topics, start, end)
-
+        read = partial(self.chain.logs_matching, self.manager, topics)
         async for _, logs in in_ranges(read, first, newest.number, size=wide_ranges()):
             for log in logs:
                 _, fields = CORE.event(list(log.topics), log.data) or ("", {})
-                avs, number = fields["operatorSet"]
-                if (Address.parse(avs), number) == (self.operator_set.avs, self.operator_set.number):
+                if fields["operatorSet"] == self.operator_set:
                     left = log.block
         return BlockNumber(left + delay)
 
     def leaving(self) -> CallContract:
         """The call that leaves the set."""
-        which = str(self.operator), str(self.operator_set.avs), [self.operator_set.number]
+        which = self.operator, self.operator_set.avs, [self.operator_set.number]
         return CallContract(self.manager, CORE.call("deregisterFromOperatorSets", which))
 
     async def exchanging(
@@ -131,30 +124,24 @@ class OperatorKeys:
     ) -> Sequence[CallContract]:
         """The calls that bring the operator back with its new key."""
         calls = []
-        who = str(self.operator), self._which
+        who = self.operator, self.operator_set
         if state.key not in (None, key):
             calls.append(CallContract(self.registrar, CORE.call("deregisterKey", *who)))
         if state.key != key:
             calls.append(CallContract(self.registrar, new.calldata))
         if state.is_member:
             return calls
-        joining = str(self.operator_set.avs), [self.operator_set.number], await self._data()
-        calls.append(
-            CallContract(self.manager, CORE.call("registerForOperatorSets", str(self.operator), joining))
-        )
+        joining = self.operator_set.avs, [self.operator_set.number], await self._data()
+        calls.append(CallContract(self.manager, CORE.call("registerForOperatorSets", self.operator, joining)))
         return calls
 
     async def _data(self) -> bytes:
         """What the AVS's registrar was told of the operator: its socket, if it has one."""
-        registrar = Address.parse(
-            await self._ask(self.manager, "getAVSRegistrar", str(self.operator_set.avs))
-        )
+        registrar = await self._ask(self.manager, "getAVSRegistrar", self.operator_set.avs)
         socket = ""
         if registrar != ZERO_ADDRESS:
             with suppress(ChainError):
-                (socket,) = await self.chain.view(
-                    REGISTRAR, registrar, "getOperatorSocket", str(self.operator)
-                )
+                (socket,) = await self.chain.view(REGISTRAR, registrar, "getOperatorSocket", self.operator)
         return encode(("string",), (socket,)) if socket else b""
 
 
@@ -177,4 +164,4 @@ async def open_operator_keys(
             raise ConfigError(Reason.INVALID_CONFIG, detail)
         chain = EvmChain(MonotonicReads(rpc), chain_id, registrar, load_contract("WorkflowStateMachine"))
         (manager,) = await chain.view(CORE, registrar, "allocationManager")
-        yield OperatorKeys(chain, registrar, Address.parse(manager), operator, operator_set)
+        yield OperatorKeys(chain, registrar, manager, operator, operator_set)

@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field
-from functools import cached_property, partial
+from functools import partial
 from typing import TYPE_CHECKING
 
 from hourglass.certificate.digests import definition_hash, workflow_id
@@ -29,9 +29,12 @@ from hourglass.workflow.identifiers import (
 
 if TYPE_CHECKING:
     from hourglass.certificate.certification import AnyTable
-    from hourglass.chain.tables.bn254 import TableReader
-    from hourglass.chain.tables.ecdsa import EcdsaTableReader
     from hourglass.chain.tables.eigenlayer import EigenLayerTables
+
+MAX_TABLES = 64
+"""Cached tables of each curve; one of 1,024 operators takes about 1 MB."""
+
+TableId = tuple[OperatorSetId, ReferenceTimestamp]
 
 
 @dataclass
@@ -45,27 +48,11 @@ class StateReader:
     _describing: JointReads[WorkflowId, RegisteredWorkflow | None] = field(
         default_factory=JointReads, init=False
     )
-    """Workflows."""
-    _reading: JointReads[tuple[OperatorSetId, ReferenceTimestamp], "AnyTable"] = field(
-        default_factory=JointReads, init=False
-    )
-    """Tables."""
+    _tables: dict[int, dict[TableId, "AnyTable"]] = field(default_factory=dict, init=False)
+    """The latest verified tables, by curve. A published table never changes."""
+    _reading: JointReads[TableId, "AnyTable"] = field(default_factory=JointReads, init=False)
     _verifier: Address | None = field(default=None, init=False)
     """The verifier of BN254 certificates: a state machine keeps it for ever."""
-
-    @cached_property
-    def tables(self) -> "TableReader":
-        """Reads BN254 operator sets from a verifier that keeps their rows."""
-        from hourglass.chain.tables.bn254 import TableReader
-
-        return TableReader(load_contract("OperatorTable"))
-
-    @cached_property
-    def ecdsa_tables(self) -> "EcdsaTableReader":
-        """Reads ECDSA operator sets."""
-        from hourglass.chain.tables.ecdsa import EcdsaTableReader
-
-        return EcdsaTableReader(load_contract("EcdsaOperatorTable"))
 
     async def workflow(self, wanted: WorkflowId) -> RegisteredWorkflow | None:
         """A registered workflow, read once: only a reorg changes it, and then `phase` notices."""
@@ -86,7 +73,7 @@ class StateReader:
 
     async def latest_workflow(self, creator: Address, name: str) -> RegisteredWorkflow | None:
         """The newest version that this creator registered under this name."""
-        (version,) = await self.calls.read("latestVersion", str(creator), name)
+        (version,) = await self.calls.read("latestVersion", creator, name)
         if version == 0:
             return None
         return await self.workflow(
@@ -167,44 +154,50 @@ class StateReader:
     ) -> "AnyTable":
         """The table, rebuilt and checked against what its verifier holds; read once."""
         which = (operator_set, reference_timestamp)
-        for source in (self.tables, self.ecdsa_tables, self.eigenlayer):
-            if source is not None and (known := source.known(*which)) is not None:
-                return known
-        return await self._reading.read(which, partial(self._read_table, which))
+        for known in self._tables.values():
+            if which in known:
+                return known[which]
+        return await self._reading.read(which, partial(self._read_and_keep, which))
 
     async def stored_non_signers(
         self, operator_set: OperatorSetId, timestamp: ReferenceTimestamp, indices: Collection[int]
     ) -> frozenset[int]:
         """Those of these operators that the verifier has stored."""
         if self._verifier is None:
-            (verifier,) = await self.calls.read("verifier")
-            self._verifier = Address.parse(verifier)
-        which = (str(operator_set.avs), operator_set.number), timestamp
-        asked = sorted(indices)
-        answers = await asyncio.gather(
-            *(
-                self.calls.view(self.tables.verifier, self._verifier, "isNonsignerCached", *which, index)
-                for index in asked
-            )
+            (self._verifier,) = await self.calls.read("verifier")
+        is_cached = partial(
+            self.calls.view, load_contract("OperatorTable"), self._verifier, "isNonsignerCached"
         )
+        asked = sorted(indices)
+        answers = await asyncio.gather(*(is_cached(operator_set, timestamp, index) for index in asked))
         return frozenset(index for index, (is_stored,) in zip(asked, answers, strict=True) if is_stored)
 
-    async def _read_table(self, which: tuple[OperatorSetId, ReferenceTimestamp]) -> "AnyTable":
+    async def _read_and_keep(self, which: TableId) -> "AnyTable":
+        table = await self._read_table(which)
+        known = self._tables.setdefault(table.curve, {})
+        known[which] = table
+        if len(known) > MAX_TABLES:
+            del known[next(iter(known))]
+        return table
+
+    async def _read_table(self, which: TableId) -> "AnyTable":
         """A set signs on one curve only: the verifier of ECDSA sets is asked first whether it has the table."""
+        from hourglass.chain.tables.bn254 import read_table
+        from hourglass.chain.tables.ecdsa import has_ecdsa_table, read_ecdsa_table
         from hourglass.chain.tables.operator_sets import root_is_disabled
 
         (verifier,), (ecdsa_verifier,) = await asyncio.gather(
             self.calls.read("verifier"), self.calls.read("ecdsaVerifier")
         )
-        ask_ecdsa = partial(self.calls.call, Address.parse(ecdsa_verifier))
-        if ecdsa_verifier != ZERO_ADDRESS and await self.ecdsa_tables.has(ask_ecdsa, *which):
+        ask_ecdsa = partial(self.calls.call, ecdsa_verifier)
+        if ecdsa_verifier != ZERO_ADDRESS and await has_ecdsa_table(ask_ecdsa, *which):
             holder_of = None
             if self.eigenlayer is not None:
                 holder_of = self.eigenlayer.holder_of
-                if await root_is_disabled(self.calls, Address.parse(ecdsa_verifier), which[1]):
+                if await root_is_disabled(self.calls, ecdsa_verifier, which[1]):
                     raise ChainError(Reason.TABLE_DISABLED, f"{which[0]} at {which[1]}.")
-            return await self.ecdsa_tables.read(ask_ecdsa, *which, holder_of)
-        ask = partial(self.calls.call, Address.parse(verifier))
+            return await read_ecdsa_table(ask_ecdsa, *which, holder_of)
+        ask = partial(self.calls.call, verifier)
         if self.eigenlayer is not None:
             return await self.eigenlayer.read(ask, self.calls.call, *which)
-        return await self.tables.read(ask, *which)
+        return await read_table(ask, *which)

@@ -1,22 +1,17 @@
 """Operator tables read from the chain, rebuilt locally, and accepted only if they match the verifier's root."""
 
-from collections import OrderedDict
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass, field
-from typing import Any, Generic, TypeVar
+from dataclasses import dataclass
+from typing import Any
 
 from hourglass.bls.curve import G1_GENERATOR, G2_GENERATOR, G1Point, G2Point
 from hourglass.bls.signatures import default_backend
-from hourglass.certificate.certification import AnyTable
 from hourglass.certificate.operator_table import Operator, OperatorTable
-from hourglass.chain.codec import Contract
+from hourglass.chain.codec import Contract, load_contract
 from hourglass.errors import ChainError, PointError
 from hourglass.keccak import keccak
 from hourglass.reasons import Reason
-from hourglass.workflow.identifiers import WORD_BYTES, Address, OperatorSetId, ReferenceTimestamp
-
-MAX_TABLES = 64
-"""Cached tables; one of 1,024 operators takes about 1 MB."""
+from hourglass.workflow.identifiers import WORD_BYTES, OperatorSetId, ReferenceTimestamp
 
 COEFFICIENT_BYTES = 16
 """128 bits: a wrong key passes the combined check with a chance of 2⁻¹²⁸."""
@@ -25,81 +20,44 @@ Ask = Callable[[bytes], Awaitable[bytes]]
 """Sends calldata to the verifier, and returns its answer."""
 
 
-Table = TypeVar("Table", bound=AnyTable)
-T = TypeVar("T")
+@dataclass(frozen=True, slots=True)
+class Verifier:
+    """The views of a certificate verifier."""
+
+    ask: Ask
+    abi: Contract
+    name: str
+    """What errors call it."""
+
+    async def read(self, function: str, *arguments: Any) -> Any:
+        """The return value. Raises ChainError."""
+        answer = await self.ask(self.abi.call(function, *arguments))
+        try:
+            return self.abi.answer(function, answer)[0]
+        except ValueError as error:
+            detail = f"{self.name} gave an invalid answer to {function}."
+            raise ChainError(Reason.TABLE_UNAVAILABLE, detail) from error
 
 
-@dataclass(slots=True)
-class KnownTables(Generic[Table]):
-    """A cache of the latest verified tables."""
-
-    _tables: OrderedDict[tuple[OperatorSetId, int], Table] = field(
-        default_factory=OrderedDict, init=False, repr=False
-    )
-
-    def known(self, operator_set: OperatorSetId, timestamp: ReferenceTimestamp) -> Table | None:
-        """A cached table."""
-        return self._tables.get((operator_set, timestamp))
-
-    def remember(self, table: Table) -> None:
-        """Cache the table, and drop the oldest beyond `MAX_TABLES`."""
-        self._tables[table.operator_set, table.reference_timestamp] = table
-        while len(self._tables) > MAX_TABLES:
-            self._tables.popitem(last=False)
-
-
-@dataclass(slots=True)
-class TableReader(KnownTables[OperatorTable]):
-    """Reads each table once: a published table never changes."""
-
-    verifier: Contract
-
-    async def read(
-        self, ask: Ask, operator_set: OperatorSetId, timestamp: ReferenceTimestamp
-    ) -> OperatorTable:
-        """The table, checked. Raises ChainError(TABLE_UNAVAILABLE | TABLE_MISMATCH)."""
-        which = ((str(operator_set.avs), operator_set.number), timestamp)
-
-        async def call(function: str, *arguments: Any) -> Any:
-            answer = await ask(self.verifier.call(function, *arguments))
-            try:
-                return self.verifier.answer(function, answer)[0]
-            except ValueError as error:
-                detail = f"{operator_set} at {timestamp}: the verifier gave an invalid answer to {function}."
-                raise ChainError(Reason.TABLE_UNAVAILABLE, detail) from error
-
-        entries = await call("getOperatorTable", *which)
-        info = await call("getOperatorSetInfo", *which)
-        staleness = await call("maxOperatorTableStaleness", which[0])
-        if not entries:
-            raise ChainError(Reason.TABLE_UNAVAILABLE, f"{operator_set} has no table at {timestamp}.")
-        table = _rebuild(operator_set, timestamp, staleness, entries)
-        check_table(table, info)
-        self.remember(table)
-        return table
-
-
-def _rebuild(
-    operator_set: OperatorSetId, timestamp: ReferenceTimestamp, staleness: int, entries: Any
-) -> OperatorTable:
+async def read_table(ask: Ask, operator_set: OperatorSetId, timestamp: ReferenceTimestamp) -> OperatorTable:
+    """The table of a verifier that keeps its rows, checked. Raises ChainError(TABLE_UNAVAILABLE | TABLE_MISMATCH)."""
+    verifier = Verifier(ask, load_contract("OperatorTable"), f"{operator_set} at {timestamp}: the verifier")
+    entries = await verifier.read("getOperatorTable", operator_set, timestamp)
+    info = await verifier.read("getOperatorSetInfo", operator_set, timestamp)
+    staleness = await verifier.read("maxOperatorTableStaleness", operator_set)
+    if not entries:
+        raise ChainError(Reason.TABLE_UNAVAILABLE, f"{operator_set} has no table at {timestamp}.")
     backend = default_backend()
     try:
-        return OperatorTable(
-            operator_set,
-            timestamp,
-            staleness,
-            tuple(
-                Operator(
-                    Address.parse(address),
-                    G1Point(*g1).check(),
-                    G2Point(*g2[0], *g2[1]).check(backend),
-                    tuple(weights),
-                )
-                for address, g1, g2, weights in entries
-            ),
+        operators = tuple(
+            Operator(address, G1Point(*g1).check(), G2Point(*g2[0], *g2[1]).check(backend), weights)
+            for address, g1, g2, weights in entries
         )
+        table = OperatorTable(operator_set, timestamp, staleness, operators)
     except (PointError, ValueError) as error:
         raise ChainError(Reason.TABLE_MISMATCH, f"{operator_set} at {timestamp}: {error}") from error
+    check_table(table, info)
+    return table
 
 
 def check_table(table: OperatorTable, info: Any) -> None:

@@ -19,7 +19,7 @@ from hourglass.certificate.operator_table import Operator, OperatorTable
 from hourglass.chain.codec import Contract, load_contract
 from hourglass.chain.config import EigenLayerConfig
 from hourglass.chain.endpoints.shared_reads import all_of
-from hourglass.chain.tables.bn254 import Ask, KnownTables, check_table
+from hourglass.chain.tables.bn254 import Ask, Verifier, check_table
 from hourglass.errors import ChainError, ConfigError, PointError, RevertedError
 from hourglass.reasons import UNANSWERED, Reason
 from hourglass.workflow.identifiers import (
@@ -73,8 +73,8 @@ https://github.com/Layr-Labs/eigenlayer-contracts#deployments
 
 
 @dataclass(slots=True)
-class EigenLayerTables(KnownTables[OperatorTable]):
-    """Reads each table once: a table never changes. `core` and `verifier` are ABIs."""
+class EigenLayerTables:
+    """Reads tables from EigenLayer's contracts. `core` and `verifier` are ABIs."""
 
     contracts: CoreContracts
     core: Contract
@@ -93,10 +93,10 @@ class EigenLayerTables(KnownTables[OperatorTable]):
         where = f"{operator_set} at {timestamp}"
         if timestamp == GENERATOR_REFERENCE_TIMESTAMP:
             raise ChainError(Reason.TABLE_UNAVAILABLE, f"{where}: that is the transporters' bootstrap table.")
-        which = (str(operator_set.avs), operator_set.number)
-        info = await self._verifier_says(ask, "getOperatorSetInfo", which, timestamp)
-        staleness = await self._verifier_says(ask, "maxOperatorTableStaleness", which)
-        updater = Address.parse(await self._verifier_says(ask, "operatorTableUpdater"))
+        verifier = Verifier(ask, self.verifier, "The verifier")
+        info = await verifier.read("getOperatorSetInfo", operator_set, timestamp)
+        staleness = await verifier.read("maxOperatorTableStaleness", operator_set)
+        updater = await verifier.read("operatorTableUpdater")
         block = await _reference_block(_View(ask_updater, self.verifier, updater, None), timestamp, where)
         operators = await self._operators(operator_set, block)
         if not operators and info[1] == 0:
@@ -107,7 +107,6 @@ class EigenLayerTables(KnownTables[OperatorTable]):
         except ValueError as error:
             raise ChainError(Reason.TABLE_MISMATCH, f"{where}, block {block}: {error}.") from error
         check_table(table, info)
-        self.remember(table)
         return table
 
     async def holder_of(self, operator_set: OperatorSetId, key: Address) -> Address:
@@ -116,47 +115,41 @@ class EigenLayerTables(KnownTables[OperatorTable]):
 
         Raises ChainError(TABLE_MISMATCH) for an unregistered key.
         """
-        which = (str(operator_set.avs), operator_set.number)
         registrar = _View(self.ask_core, self.core, self.contracts.key_registrar, None)
-        found, _ = await self._key(registrar, "getOperatorFromSigningKey", which, bytes(key))
-        operator = Address.parse(found)
+        operator: Address
+        operator, _ = await self._key(registrar, "getOperatorFromSigningKey", operator_set, bytes(key))
         if not any(operator):
             raise ChainError(Reason.TABLE_MISMATCH, f"{operator_set}: the key {key} is not registered.")
         return operator
 
-    async def _verifier_says(self, ask: Ask, function: str, *arguments: Any) -> Any:
-        answer = await ask(self.verifier.call(function, *arguments))
-        try:
-            return self.verifier.answer(function, answer)[0]
-        except ValueError as error:
-            detail = f"The verifier gave an invalid answer to {function}."
-            raise ChainError(Reason.TABLE_UNAVAILABLE, detail) from error
-
     async def _operators(self, operator_set: OperatorSetId, block: BlockNumber) -> tuple[Operator, ...]:
-        which = (str(operator_set.avs), operator_set.number)
         registry = _View(self.ask_core, self.core, self.contracts.cross_chain_registry, block)
-        calculator = Address.parse(await registry.one("getOperatorTableCalculator", which))
+        calculator = await registry.one("getOperatorTableCalculator", operator_set)
         if not any(calculator):
             detail = f"{operator_set} has no table calculator at block {block}, so EigenLayer transports no tables."
             raise ChainError(Reason.TABLE_UNAVAILABLE, detail)
         weights = _View(self.ask_core, self.core, calculator, block)
-        members, rows = await weights.all("getOperatorSetWeights", which)
+        members, rows = await weights.all("getOperatorSetWeights", operator_set)
         if len(members) != len(rows):
             detail = f"{calculator} lists {len(members)} members, but the weights of {len(rows)}."
             raise ChainError(Reason.TABLE_UNAVAILABLE, detail)
         registrar = _View(self.ask_core, self.core, self.contracts.key_registrar, block)
         operators = await all_of(
-            self._operator(registrar, which, Address.parse(member), tuple(map(StakeWeight, row)))
+            self._operator(registrar, operator_set, member, row)
             for member, row in zip(members, rows, strict=True)
         )
         return tuple(one for one in operators if one is not None)
 
     async def _operator(
-        self, registrar: "_View", which: tuple[str, int], member: Address, weights: tuple[StakeWeight, ...]
+        self,
+        registrar: "_View",
+        operator_set: OperatorSetId,
+        member: Address,
+        weights: tuple[StakeWeight, ...],
     ) -> Operator | None:
         """None for a member without a key, which the table leaves out. EigenLayer's calculators list no members
         without weight; an AVS's own may, and then they are in the table."""
-        (x1, y1), (x2, y2) = await self._key(registrar, "getBN254Key", which, str(member))
+        (x1, y1), (x2, y2) = await self._key(registrar, "getBN254Key", operator_set, member)
         if (x1, y1) == (0, 0):
             return None
         try:
@@ -235,10 +228,8 @@ def open_tables(config: EigenLayerConfig, chain_id: ChainId, ask_core: AskAt) ->
         )
         raise ConfigError(Reason.INVALID_CONFIG, detail)
     contracts = CoreContracts(
-        known.key_registrar if known is not None and registrar is None else Address.parse(str(registrar)),
-        known.cross_chain_registry
-        if known is not None and registry is None
-        else Address.parse(str(registry)),
+        known.key_registrar if known and registrar is None else Address.parse(str(registrar)),
+        known.cross_chain_registry if known and registry is None else Address.parse(str(registry)),
     )
     return EigenLayerTables(
         contracts, load_contract("LocalCore"), load_contract("TransportedTables"), ask_core

@@ -2,10 +2,10 @@
 
 from typing import TYPE_CHECKING
 
-from hourglass.chain.codec import Contract, load_contract
+from hourglass.chain.codec import load_contract
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
-from hourglass.workflow.identifiers import Address, ChainTime, OperatorSetId, ReferenceTimestamp, StakeWeight
+from hourglass.workflow.identifiers import Address, ChainTime, OperatorSetId, ReferenceTimestamp
 
 if TYPE_CHECKING:
     from hourglass.certificate.certification import AnyTable
@@ -24,19 +24,19 @@ async def operator_set_state(chain: "EvmChain", operator_set: OperatorSetId) -> 
     """The set's newest table and its lifetime. Raises ChainError, also for a table that does not match the verifier."""
     from hourglass.certificate.operator_set_checks import OperatorSetState
 
-    contract, which = load_contract("OperatorTable"), (str(operator_set.avs), operator_set.number)
+    contract = load_contract("OperatorTable")
     verifier, newest, is_ecdsa = await _newest(chain, operator_set)
     keys_end = await bn254_end(chain) if newest and not is_ecdsa else None
-    (staleness_s,) = await chain.view(contract, verifier, "maxOperatorTableStaleness", which)
+    (staleness_s,) = await chain.view(contract, verifier, "maxOperatorTableStaleness", operator_set)
     if not newest:
         return OperatorSetState(operator_set, None, staleness_s, (), None)
     timestamp = ReferenceTimestamp(newest)
-    (totals,) = await chain.view(contract, verifier, "getTotalStakeWeights", which, timestamp)
+    (totals,) = await chain.view(contract, verifier, "getTotalStakeWeights", operator_set, timestamp)
     return OperatorSetState(
         operator_set,
         timestamp,
         staleness_s,
-        tuple(map(StakeWeight, totals)),
+        totals,
         await _rows(chain, operator_set, timestamp),
         keys_end,
         await root_is_disabled(chain, verifier, timestamp),
@@ -61,7 +61,7 @@ async def root_is_disabled(
     tables = load_contract("TransportedTables")
     (updater,) = await chain.view(tables, verifier, "operatorTableUpdater")
     try:
-        (is_valid,) = await chain.view(tables, Address.parse(updater), "isRootValidByTimestamp", timestamp)
+        (is_valid,) = await chain.view(tables, updater, "isRootValidByTimestamp", timestamp)
     except RevertedError:
         return False
     return not is_valid
@@ -80,25 +80,22 @@ async def bn254_end(chain: "EvmChain") -> ChainTime | None:
 async def _newest(chain: "EvmChain", operator_set: OperatorSetId) -> tuple[Address, int, bool]:
     """The verifier that has the set's tables, the newest one's timestamp, 0 without one, and whether the set signs with
     ECDSA keys."""
-    contract, which = load_contract("OperatorTable"), (str(operator_set.avs), operator_set.number)
-    verifier, newest = await _newest_at(chain, contract, "verifier", which)
-    if newest:
-        return verifier, newest, False
-    # Both verifiers have the functions used here.
-    ecdsa, newest = await _newest_at(chain, contract, "ecdsaVerifier", which)
-    return (ecdsa, newest, True) if newest else (verifier, 0, False)
+    (bn254,) = await chain.view(chain.machine, chain.state_machine, "verifier")
+    if newest := await _newest_at(chain, bn254, operator_set):
+        return bn254, newest, False
+    (ecdsa,) = await chain.view(chain.machine, chain.state_machine, "ecdsaVerifier")
+    newest = await _newest_at(chain, ecdsa, operator_set)
+    return (ecdsa, newest, True) if newest else (bn254, 0, False)
 
 
-async def _newest_at(
-    chain: "EvmChain", contract: Contract, role: str, which: tuple[str, int]
-) -> tuple[Address, int]:
-    """One of the state machine's two verifiers, and the timestamp of its newest table for the set; 0 without one."""
-    (found,) = await chain.view(chain.machine, chain.state_machine, role)
-    verifier = Address.parse(found)
+async def _newest_at(chain: "EvmChain", verifier: Address, operator_set: OperatorSetId) -> int:
+    """The timestamp of the verifier's newest table for the set; 0 without one. Both verifiers have this function."""
     if not any(verifier):
-        return verifier, 0
-    (newest,) = await chain.view(contract, verifier, "latestReferenceTimestamp", which)
-    return verifier, newest
+        return 0
+    (newest,) = await chain.view(
+        load_contract("OperatorTable"), verifier, "latestReferenceTimestamp", operator_set
+    )
+    return int(newest)
 
 
 async def _rows(

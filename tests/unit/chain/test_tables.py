@@ -4,7 +4,7 @@ import asyncio
 from collections import Counter
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
-from typing import Any
+from typing import Any, cast
 
 import pytest
 from eth_abi.abi import encode
@@ -15,12 +15,15 @@ from hourglass.bls.signatures import PublicKey, SecretKey, default_backend
 from hourglass.certificate.operator_table import Operator, OperatorTable
 from hourglass.chain.codec import load_contract
 from hourglass.chain.endpoints.shared_reads import all_of
-from hourglass.chain.tables.bn254 import MAX_TABLES, TableReader
+from hourglass.chain.state_reader import MAX_TABLES, StateReader
+from hourglass.chain.tables.bn254 import read_table
 from hourglass.chain.tables.eigenlayer import CoreContracts, EigenLayerTables
+from hourglass.chain.view_calls import ContractCalls
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.identifiers import (
+    ZERO_ADDRESS,
     Address,
     BlockNumber,
     OperatorSetId,
@@ -74,7 +77,7 @@ class Verifier:
         }[data]
 
     async def read(self) -> OperatorTable:
-        return await TableReader(self.contract).read(self.ask, SET, TIME)
+        return await read_table(self.ask, SET, TIME)
 
 
 TRUE = table_of([(10,), (20,), (30,)])
@@ -147,19 +150,26 @@ async def test_a_table_without_rows_is_unavailable() -> None:
 
 async def test_a_table_is_asked_for_once_and_the_oldest_read_are_forgotten() -> None:
     verifier = Verifier(TRUE)
-    reader = TableReader(verifier.contract)
-    table = await reader.read(verifier.ask, SET, TIME)
-    assert reader.known(SET, TIME) is table
-    assert reader.known(SET, ReferenceTimestamp(TIME + 1)) is None
 
-    async def ask_of_any_time(data: bytes) -> bytes:
-        time = TIME.to_bytes(32, "big")
-        return await verifier.ask(data[:68] + time if len(data) > 68 else data)
+    class Calls:
+        """A state machine with this verifier, which has the same table at any time."""
 
-    for later in range(1, MAX_TABLES + 1):
-        await reader.read(ask_of_any_time, SET, ReferenceTimestamp(TIME + later))
-    assert reader.known(SET, TIME) is None
-    assert reader.known(SET, ReferenceTimestamp(TIME + MAX_TABLES)) is not None
+        async def read(self, function: str) -> tuple[Address]:
+            return (SET.avs if function == "verifier" else ZERO_ADDRESS,)
+
+        async def call(self, _: Address, data: bytes) -> bytes:
+            return await verifier.ask(data[:68] + TIME.to_bytes(32, "big") if len(data) > 68 else data)
+
+    reader = StateReader(cast(ContractCalls, Calls()))
+    table = await reader.operator_table(SET, TIME)
+    assert await reader.operator_table(SET, TIME) is table
+    later = [await reader.operator_table(SET, ReferenceTimestamp(TIME + 1 + n)) for n in range(MAX_TABLES)]
+    assert [one.reference_timestamp for one in later] == [TIME + 1 + n for n in range(MAX_TABLES)]
+    asked = verifier.asked
+    for one in later:
+        assert await reader.operator_table(SET, one.reference_timestamp) is one
+    assert verifier.asked == asked
+    assert await reader.operator_table(SET, TIME) is not table
 
 
 class Rationed:
