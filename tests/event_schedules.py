@@ -1,9 +1,17 @@
-"""The schedules that start executions for events."""
+"""The schedules that start executions for events, and the occurrences that are due."""
 
-from hourglass.chain.schedules.port import EventSchedule, Schedules
+from hourglass.chain.codec import load_contract
+from hourglass.chain.schedules.client import EvmSchedules
+from hourglass.chain.schedules.port import EventSchedule, Occurrence, Schedules
 
 
 async def event_schedules(schedules: Schedules) -> tuple[EventSchedule, ...]:
     """What aggregators watch for, the first to serve first."""
     found = await schedules.served(for_events=True)
     return tuple(one.awaits for one in found if one.awaits is not None and one.balance_wei)
+
+
+async def due_occurrences(schedules: EvmSchedules) -> tuple[Occurrence, ...]:
+    """The contract's own list, of its first hundred schedules."""
+    (found,) = await schedules.chain.view(load_contract("Schedules"), schedules.address, "due", 1, 100)
+    return tuple(Occurrence(*one) for one in found)

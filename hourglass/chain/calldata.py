@@ -18,14 +18,9 @@ from hourglass.chain.calls import (
     SubmitTaskResult,
     Trigger,
 )
-from hourglass.chain.codec import Contract
-from hourglass.keccak import keccak
-from hourglass.workflow.abi import encode as abi_encode
+from hourglass.chain.codec import Contract, load_contract
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.identifiers import Address
-
-SUBMIT_RESULT = bytes(keccak(b"submitResult(bytes32,bytes,bytes)")[:4])
-"""`TaskMailbox.submitResult(taskHash, executorCert, result)`."""
 
 
 def calldata(machine: Contract, call: Call) -> bytes:
@@ -40,9 +35,7 @@ def calldata(machine: Contract, call: Call) -> bytes:
         case SubmitPhaseResult():
             return call.calldata
         case SubmitTaskResult(_, task_hash, result, certificate):
-            return SUBMIT_RESULT + abi_encode(
-                ["bytes32", "bytes", "bytes"], [task_hash, certificate.encode(), result]
-            )
+            return load_contract("TaskMailbox").call("submitResult", task_hash, certificate.encode(), result)
         case CheckPhaseTimeout(execution_id, phase_index):
             return machine.call("checkPhaseTimeout", execution_id, phase_index)
         case Trigger(execution_id, phase_index, data):
@@ -66,12 +59,11 @@ def batch_calldata(machine: Contract, calls: Sequence[bytes], gas_limits: Sequen
 
 def _registration(machine: Contract, definition: WorkflowDefinition, triggers: Sequence[Address]) -> bytes:
     phases = [phase_definition_tuple(phase) for phase in definition.phases]
-    sources = [str(one) for one in triggers]
     if definition.is_plain:
-        return machine.call("registerWorkflow", definition.name, phases, sources)
+        return machine.call("registerWorkflow", definition.name, phases, triggers)
     options = [phase_options_tuple(phase.options) for phase in definition.phases]
     timeout = definition.execution_timeout_s
-    return machine.call("registerWorkflowWithOptions", definition.name, phases, options, timeout, sources)
+    return machine.call("registerWorkflowWithOptions", definition.name, phases, options, timeout, triggers)
 
 
 def value_of(call: Call) -> int:

@@ -4,7 +4,7 @@ Everything is precomputed from the committed ABI, since agents encode and decode
 """
 
 import json
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cache
 from importlib import resources
@@ -46,7 +46,8 @@ class Contract:
         self._events: dict[bytes, _Event] = {}
         self._named_events: dict[str, tuple[bytes, _Event]] = {}
         self._errors: dict[bytes, tuple[str, tuple[str, ...]]] = {}
-        self._constructor: tuple[str, ...] = ()
+        self.constructor: tuple[str, ...] = ()
+        """The types of its constructor's arguments."""
         for entry in abi:
             self._add(entry)
 
@@ -72,14 +73,7 @@ class Contract:
             case "error":
                 self._errors[keccak(signature)[:SELECTOR_BYTES]] = (entry["name"], inputs)
             case "constructor":
-                self._constructor = inputs
-            case _:
-                pass
-
-    @property
-    def constructor(self) -> tuple[str, ...]:
-        """The types of its constructor's arguments."""
-        return self._constructor
+                self.constructor = inputs
 
     def call(self, function: str, *arguments: Any) -> bytes:
         """Calldata."""
@@ -113,7 +107,7 @@ class Contract:
 
     def creation(self, *arguments: Any) -> bytes:
         """Bytecode with constructor arguments."""
-        return self.bytecode + encode(self._constructor, arguments)
+        return self.bytecode + encode(self.constructor, arguments)
 
     def event(self, topics: list[bytes], data: bytes) -> tuple[str, dict[str, Any]] | None:
         """An event's name and fields; None for an event that this ABI lacks."""
@@ -194,3 +188,9 @@ def load_contract(name: str) -> Contract:
     return read_contract(
         resources.files("hourglass.chain").joinpath("abi", f"{name}.json").read_text("utf-8")
     )
+
+
+def error_among(contracts: Iterable[str], data: bytes) -> tuple[str, tuple[Any, ...]] | None:
+    """A revert's error and its fields, by the first of these packaged contracts that has it; None if none does."""
+    errors = (load_contract(name).error(data) for name in contracts)
+    return next((error for error in errors if error[0]), None)

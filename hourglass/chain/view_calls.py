@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from typing import Any, TypeVar
 
 from hourglass.chain import decoding
-from hourglass.chain.codec import Contract, load_contract
+from hourglass.chain.codec import Contract, error_among, load_contract
 from hourglass.chain.contract_errors import reason_of
 from hourglass.chain.endpoints.provider_errors import (
     BLOCK_MISSING,
@@ -170,10 +170,7 @@ class ContractCalls:
     def _error(self, data: bytes) -> tuple[str, tuple[Any, ...]]:
         """A custom error's name and fields: of the state machine and what it calls, or of a contract beside it."""
         name, fields = self.machine.error(data)
-        for other in BESIDE:
-            if not name:
-                name, fields = load_contract(other).error(data)
-        return (name, fields) if name else other_error(data)
+        return (name, fields) if name else error_among(BESIDE, data) or other_error(data)
 
 
 def exactly(block: Block) -> dict[str, Any]:

@@ -8,7 +8,7 @@ from functools import partial
 import pytest
 from effort import PATIENCE
 from event_emitter import deploy_emitter, numbers
-from event_schedules import event_schedules
+from event_schedules import due_occurrences, event_schedules
 from local_network_driver import WORKFLOWS, LocalNetworkDriver
 from rich.console import Console
 
@@ -82,7 +82,7 @@ async def test_each_occurrence_is_started_once_while_aggregators_die_and_blocks_
                 group.create_task(kill_and_reorg(network))
 
             async def is_up_to_date() -> bool:
-                return await schedules.due() == ()
+                return await due_occurrences(schedules) == ()
 
             await play.until("all that was due", is_up_to_date)
             counts = []

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from typing import Any
 
-from hourglass.chain.codec import ERROR, SELECTOR_BYTES, load_contract
+from hourglass.chain.codec import ERROR, SELECTOR_BYTES, error_among, load_contract
 from hourglass.chain.contract_errors import reason_of
 from hourglass.chain.decoding import in_words
 from hourglass.chain.deliveries.port import DeliveryRefusal, Refused
@@ -11,6 +11,7 @@ from hourglass.chain.other_errors import other_error
 from hourglass.workflow.identifiers import WORD_BYTES
 
 KNOWN = (
+    "Deliveries",
     "PriceFeed",
     "FixedCall",
     "WorkflowStarter",
@@ -20,7 +21,7 @@ KNOWN = (
     "Governor",
     "Treasury",
 )
-"""The ready-made consumers, the state machine, which one of them calls, and who delivers on other chains."""
+"""The contracts that deliver, the ready-made consumers, and the state machine, which one of them calls."""
 LEADS_TO = {
     "AlreadyDelivered": Refused.DELIVERED,
     "OtherNumber": Refused.MISCOUNTED,
@@ -56,10 +57,7 @@ def refusal_of(data: bytes) -> DeliveryRefusal:
         return DeliveryRefusal(_leads_to(reason), error_text(reason))
     if name in LEADS_TO or name == "NotAConsumer":
         return DeliveryRefusal(LEADS_TO.get(name, Refused.TRY_AGAIN), error_text(data))
-    found = _named(data)
-    return DeliveryRefusal(
-        Refused.TRY_AGAIN, error_text(data), reason_of(*(found if found[0] else other_error(data)))
-    )
+    return DeliveryRefusal(Refused.TRY_AGAIN, error_text(data), reason_of(*_named(data)))
 
 
 def error_text(data: bytes) -> str:
@@ -69,8 +67,6 @@ def error_text(data: bytes) -> str:
     if data[:SELECTOR_BYTES] == ERROR:
         return _printable(_text_in(data[SELECTOR_BYTES:]))
     name, fields = _named(data)
-    if not name:
-        name, fields = other_error(data)
     if name == "Panic" and fields:
         (code,) = fields
         return f"Panic({code:#04x}): {PANICS.get(code, 'see the Solidity documentation')}"
@@ -80,18 +76,14 @@ def error_text(data: bytes) -> str:
 
 
 def _leads_to(reason: bytes) -> Refused:
-    name, _ = _named(reason)
+    name, _ = error_among(KNOWN, reason) or ("", ())
     # An error of Deliveries itself comes from a consumer that called it again: the consumer is at fault.
     found = LEADS_TO.get(name, Refused.TRY_AGAIN)
     return Refused.TRY_AGAIN if found in (Refused.DELIVERED, Refused.MISCOUNTED) else found
 
 
 def _named(data: bytes) -> tuple[str, Sequence[Any]]:
-    for contract in ("Deliveries", *KNOWN):
-        name, fields = load_contract(contract).error(data)
-        if name:
-            return name, fields
-    return "", ()
+    return error_among(KNOWN, data) or other_error(data)
 
 
 def _text_in(data: bytes) -> str:

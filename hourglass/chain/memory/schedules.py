@@ -13,7 +13,6 @@ from hourglass.chain.schedules.events import LoggedSchedules
 from hourglass.chain.schedules.port import (
     EventSchedule,
     NotStarted,
-    Occurrence,
     Overview,
     StartOccurrence,
 )
@@ -26,7 +25,7 @@ from hourglass.workflow.schedules import Overlap
 
 @dataclass(slots=True)
 class MemorySchedules(LoggedSchedules):
-    """A `schedules_port.Schedules`, through one endpoint."""
+    """A `schedules.port.Schedules`, through one endpoint."""
 
     chain: MemoryChain
 
@@ -35,23 +34,9 @@ class MemorySchedules(LoggedSchedules):
         """The twin's fixed address."""
         return SCHEDULES
 
-    async def aggregators(self) -> tuple[Address, ...]:
-        """The aggregators that the state machine lists."""
-        return await self.chain.aggregators()
-
-    async def due(self) -> tuple[Occurrence, ...]:
-        """The due occurrences of all schedules."""
-        seen = await self._seen()
-        found = ((address, _due(one, seen)) for address, one in seen.state.schedules.items())
-        return tuple(Occurrence(address, at) for address, at in found if at is not None)
-
     async def overview(self) -> tuple[Overview, ...]:
         """The state of schedules with fixed times, the oldest first."""
         return await self.served(for_events=False)
-
-    async def event_overview(self) -> tuple[Overview, ...]:
-        """The state of schedules for events, also of those without funds."""
-        return await self.served(for_events=True)
 
     async def served(self, for_events: bool) -> tuple[Overview, ...]:
         """All schedules of this kind."""

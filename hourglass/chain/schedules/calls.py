@@ -1,14 +1,10 @@
 """Calls of `Schedules` and of schedules, ready to be sent."""
 
-from collections.abc import Awaitable, Callable
 from typing import Any
 
 from hourglass.chain.calls import CallContract
 from hourglass.chain.codec import load_contract
-from hourglass.chain.port import Chain
-from hourglass.chain.schedules.port import Begun, Limits, NotStarted, Occurrence, StartOccurrence
-from hourglass.reasons import Reason
-from hourglass.workflow.execution import ExecutionStatus
+from hourglass.chain.schedules.port import Limits, Occurrence
 from hourglass.workflow.identifiers import Address, ExecutionId
 from hourglass.workflow.schedules import Cron, Overlap, Schedule
 from hourglass.workflow.start_rules import LargeEvent
@@ -16,9 +12,6 @@ from hourglass.workflow.starting_event import ResultEvent
 from hourglass.workflow.trigger_conditions import ChainEvent
 
 NO_CRON = (0, 0, 0, 0, 0, False)
-
-Simulate = Callable[[Address, bytes], Awaitable[StartOccurrence | NotStarted]]
-"""Takes a schedule and its calldata; returns the call to send, or why it would fail."""
 
 
 def creation(
@@ -86,17 +79,3 @@ def start(occurrence: Occurrence) -> bytes:
 def restart(execution_id: ExecutionId) -> bytes:
     """Calldata for a schedule for events: start another execution for the event whose latest one has failed."""
     return load_contract("EventSchedule").call("restart", execution_id)
-
-
-async def payment(chain: Chain, begun: Begun, simulated: Simulate) -> StartOccurrence | NotStarted:
-    """The call by which a schedule pays for an execution started for an event, or why it refuses."""
-    execution = await chain.execution(begun.execution_id)
-    if execution is None:
-        return NotStarted(Reason.UNKNOWN_EXECUTION, "", is_over=True)
-    is_over = execution.status is not ExecutionStatus.RUNNING
-    for index in sorted(execution.resolved):
-        data = load_contract("EventSchedule").call("pay", begun.execution_id, index)
-        found = await simulated(begun.schedule, data)
-        if not isinstance(found, NotStarted) or found.reason is Reason.SCHEDULE_UNPAID:
-            return found
-    return NotStarted(Reason.NOT_DUE, "NothingOwed()", is_over)

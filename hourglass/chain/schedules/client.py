@@ -19,7 +19,7 @@ from hourglass.chain.results import described
 from hourglass.chain.schedules.calls import creation, creation_for_events, schedule_of
 from hourglass.chain.schedules.errors import not_started, too_dear
 from hourglass.chain.schedules.events import LoggedSchedules, runs_in
-from hourglass.chain.schedules.listing import MOST_KEPT, PAGE, ScheduleList, is_too_much
+from hourglass.chain.schedules.listing import MOST_KEPT, PAGE, ScheduleList, drop_oldest, is_too_much
 from hourglass.chain.schedules.lists import ContractLists
 from hourglass.chain.schedules.overviews import NEVER, event_overview, spent_by, timed_overview
 from hourglass.chain.schedules.port import (
@@ -70,7 +70,7 @@ class ScheduleView:
 
 @dataclass(slots=True)
 class EvmSchedules(LoggedSchedules):
-    """A `schedules_port.Schedules`, and the calls for schedules' owners."""
+    """A `port.Schedules`, and the calls for schedules' owners."""
 
     chain: EvmChain
     address: Address
@@ -90,14 +90,6 @@ class EvmSchedules(LoggedSchedules):
 
     # ── What is due ───────────────────────────────────────────────────────────────────────────────────
 
-    async def aggregators(self) -> tuple[Address, ...]:
-        """The aggregators that the state machine lists."""
-        return await self.chain.aggregators()
-
-    async def due(self) -> tuple[Occurrence, ...]:
-        """The due occurrences of all schedules."""
-        return tuple(Occurrence(schedule, at) for schedule, at in await self._pages("due"))
-
     async def served(self, for_events: bool) -> tuple[Overview, ...]:
         """See `Schedules.served`."""
         found = await self._listed[for_events].look()
@@ -111,12 +103,13 @@ class EvmSchedules(LoggedSchedules):
         """See `EventSchedule.at_least`. It never changes."""
         if schedule not in self._least:
             try:
-                (self._least[schedule],) = await self.chain.view(_for_events(), schedule, "atLeast")
+                (self._least[schedule],) = await self.chain.view(
+                    load_contract("EventSchedule"), schedule, "atLeast"
+                )
             except RevertedError:
                 # Only schedules of the first release lack the function.
                 self._least[schedule] = None
-            if len(self._least) > MOST_KEPT:
-                del self._least[next(iter(self._least))]
+            drop_oldest(self._least, MOST_KEPT)
         return self._least.get(schedule)
 
     async def _with_least(self, one: Overview) -> Overview:
@@ -145,8 +138,7 @@ class EvmSchedules(LoggedSchedules):
         if workflow is not None:
             await require_valid_tables(self.chain, workflow)
         self._certifiable_until[started] = now + TABLES_LOOK_S
-        if len(self._certifiable_until) > MOST_KEPT:
-            del self._certifiable_until[next(iter(self._certifiable_until))]
+        drop_oldest(self._certifiable_until, MOST_KEPT)
 
     async def simulated(
         self, sender: Address, schedule: Address, data: bytes
@@ -155,8 +147,7 @@ class EvmSchedules(LoggedSchedules):
         transaction = {"from": str(sender), "to": str(schedule), "data": "0x" + data.hex()}
         try:
             fees = await self.chain.fees()
-            limits, _ = await self._ask(schedule, "standing")
-            dear = too_dear(fees.base_fee_wei + fees.priority_fee_wei, Limits(*limits))
+            dear = too_dear(fees.base_fee_wei + fees.priority_fee_wei, await self.limits(schedule))
             if dear is not None:
                 return dear
             gas = int(await self.chain.rpc.request("eth_estimateGas", transaction, "latest"), 16)
@@ -194,7 +185,7 @@ class EvmSchedules(LoggedSchedules):
 
     async def overview(self) -> tuple[Overview, ...]:
         """The state of schedules with fixed times, the oldest first."""
-        return await self._stand_all(await self.all(), for_events=False)
+        return await self._stand_all(await self._all_timed(), for_events=False)
 
     async def event_overview(self) -> tuple[Overview, ...]:
         """The state of schedules for events, also of those without funds."""
@@ -220,12 +211,7 @@ class EvmSchedules(LoggedSchedules):
             return None
 
     async def _stand_all(self, which: Sequence[Address], for_events: bool) -> tuple[Overview, ...]:
-        found: list[Overview] = []
-        for first in range(0, len(which), PAGE):
-            found += await self._some(
-                partial(self._stand, for_events=for_events), which[first : first + PAGE]
-            )
-        return tuple(found)
+        return tuple(await _in_pages(partial(self._stand, for_events=for_events), which))
 
     async def _stand(self, which: Sequence[Address], for_events: bool) -> tuple[Overview, ...]:
         """Raises ChainError if they are too many for the endpoint, or if one of them can't be understood."""
@@ -293,16 +279,6 @@ class EvmSchedules(LoggedSchedules):
 
     # ── Views ─────────────────────────────────────────────────────────────────────────────────────────
 
-    async def all(self) -> tuple[Address, ...]:
-        """Every schedule, the oldest first."""
-        return tuple(map(Address.parse, await self._pages("list")))
-
-    async def owner_of(self, schedule: Address) -> Address:
-        """The owner of a schedule of either kind."""
-        owner: Address
-        (owner,) = await self._ask(schedule, "owner")
-        return owner
-
     async def limits(self, schedule: Address) -> Limits:
         """The spending limits of a schedule of either kind."""
         found, _ = await self._ask(schedule, "standing")
@@ -316,10 +292,11 @@ class EvmSchedules(LoggedSchedules):
         spending = await self._ask(schedule, "spending")
         (next_at,) = await self._ask(schedule, "nextAt")
         (coming,) = await self._ask(schedule, "upcoming", upcoming)
+        (owner,) = await self._ask(schedule, "owner")
         creator, name, terms_found = schedule_of(terms, runs)
         return ScheduleView(
             address=schedule,
-            owner=await self.owner_of(schedule),
+            owner=owner,
             creator=creator,
             workflow=name,
             schedule=terms_found,
@@ -374,39 +351,19 @@ class EvmSchedules(LoggedSchedules):
         """One of the functions that only its owner may call."""
         return CallContract(schedule, _timed().call(function, *arguments))
 
-    async def _pages(self, function: str) -> list[Any]:
-        """A function's answers for all schedules with fixed times, which are numbered."""
+    async def _all_timed(self) -> list[Address]:
+        """Every schedule with fixed times, the oldest first. They are numbered from 1."""
+
+        async def listed(numbers: Sequence[int]) -> list[Address]:
+            (found,) = await self._read("list", numbers[0], len(numbers))
+            return list(found)
+
         (count,) = await self._read("count")
-        found: list[Any] = []
-        for first in range(1, count + 1, PAGE):
-            read = partial(self._numbered, function)
-            found += await self._some(read, range(first, min(first + PAGE, count + 1)))
-        return found
-
-    async def _numbered(self, function: str, numbers: Sequence[int]) -> list[Any]:
-        (found,) = await self._read(function, numbers[0], len(numbers))
-        return list(found)
-
-    async def _some(
-        self, read: Callable[[Sequence[T]], Awaitable[Iterable[U]]], which: Sequence[T]
-    ) -> list[U]:
-        """Anybody may create a schedule whose terms exceed an endpoint's gas limit: only that one is left out."""
-        try:
-            return list(await read(which))
-        except ChainError as error:
-            if not is_too_much(error):
-                raise
-            if len(which) == 1:
-                log.debug("a schedule is left out", schedule=str(which[0]), detail=error.detail)
-                return []
-        half = len(which) // 2
-        return await self._some(read, which[:half]) + await self._some(read, which[half:])
+        return await _in_pages(listed, range(1, count + 1))
 
     async def _is_registered(self, creator: Address, workflow: str) -> bool:
-        machine = self.chain.machine
-        (version,) = await self.chain.view(
-            machine, self.chain.state_machine, "latestVersion", str(creator), workflow
-        )
+        where = self.chain.machine, self.chain.state_machine
+        (version,) = await self.chain.view(*where, "latestVersion", creator, workflow)
         return bool(version)
 
     async def _read(self, function: str, *arguments: Any) -> tuple[Any, ...]:
@@ -426,12 +383,28 @@ async def open_schedules(chain: EvmChain, config: ChainConfig) -> EvmSchedules |
     return EvmSchedules(chain, await chain.contract_beside("Schedules", config.schedules))
 
 
+async def _in_pages(read: Callable[[Sequence[T]], Awaitable[Iterable[U]]], which: Sequence[T]) -> list[U]:
+    """Reads a page at a time."""
+    pages = [await _readable(read, which[first : first + PAGE]) for first in range(0, len(which), PAGE)]
+    return [one for page in pages for one in page]
+
+
+async def _readable(read: Callable[[Sequence[T]], Awaitable[Iterable[U]]], which: Sequence[T]) -> list[U]:
+    """Anybody may create a schedule whose terms exceed an endpoint's gas limit: only that one is left out."""
+    try:
+        return list(await read(which))
+    except ChainError as error:
+        if not is_too_much(error):
+            raise
+        if len(which) == 1:
+            log.debug("a schedule is left out", schedule=str(which[0]), detail=error.detail)
+            return []
+    half = len(which) // 2
+    return await _readable(read, which[:half]) + await _readable(read, which[half:])
+
+
 def _factory() -> Contract:
     return load_contract("Schedules")
-
-
-def _for_events() -> Contract:
-    return load_contract("EventSchedule")
 
 
 def _timed() -> Contract:

@@ -1,19 +1,19 @@
 """Explains why a schedule starts nothing, from its revert data. Pure."""
 
-from typing import Any
-
-from hourglass.chain.codec import load_contract
+from hourglass.chain.codec import error_among
 from hourglass.chain.contract_errors import reason_of
 from hourglass.chain.decoding import in_words
 from hourglass.chain.schedules.port import Limits, NotStarted
 from hourglass.reasons import Reason
 
+RAISED_BY = ("TimedSchedule", "EventSchedule", "WorkflowStateMachine")
+"""A schedule, or the state machine that it calls."""
 OVER = frozenset({"NotDue", "AlreadyStarted", "OtherEvent", "NothingToRestart", "PayloadTooLarge"})
 
 
 def not_started(data: bytes) -> NotStarted:
     """The reason behind a revert of `start` or `pay`."""
-    name, fields = refusal(data)
+    name, fields = error_among(RAISED_BY, data) or ("an unknown error", (data[:32],))
     return NotStarted(reason_of(name, fields), in_words(name, fields), is_over=name in OVER)
 
 
@@ -27,12 +27,3 @@ def too_dear(gas_price_wei: int, limits: Limits) -> NotStarted | None:
     if gas_price_wei <= limits.max_gas_price_wei:
         return None
     return NotStarted(Reason.SCHEDULE_UNPAID, f"GasTooDear({gas_price_wei}, {limits.max_gas_price_wei})")
-
-
-def refusal(data: bytes) -> tuple[str, tuple[Any, ...]]:
-    """Name and fields of the error, which a schedule or the called state machine raised."""
-    for contract in ("TimedSchedule", "EventSchedule", "WorkflowStateMachine"):
-        name, fields = load_contract(contract).error(data)
-        if name:
-            return name, fields
-    return "an unknown error", (data[:32],)

@@ -9,7 +9,8 @@ from hourglass.chain.codec import Contract, load_contract
 from hourglass.chain.endpoints.block_ranges import in_ranges, wide_ranges
 from hourglass.chain.port import Chain, ChainLog
 from hourglass.chain.results import with_origin
-from hourglass.chain.schedules.calls import payment, start
+from hourglass.chain.schedules.calls import start
+from hourglass.chain.schedules.listing import drop_oldest
 from hourglass.chain.schedules.port import (
     LOOK_BACK_BLOCKS,
     Begun,
@@ -21,6 +22,8 @@ from hourglass.chain.schedules.port import (
     StartOccurrence,
 )
 from hourglass.chain.schedules.restarts import EventRestarts
+from hourglass.reasons import Reason
+from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber, ExecutionId, TxHash
 from hourglass.workflow.starting_event import LOGGED_TOPICS, StartingEvent, is_result
 
@@ -35,7 +38,7 @@ ALREADY_STARTED = "AlreadyStarted("
 
 @dataclass(slots=True)
 class LoggedSchedules(ABC):
-    """The parts of a `schedules_port.Schedules` that read the chain's logs and simulate.
+    """The parts of a `port.Schedules` that read the chain's logs and simulate.
 
     It reads the latest blocks again each time, since a reorg may have replaced them.
     """
@@ -59,9 +62,21 @@ class LoggedSchedules(ABC):
     async def at_least(self, schedule: Address) -> int | None:
         """See `EventSchedule.at_least`."""
 
+    async def aggregators(self) -> tuple[Address, ...]:
+        """The aggregators that the state machine lists."""
+        return await self.chain.aggregators()
+
     async def prepare_payment(self, begun: Begun, sender: Address) -> StartOccurrence | NotStarted:
         """See `Schedules.prepare_payment`."""
-        return await payment(self.chain, begun, partial(self.simulated, sender))
+        execution = await self.chain.execution(begun.execution_id)
+        if execution is None:
+            return NotStarted(Reason.UNKNOWN_EXECUTION, "", is_over=True)
+        for index in sorted(execution.resolved):
+            data = load_contract("EventSchedule").call("pay", begun.execution_id, index)
+            found = await self.simulated(sender, begun.schedule, data)
+            if not isinstance(found, NotStarted) or found.reason is Reason.SCHEDULE_UNPAID:
+                return found
+        return NotStarted(Reason.NOT_DUE, "NothingOwed()", execution.status is not ExecutionStatus.RUNNING)
 
     async def prepare(self, occurrence: Occurrence, sender: Address) -> StartOccurrence | NotStarted:
         """See `Schedules.prepare`."""
@@ -103,9 +118,8 @@ class LoggedSchedules(ABC):
             started, paid = [], set()
             for log in await self.logs(one.address, (None,), first, head):
                 match contract.event(list(log.topics), log.data):
-                    case "Started", {"executionId": execution_id, "starter": who}:
-                        if Address.parse(who) == starter:
-                            started.append(ExecutionId(execution_id))
+                    case "Started", {"executionId": execution_id, "starter": who} if who == starter:
+                        started.append(ExecutionId(execution_id))
                     case "Paid", {"executionId": execution_id}:
                         paid.add(execution_id)
             found += [Begun(one.address, which, which in paid) for which in started]
@@ -144,8 +158,7 @@ class LoggedSchedules(ABC):
         known = self._results.get(which) or (await with_origin(self.chain, result)).topics
         if is_result(known):
             self._results[which] = known
-            if len(self._results) > MAX_RESULTS:
-                del self._results[next(iter(self._results))]
+            drop_oldest(self._results, MAX_RESULTS)
         return known
 
     async def _all_of(

@@ -99,7 +99,7 @@ class ScheduleList:
                 if len(some) == 1:
                     self._kept.pop(some[0], None)
                     self._unreadable[some[0]] = self._looks + AGAIN_AFTER
-                    _limit(self._unreadable)
+                    drop_oldest(self._unreadable, MOST_REMEMBERED)
                     at += 1
                 self._size = max(1, len(some) // 4)
                 continue
@@ -119,7 +119,7 @@ class ScheduleList:
                 self._registered.add(one)
             else:
                 self._checked[one] = self._looks
-        _limit(self._checked)
+        drop_oldest(self._checked, MOST_REMEMBERED)
 
 
 def claim(one: Overview) -> tuple[bool, bool, int]:
@@ -127,8 +127,9 @@ def claim(one: Overview) -> tuple[bool, bool, int]:
     return not one.is_own, not (one.can_pay and one.is_registered), -one.balance_wei
 
 
-def _limit(remembered: dict[Any, int]) -> None:
-    while len(remembered) > MOST_REMEMBERED:
+def drop_oldest(remembered: dict[Any, Any], most: int) -> None:
+    """Keep only the `most` newest entries."""
+    while len(remembered) > most:
         del remembered[next(iter(remembered))]
 
 

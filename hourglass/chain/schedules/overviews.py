@@ -5,7 +5,6 @@ from typing import Any
 from hourglass.chain.results import in_words
 from hourglass.chain.schedules.calls import schedule_of
 from hourglass.chain.schedules.port import EventSchedule, Limits, Overview
-from hourglass.workflow.identifiers import Address, BlockNumber
 from hourglass.workflow.schedules import Spent, due_per_day, lasts_until
 
 NEVER = 2**40 - 1
@@ -37,9 +36,7 @@ def timed_overview(fields: tuple[Any, ...], now: int, gas_price_wei: int) -> Ove
     )
 
 
-def event_overview(
-    fields: tuple[Any, ...], now: int, gas_price_wei: int, at_least: int | None = 0
-) -> Overview:
+def event_overview(fields: tuple[Any, ...], now: int, gas_price_wei: int) -> Overview:
     """A schedule for events."""
     schedule, owner, terms, limits, spending, since, balance = fields
     creator, workflow, emitter, topics = terms
@@ -53,9 +50,7 @@ def event_overview(
         is_paused=spending[2],
         balance_wei=balance,
         starts=in_words(emitter, wanted),
-        awaits=EventSchedule(
-            Address.parse(schedule), workflow, emitter, wanted, BlockNumber(since), at_least
-        ),
+        awaits=EventSchedule(schedule, workflow, emitter, wanted, since),
         limits=Limits(*limits),
         spent_today_wei=spent.on(now),
         lasts_until=lasts_until(balance, spent, limits[0], now, 0),

@@ -11,6 +11,7 @@ from hourglass.chain.codec import load_contract
 from hourglass.chain.endpoints.block_ranges import in_ranges, wide_ranges
 from hourglass.chain.port import Chain, ChainLog
 from hourglass.chain.schedules.calls import restart
+from hourglass.chain.schedules.listing import drop_oldest
 from hourglass.chain.schedules.port import NotStarted, Occurrence, StartOccurrence
 from hourglass.reasons import Reason
 from hourglass.workflow.execution import ExecutionStatus
@@ -85,8 +86,7 @@ class EventRestarts:
             if execution is None:
                 return False
             self._events[which] = event_in(execution.payload)
-            if len(self._events) > MAX_REMEMBERED:
-                del self._events[next(iter(self._events))]
+            drop_oldest(self._events, MAX_REMEMBERED)
         return self._events[which] == shortened(event)
 
 

@@ -10,6 +10,7 @@ from typing import Any, cast
 
 import pytest
 from cronsim import CronSim
+from event_schedules import due_occurrences
 from shared_chain import SharedChain
 
 from hourglass import Context, Workflow
@@ -114,7 +115,7 @@ async def test_an_occurrence_is_started_once_and_seen_afterwards(shared_chain: S
         assert isinstance(await schedules.prepare(Occurrence(made, 0), me), NotStarted)
         await anvil.increase_time(3 * 3_600)
 
-        assert await schedules.due() == (Occurrence(made, first + 2 * 3_600),)
+        assert await due_occurrences(schedules) == (Occurrence(made, first + 2 * 3_600),)
         ready = await schedules.prepare(Occurrence(made, 0), me)
         assert isinstance(ready, StartOccurrence)
         await sender.send(ready)

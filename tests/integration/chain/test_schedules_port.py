@@ -4,7 +4,7 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from dataclasses import dataclass, replace
 
 import pytest
-from event_schedules import event_schedules
+from event_schedules import due_occurrences, event_schedules
 from shared_chain import SharedChain
 
 from hourglass.certificate.ecdsa import address_of
@@ -81,6 +81,13 @@ class Scene:
         """The newest schedule."""
         return (await self.schedules.overview())[-1]
 
+    async def due(self) -> tuple[Occurrence, ...]:
+        """The due occurrences of all schedules, as the contract lists them."""
+        if isinstance(self.schedules, EvmSchedules):
+            return await due_occurrences(self.schedules)
+        found = await self.schedules.overview()
+        return tuple(Occurrence(one.schedule, one.due_at) for one in found if one.due_at is not None)
+
     async def by_owner(self, which: Address, function: str, *arguments: object) -> None:
         data = load_contract("TimedSchedule").call(function, *arguments)
         await self.world.send(CallContract(which, data))
@@ -149,10 +156,10 @@ async def test_an_occurrence_is_started_once_by_anybody_and_the_deposit_pays(sce
     at = Occurrence(made.schedule, first)
     early = await scene.refusal(at)
     assert early == NotStarted(Reason.NOT_DUE, f"NotDue({first})", is_over=True)
-    assert await scene.schedules.due() == ()
+    assert await scene.due() == ()
 
     await scene.until(first + 2 * HOUR + 5)
-    assert await scene.schedules.due() == (Occurrence(made.schedule, first + 2 * HOUR),), "the latest alone"
+    assert await scene.due() == (Occurrence(made.schedule, first + 2 * HOUR),), "the latest alone"
     started = await scene.start(at)
     assert started is not None
     execution = await scene.world.chain.execution(started)
@@ -179,9 +186,9 @@ async def test_while_an_execution_runs_the_next_is_skipped_waits_or_starts(
     if overlap == "wait":
         refused = await scene.refusal(second)
         assert refused == NotStarted(Reason.NOT_DUE, f"StillRunning(0x{before.hex()})")
-        assert await scene.schedules.due() == ()
+        assert await scene.due() == ()
         await scene.complete(before)
-    assert await scene.schedules.due() == (second,)
+    assert await scene.due() == (second,)
     assert (await scene.start(second) is None) == (overlap == "skip")
     assert (await scene.stands()).next_at == second.at + 60
 
@@ -192,9 +199,9 @@ async def test_what_is_made_up_for_comes_in_order_within_its_window(scene: Scene
     assert first is not None
     await scene.until(first + 5 * HOUR + 60)
     for hour in (4, 5):
-        assert await scene.schedules.due() == (Occurrence(made.schedule, first + hour * HOUR),)
+        assert await scene.due() == (Occurrence(made.schedule, first + hour * HOUR),)
         await scene.start(Occurrence(made.schedule, first + hour * HOUR))
-    assert await scene.schedules.due() == ()
+    assert await scene.due() == ()
 
 
 async def test_it_ends_with_its_last_run_and_goes_on_after_a_pause_with_what_comes_next(scene: Scene) -> None:
@@ -204,7 +211,7 @@ async def test_it_ends_with_its_last_run_and_goes_on_after_a_pause_with_what_com
     await scene.by_owner(made.schedule, "setPaused", True)
     await scene.until(first + 5)
     assert (await scene.stands()).is_paused
-    assert await scene.schedules.due() == ()
+    assert await scene.due() == ()
     assert await scene.refusal(Occurrence(made.schedule, first)) == NotStarted(Reason.NOT_DUE, "Paused()")
     await scene.by_owner(made.schedule, "setPaused", False)
     assert (await scene.stands()).next_at == first + HOUR
@@ -242,14 +249,14 @@ async def test_what_cannot_be_paid_is_not_started(
     refused = await scene.refusal(Occurrence(made.schedule, made.next_at))
     assert (refused.reason, refused.is_over) == (Reason.SCHEDULE_UNPAID, False)
     assert refused.detail.startswith(says)
-    assert len(await scene.schedules.due()) == 1, "it stays due"
+    assert len(await scene.due()) == 1, "it stays due"
 
 
 async def test_a_schedule_without_ether_is_not_listed_as_due(scene: Scene) -> None:
     made = await scene.made(schedule("1m"), deposit=0)
     assert made.next_at is not None
     await scene.until(made.next_at)
-    assert await scene.schedules.due() == ()
+    assert await scene.due() == ()
     refused = await scene.refusal(Occurrence(made.schedule, made.next_at))
     assert refused.detail.startswith("DepositTooSmall("), "asked for itself it tells why"
 
@@ -262,7 +269,7 @@ async def test_an_execution_past_its_deadline_keeps_no_occurrence_waiting(scene:
     assert before is not None
     second = Occurrence(made.schedule, made.next_at + HOUR)
     await scene.until(second.at)
-    assert await scene.schedules.due() == (second,)
+    assert await scene.due() == (second,)
     assert await scene.start(second) is not None
     ended = await scene.world.chain.execution(before)
     assert ended is not None
