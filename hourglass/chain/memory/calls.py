@@ -37,7 +37,7 @@ from hourglass.chain.calls import (
 from hourglass.chain.memory.after_deadline import AfterDeadline, after_deadline
 from hourglass.chain.memory.cover_rules import CoverCall
 from hourglass.chain.memory.cover_state import COVER
-from hourglass.chain.memory.delivery_rules import DELIVERIES, Surroundings, performed
+from hourglass.chain.memory.delivery_rules import DELIVERIES, perform_delivery_call
 from hourglass.chain.memory.rules import (
     ExecutionPeriod,
     refusal,
@@ -132,9 +132,7 @@ class Performance(Progress):
             case SetBn254End(last_second):
                 self._set_bn254_end(last_second)
             case CallContract(to=to, data=data) if to == DELIVERIES:
-                where = Surroundings(self.home, self.block, self.sender, self.gas, self.code)
-                self.state, event = performed(self.state, where, data)
-                self.events.append(event)
+                perform_delivery_call(self, data)
             case CallContract(to=to) if to == SCHEDULES or to in self.state.schedules:
                 ScheduleCall(self, self._perform_as, to).performed(call)
             case CallContract(to=to) if to == COVER or to in self.state.cover.buyers:
@@ -375,18 +373,15 @@ class Performance(Progress):
     ) -> bool:
         """Does the phase's condition hold, by the contract's state and this data?"""
         phase = workflow.definition.phases[call.phase_index]
-        results = [result for _, result in execution.results(phase.dependencies)]
-        present = [result is not None and len(result) == WORD_BYTES for result in results]
+        results = (result or b"" for _, result in execution.results(phase.dependencies))
+        words = tuple(result if len(result) == WORD_BYTES else b"" for result in results)
         facts = Facts(
             self.now,
             self.block.number,
             approval_digest(self._slot(call.execution_id, call.phase_index, attempt)),
             phase.dependencies,
-            tuple(
-                result if here and result is not None else b""
-                for result, here in zip(results, present, strict=True)
-            ),
-            tuple(present),
+            words,
+            tuple(map(bool, words)),
         )
         condition = decode(phase.trigger_condition, phase.dependencies)
         try:

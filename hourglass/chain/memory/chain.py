@@ -5,7 +5,7 @@ with a bad endpoint. The twin has no fee vault, so it takes no ether. Of other c
 has only those that a test has put into the ledger.
 """
 
-from collections.abc import Awaitable, Callable, Collection, Sequence
+from collections.abc import Awaitable, Callable, Collection, Iterator, Sequence
 from dataclasses import dataclass
 
 from hourglass.certificate.certification import AnyTable
@@ -85,6 +85,12 @@ class MemoryChain:
         await self.before("head")
         return self._seen.header
 
+    async def newest(self) -> Mined:
+        """The same block with the contracts' state, for the twins of other contracts."""
+        mined = self.ledger.mined((await self.head()).number)
+        assert mined is not None
+        return mined
+
     async def check_id(self) -> None:
         """The ledger is one chain."""
 
@@ -98,8 +104,7 @@ class MemoryChain:
     async def block(self, number: BlockNumber) -> Block | None:
         """None if the block is not visible."""
         await self.before("block")
-        found = self.ledger.mined(number) if self._shows(number) else None
-        return None if found is None else found.header
+        return next((one.header for one in self._visible(number, number)), None)
 
     async def start_block(self) -> BlockNumber:
         """Genesis: the contracts exist from the start."""
@@ -109,8 +114,7 @@ class MemoryChain:
     async def events(self, first: BlockNumber, last: BlockNumber) -> tuple[LoggedEvent, ...]:
         """The visible events of these blocks."""
         await self.before("events")
-        blocks = (self.ledger.mined(number) for number in range(first, last + 1) if self._shows(number))
-        return tuple(event for block in blocks if block is not None for event in block.events)
+        return tuple(event for block in self._visible(first, last) for event in block.events)
 
     async def events_about(
         self, execution_id: ExecutionId, first: BlockNumber, last: BlockNumber
@@ -208,22 +212,14 @@ class MemoryChain:
     ) -> tuple[ChainLog, ...]:
         """Events of the state machine and of `Deliveries`, and those of other contracts that a test added."""
         await self.before("logs_matching")
-        blocks = (self.ledger.mined(number) for number in range(first, last + 1) if self._shows(number))
-        return tuple(
-            log
-            for block in blocks
-            if block is not None
-            for log in self._logs_of(block, emitter)
-            if matches(log.topics, topics)
-        )
+        logs = (log for block in self._visible(first, last) for log in self._logs_of(block, emitter))
+        return tuple(log for log in logs if matches(log.topics, topics))
 
     async def logs_of(self, tx_hash: TxHash) -> tuple[ChainLog, ...]:
         """Events of transactions that a test added, one each."""
         await self.before("logs_of")
-        blocks = (self.ledger.mined(number) for number in range(self._seen.header.number + 1))
-        return tuple(
-            log for block in blocks if block is not None for log in block.logs if log.tx_hash == tx_hash
-        )
+        blocks = self._visible(0, self.ledger.head.number)
+        return tuple(log for block in blocks for log in block.logs if log.tx_hash == tx_hash)
 
     async def call_at(self, to: Address, data: bytes, block: Block) -> bytes:
         """What `Reports` says as of the block; of any other contract the answer that the test set, at every block."""
@@ -326,7 +322,7 @@ class MemoryChain:
         """None until a visible block contains it."""
         await self.before("receipt")
         found = self.ledger.receipt(tx_hash)
-        return found if found is not None and self._shows(found.block) else None
+        return found if found is not None and found.block <= self._seen.header.number else None
 
     async def calldata_of(self, tx_hash: TxHash) -> bytes | None:
         """A transaction's calldata; None until a visible block contains it."""
@@ -339,7 +335,7 @@ class MemoryChain:
     # ── How ───────────────────────────────────────────────────────────────────────────────────────────
 
     def _require(self, block: Block) -> Mined:
-        found = self.ledger.mined(block.number) if self._shows(block.number) else None
+        found = next(self._visible(block.number, block.number), None)
         if found is None or found.header.hash != block.hash:
             raise ChainError(Reason.ENDPOINT_REFUSED, f"No block 0x{block.hash.hex()}.")
         return found
@@ -357,8 +353,10 @@ class MemoryChain:
         assert mined is not None
         return mined
 
-    def _shows(self, number: int) -> bool:
-        return 0 <= number <= self._seen.header.number
+    def _visible(self, first: int, last: int) -> Iterator[Mined]:
+        """The blocks of this range that the endpoint shows."""
+        numbers = range(first, min(last, self._seen.header.number) + 1)
+        return filter(None, map(self.ledger.mined, numbers))
 
 
 def _view(

@@ -15,7 +15,6 @@ from hourglass.chain.deliveries.port import (
 )
 from hourglass.chain.memory.chain import MemoryChain
 from hourglass.chain.memory.delivery_rules import DELIVERIES, READING_GAS, DeliveriesReverted, gas_needed
-from hourglass.chain.memory.ledger import Mined
 from hourglass.chain.memory.report_rules import number_of
 from hourglass.chain.port import Block
 from hourglass.errors import ChainError
@@ -26,7 +25,7 @@ from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId, Ph
 
 @dataclass(slots=True)
 class MemoryDeliveries:
-    """A `deliveries_port.Deliveries`, through one endpoint."""
+    """A `deliveries.port.Deliveries`, through one endpoint."""
 
     chain: MemoryChain
 
@@ -53,11 +52,11 @@ class MemoryDeliveries:
 
     async def consumer_of(self, workflow_id: WorkflowId, phase_index: PhaseIndex) -> Consumer | None:
         """The consumer that is called with the phase's results now."""
-        return (await self._seen()).state.consumers.get((workflow_id, phase_index))
+        return (await self.chain.newest()).state.consumers.get((workflow_id, phase_index))
 
     async def is_delivered(self, workflow_id: WorkflowId, phase_index: PhaseIndex, number: int) -> bool:
         """Has the consumer processed the phase's result in the execution with this number?"""
-        return (workflow_id, phase_index, number) in (await self._seen()).state.delivered
+        return (workflow_id, phase_index, number) in (await self.chain.newest()).state.delivered
 
     async def executions_before(self, block: BlockNumber) -> int:
         """How many executions had started before this block."""
@@ -72,21 +71,15 @@ class MemoryDeliveries:
 
     async def number_of(self, execution_id: ExecutionId) -> int:
         """The execution's number, counted from 1. Raises ChainError(UNKNOWN_EXECUTION) for an unknown id."""
-        state = (await self._seen()).state
+        state = (await self.chain.newest()).state
         if execution_id not in state.executions:
             raise ChainError(Reason.UNKNOWN_EXECUTION, f"The chain has no execution 0x{execution_id.hex()}.")
         return number_of(state, execution_id)
 
     async def is_own_start(self, workflow_id: WorkflowId, initiator: Address) -> bool:
         """Does the workflow's creator answer for executions that this account starts?"""
-        workflow = (await self._seen()).state.workflows.get(workflow_id)
+        workflow = (await self.chain.newest()).state.workflows.get(workflow_id)
         return workflow is not None and workflow.creator == initiator
-
-    async def _seen(self) -> Mined:
-        head = await self.chain.head()
-        mined = self.chain.ledger.mined(head.number)
-        assert mined is not None
-        return mined
 
     # ── Delivering ────────────────────────────────────────────────────────────────────────────────────
 
@@ -94,7 +87,7 @@ class MemoryDeliveries:
         self, arguments: DeliveryArguments, sender: Address, after_pool: bool = False
     ) -> DeliverResult | DeliveryRefusal:
         """Simulate the delivery."""
-        seen = await self._seen()
+        seen = await self.chain.newest()
         data = load_contract("Deliveries").call(
             "deliver", arguments.execution_id, arguments.phase_index, arguments.number, arguments.result
         )

@@ -1,17 +1,16 @@
 """The rules of the contract `Deliveries`, for its twin. Pure: it follows the contract where order and refusals are
 visible."""
 
-from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Sequence
+from dataclasses import replace
 
 from hourglass.certificate.digests import execution_id
 from hourglass.chain.codec import SELECTOR_BYTES, load_contract
 from hourglass.chain.contract_errors import reason_of
 from hourglass.chain.decoding import in_words
 from hourglass.chain.deliveries.port import ConsumerSet, Delivered, DeliveryArguments
-from hourglass.chain.memory.consumers import ConsumerReverted, MemoryConsumer, ReportedResult
-from hourglass.chain.memory.rules import ContractState, MachineSettings
-from hourglass.chain.port import Block
+from hourglass.chain.memory.consumers import ConsumerReverted, ReportedResult
+from hourglass.chain.memory.transitions import Progress
 from hourglass.errors import RevertedError
 from hourglass.keccak import keccak
 from hourglass.workflow.definition import Consumer
@@ -21,7 +20,6 @@ from hourglass.workflow.identifiers import (
     ZERO_ADDRESS,
     Address,
     ChainTime,
-    ExecutionId,
     PhaseIndex,
     WorkflowId,
 )
@@ -44,62 +42,41 @@ class DeliveriesReverted(RevertedError):
         self.data = load_contract(contract).revert(name, *fields)
 
 
-@dataclass(frozen=True, slots=True)
-class Surroundings:
-    """The block and transaction in which a call is performed."""
-
-    home: MachineSettings
-    block: Block
-    sender: Address
-    gas: int
-    """The transaction's gas limit."""
-    consumers: Mapping[Address, MemoryConsumer]
-    """The consumers at their addresses now."""
-
-
 def gas_needed(consumer: Consumer) -> int:
     """The gas that must be left at the call, so that the consumer gets its full allowance."""
     return consumer.gas_limit * 64 // 63 + REST_GAS
 
 
-def performed(
-    state: ContractState, where: Surroundings, data: bytes
-) -> tuple[ContractState, ConsumerSet | Delivered]:
-    """The state after a call, and the contract's event. Raises DeliveriesReverted where it reverts."""
+def perform_delivery_call(progress: Progress, data: bytes) -> None:
+    """Perform a call of `Deliveries`. Raises DeliveriesReverted where it reverts."""
     contract = load_contract("Deliveries")
     if data.startswith(SET_CONSUMER):
         workflow, phase, account, gas_limit = contract.arguments("setConsumer", data)
-        named = Consumer(account, gas_limit)
-        return _named(state, where, WorkflowId(workflow), PhaseIndex(phase), named)
-    execution, phase, number, result = contract.arguments("deliver", data)
-    return _delivered(
-        state, where, DeliveryArguments(ExecutionId(execution), PhaseIndex(phase), number, result)
-    )
+        _set_consumer(progress, workflow, phase, Consumer(account, gas_limit))
+    else:
+        _deliver(progress, DeliveryArguments(*contract.arguments("deliver", data)))
 
 
-def _named(
-    state: ContractState, where: Surroundings, workflow_id: WorkflowId, phase: PhaseIndex, consumer: Consumer
-) -> tuple[ContractState, ConsumerSet]:
+def _set_consumer(progress: Progress, workflow_id: WorkflowId, phase: PhaseIndex, consumer: Consumer) -> None:
+    state = progress.state
     workflow = state.workflows.get(workflow_id)
     if workflow is None:
         raise DeliveriesReverted("WorkflowStateMachine", "UnknownWorkflow", workflow_id)
-    if where.sender != workflow.creator:
-        raise DeliveriesReverted("Deliveries", "NotTheCreator", str(workflow.creator), str(where.sender))
+    if progress.sender != workflow.creator:
+        raise DeliveriesReverted("Deliveries", "NotTheCreator", str(workflow.creator), str(progress.sender))
     if not 1 <= consumer.gas_limit <= MAX_GAS_LIMIT:
         raise DeliveriesReverted("Deliveries", "GasLimitOutOfRange", MAX_GAS_LIMIT, consumer.gas_limit)
     known = None if consumer.account == ZERO_ADDRESS else consumer
     place, named_at = (workflow_id, phase), state.named_at
     before = state.consumers.get(place)
     if (known and known.account) != (before and before.account):
-        named_at = {**named_at, place: where.block.timestamp}
-    consumers = {**state.consumers, place: known}
-    return replace(state, consumers=consumers, named_at=named_at), ConsumerSet(workflow_id, phase, known)
+        named_at = {**named_at, place: progress.now}
+    progress.state = replace(state, consumers={**state.consumers, place: known}, named_at=named_at)
+    progress.events.append(ConsumerSet(workflow_id, phase, known))
 
 
-def _delivered(
-    state: ContractState, where: Surroundings, arguments: DeliveryArguments
-) -> tuple[ContractState, Delivered]:
-    certified = _certified(state, where, arguments)
+def _deliver(progress: Progress, arguments: DeliveryArguments) -> None:
+    state, certified = progress.state, _certified(progress, arguments)
     consumer = state.consumers.get((certified.workflow_id, arguments.phase_index))
     if consumer is None:
         raise DeliveriesReverted("Deliveries", "NoConsumer", certified.workflow_id, arguments.phase_index)
@@ -108,13 +85,13 @@ def _delivered(
         raise DeliveriesReverted(
             "Deliveries", "AlreadyDelivered", arguments.execution_id, arguments.phase_index
         )
-    code = where.consumers.get(consumer.account)
+    code = progress.code.get(consumer.account)
     if code is None:
         raise DeliveriesReverted("Deliveries", "NotAConsumer", str(consumer.account))
     before = state.acted.get(consumer.account, ())
     if code.is_receiver:
         _require_own(certified, before, state.named_at[certified.workflow_id, arguments.phase_index])
-    if where.gas < READING_GAS + gas_needed(consumer):
+    if progress.gas < READING_GAS + gas_needed(consumer):
         raise DeliveriesReverted("Deliveries", "TooLittleGas", gas_needed(consumer))
     try:
         if code.gas > consumer.gas_limit:
@@ -123,12 +100,9 @@ def _delivered(
     except ConsumerReverted as error:
         reason = error.data[:MAX_REASON_BYTES]
         raise DeliveriesReverted("Deliveries", "ConsumerFailed", str(consumer.account), reason) from error
-    after = replace(
-        state,
-        delivered=state.delivered | {which},
-        acted={**state.acted, consumer.account: (*before, certified)},
-    )
-    return after, Delivered(arguments.execution_id, arguments.phase_index, consumer.account)
+    acted = {**state.acted, consumer.account: (*before, certified)}
+    progress.state = replace(state, delivered=state.delivered | {which}, acted=acted)
+    progress.events.append(Delivered(arguments.execution_id, arguments.phase_index, consumer.account))
 
 
 def _require_own(certified: ReportedResult, before: Sequence[ReportedResult], named_at: ChainTime) -> None:
@@ -146,9 +120,10 @@ def _require_own(certified: ReportedResult, before: Sequence[ReportedResult], na
         raise DeliveriesReverted("Deliveries", "OldResult", latest, number)
 
 
-def _certified(state: ContractState, where: Surroundings, arguments: DeliveryArguments) -> ReportedResult:
+def _certified(progress: Progress, arguments: DeliveryArguments) -> ReportedResult:
     """The result as the state machine has it. Raises DeliveriesReverted if the arguments have another."""
     machine, which, index = "WorkflowStateMachine", arguments.execution_id, arguments.phase_index
+    state, home = progress.state, progress.home
     execution = state.executions.get(which)
     if execution is None:
         raise DeliveriesReverted(machine, "UnknownExecution", which)
@@ -156,13 +131,12 @@ def _certified(state: ContractState, where: Surroundings, arguments: DeliveryArg
     if index >= len(workflow.definition.phases):
         raise DeliveriesReverted(machine, "UnknownPhase", which, index)
     phase = execution.phase(index)
-    status = status_at(phase, where.block.timestamp)
+    status = status_at(phase, progress.now)
     if status is not PhaseStatus.COMPLETED or phase.completed is None:
         raise DeliveriesReverted("Deliveries", "NotCompleted", int(status))
     expected, actual = keccak(phase.completed.result), keccak(arguments.result)
     if expected != actual:
         raise DeliveriesReverted("Deliveries", "OtherResult", expected, actual)
-    home = where.home
     numbered = execution_id(
         home.chain_id,
         home.state_machine,

@@ -216,7 +216,8 @@ class Ledger:
                     own.append(LoggedEvent(*place, index, one.tx_hash, event))
             events += own
             logs += self._emitted(one, header)
-            receipt = self._receipt(one, header, succeeded, tuple(own), tuple(performance.reverted))
+            cost, reverted = (GAS_USED, self._price_of(one.plan)), tuple(performance.reverted)
+            receipt = Receipt(one.tx_hash, number, succeeded, *cost, tuple(own), reverted=reverted)
             receipts.append(receipt)
             self._receipts[one.tx_hash] = receipt
         mined = Mined(
@@ -363,17 +364,6 @@ class Ledger:
         except RevertedError:
             return begun(), False
         return performance, True
-
-    def _receipt(
-        self,
-        one: PooledTransaction,
-        header: Block,
-        succeeded: bool,
-        events: tuple[LoggedEvent, ...],
-        reverted: tuple[RevertedCall, ...],
-    ) -> Receipt:
-        price_wei = self._price_of(one.plan)
-        return Receipt(one.tx_hash, header.number, succeeded, GAS_USED, price_wei, events, reverted=reverted)
 
     def _emitted(self, one: PooledTransaction, header: Block) -> list[ChainLog]:
         topic = self.emitters.get(one.call.to) if isinstance(one.call, CallContract) else None

@@ -16,7 +16,7 @@ from hourglass.workflow.identifiers import Address, BlockNumber, ChainId, TxHash
 
 @dataclass(slots=True)
 class MemoryMailbox:
-    """A `mailbox_port.TaskMailbox`, through one endpoint."""
+    """A `tasks.port.TaskMailbox`, through one endpoint."""
 
     chain: MemoryChain
 
@@ -67,9 +67,8 @@ class MemoryMailbox:
 
     async def task(self, task_hash: TaskHash) -> TaskView | None:
         """The task as of the newest visible block."""
-        head = await self.chain.head()
-        mined = self.chain.ledger.mined(head.number)
-        return None if mined is None else view(mined.state, mined.header, task_hash)
+        mined = await self.chain.newest()
+        return view(mined.state, mined.header, task_hash)
 
     async def stored(self, task_hash: TaskHash, certificate: Certificate) -> frozenset[int]:
         """Always empty: the twin's verifier stores no operators."""

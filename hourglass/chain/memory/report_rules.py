@@ -1,7 +1,6 @@
 """What the contract `Reports` says, told from a ledger in memory."""
 
 from collections.abc import Mapping
-from typing import Any
 
 from hourglass.chain.codec import load_contract
 from hourglass.chain.memory.rules import ContractState, refusal
@@ -31,17 +30,15 @@ def answer_of(state: ContractState, consumers: RemoteConsumers, data: bytes) -> 
     """The answer to a call of `reportOf`. Raises RevertedError."""
     asked = load_contract("Reports").arguments("reportOf", data)
     chain_id, execution_id, phase_index, number, result = asked
-    execution = state.executions.get(ExecutionId(execution_id))
-    completed = None if execution is None else execution.phase(PhaseIndex(phase_index)).completed
+    execution = state.executions.get(execution_id)
+    completed = None if execution is None else execution.phase(phase_index).completed
     if completed is None:
         raise refusal("NotCompleted", 0)
     if completed.result != result:
         raise refusal("OtherResult", keccak(completed.result), keccak(result))
-    if number_of(state, ExecutionId(execution_id)) != number:
+    if number_of(state, execution_id) != number:
         raise refusal("OtherNumber", execution_id, number)
-    return report_on(
-        state, consumers, ChainId(chain_id), ExecutionId(execution_id), PhaseIndex(phase_index), result
-    )
+    return report_on(state, consumers, chain_id, execution_id, phase_index, result)
 
 
 def number_of(state: ContractState, execution_id: ExecutionId) -> int:
@@ -64,9 +61,9 @@ def report_on(
     if consumer is None:
         raise refusal("NoConsumer", execution.workflow_id, phase_index)
     opening = state.openings[execution_id, phase_index]
-    certified: tuple[Any, ...] = (
-        *(execution_id, number_of(state, execution_id), workflow.workflow_id, str(workflow.creator)),
-        *(workflow.definition.name, workflow.version, str(execution.initiator)),
+    certified = (
+        *(execution_id, number_of(state, execution_id), workflow.workflow_id, workflow.creator),
+        *(workflow.definition.name, workflow.version, execution.initiator),
         *(state.spans[execution_id].started_at, phase_index, opening.at, execution.payload, result),
     )
     named = str(consumer.account), consumer.gas_limit, NAMED_AT, consumer.confirmations or 0

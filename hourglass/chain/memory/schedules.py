@@ -40,7 +40,7 @@ class MemorySchedules(LoggedSchedules):
 
     async def served(self, for_events: bool) -> tuple[Overview, ...]:
         """All schedules of this kind."""
-        seen = await self._seen()
+        seen = await self.chain.newest()
         return tuple(
             _overview(address, one, seen)
             for address, one in seen.state.schedules.items()
@@ -53,7 +53,7 @@ class MemorySchedules(LoggedSchedules):
 
     async def at_least(self, schedule: Address) -> int | None:
         """See `EventSchedule.at_least`."""
-        kind = (await self._seen()).state.schedules[schedule].kind
+        kind = (await self.chain.newest()).state.schedules[schedule].kind
         return kind.at_least if isinstance(kind, Events) else None
 
     async def simulated(
@@ -61,28 +61,17 @@ class MemorySchedules(LoggedSchedules):
     ) -> StartOccurrence | NotStarted:
         """The call to send, or why it would fail."""
         call, ledger = StartOccurrence(schedule, data), self.chain.ledger
-        price, kept = ledger.base_fee_wei + PRIORITY_FEE_WEI, (await self._seen()).state.schedules
+        price, kept = ledger.base_fee_wei + PRIORITY_FEE_WEI, (await self.chain.newest()).state.schedules
         if schedule not in kept:
             raise ChainError(Reason.CONTRACT_MISSING, f"The endpoint has no schedule {schedule}.")
         dear = too_dear(price, kept[schedule].limits)
         if dear is not None:
             return dear
         try:
-            ledger.simulate(call, sender, await self._seen(), gas_price_wei=price)
+            ledger.simulate(call, sender, await self.chain.newest(), gas_price_wei=price)
         except RevertedError as error:
             return NotStarted(error.reason, error.detail, is_over=error.error_name in OVER)
         return call
-
-    async def _seen(self) -> Mined:
-        head = await self.chain.head()
-        mined = self.chain.ledger.mined(head.number)
-        assert mined is not None
-        return mined
-
-
-def _awaiting(address: Address, workflow: str, kind: Events) -> EventSchedule:
-    topics = tuple(topic if any(topic) else None for topic in kind.topics)
-    return EventSchedule(address, workflow, kind.emitter, topics, kind.since, kind.at_least)
 
 
 def _overview(address: Address, one: KeptSchedule, seen: Mined) -> Overview:
@@ -91,7 +80,10 @@ def _overview(address: Address, one: KeptSchedule, seen: Mined) -> Overview:
             starts, awaits, next_at = times.schedule.when, None, times.next_at if one.limits.runs else None
         case Events() as events:
             starts, next_at = in_words(events.emitter, events.topics), None
-            awaits = _awaiting(address, one.workflow, events)
+            topics = tuple(topic if any(topic) else None for topic in events.topics)
+            awaits = EventSchedule(
+                address, one.workflow, events.emitter, topics, events.since, events.at_least
+            )
     return Overview(
         schedule=address,
         owner=one.owner,

@@ -1,6 +1,6 @@
 """The contracts `Reports` and `RemoteDeliveries` as the rest of the system sees them."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Any, Protocol
 
@@ -111,6 +111,3 @@ class RemoteDeliveries(Protocol):
     ) -> DeliverReport | DeliveryRefusal:
         """Simulate the delivery: the call to send, or why it would fail. `certificate`: as the verifier reads it."""
         ...
-
-
-Remotes = Mapping[ChainId, RemoteDeliveries]
