@@ -8,18 +8,20 @@ other sign.
 
 import asyncio
 import json
-from collections.abc import Awaitable, Callable, Mapping
-from dataclasses import dataclass, field
+from collections.abc import Mapping
+from dataclasses import dataclass
 from datetime import datetime
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from hourglass.bus.memory import matches_any
 from hourglass.bus.nats_client import PASSING, Error, reason_of
-from hourglass.bus.nats_streams import NatsStreams
 from hourglass.bus.permissions import look_at, update
 from hourglass.errors import BusError
 from hourglass.logger import Logger
 from hourglass.reasons import Reason
+
+if TYPE_CHECKING:
+    from hourglass.bus.nats import NatsBus
 
 RETRY_S = 5.0
 NOTE = "hourglass_stored_nothing_at"
@@ -29,22 +31,15 @@ NOTE_LASTS_S = 6 * RETRY_S
 
 log = Logger()
 
-Publish = Callable[[str, bytes], Awaitable[None]]
-"""One try. Raises BusError."""
-Ask = Callable[[str, bytes], Awaitable[dict[str, Any]]]
-"""JetStream's answer to a request. Raises an error of the client's."""
-
 
 @dataclass(slots=True)
 class FullServer:
-    """What one node knows of it."""
+    """What one node knows of whether the server stores messages."""
 
-    publish: Publish
-    ask: Ask
-    streams: NatsStreams
+    bus: "NatsBus"
     error: BusError | None = None
     """None: the server stores messages, as far as this node knows."""
-    _trying: asyncio.Task[None] | None = field(default=None)
+    _trying: asyncio.Task[None] | None = None
 
     def noticed(self, detail: str, subject: str, data: bytes) -> BusError:
         """The server answers, but has not confirmed this message."""
@@ -56,14 +51,14 @@ class FullServer:
         return error
 
     async def _until_stored(self, subject: str, data: bytes) -> None:
-        # None once it is known that this node may not change it.
-        wanted = self.streams.wanted.values()
+        wanted = self.bus.streams.wanted.values()
+        # The stream that gets the note; None once it is known that this node may not change it.
         stream = next((one.name for one in wanted if matches_any(one.subjects, subject)), None)
         while True:
             if stream is not None and not await self._keep_note(stream, True):
                 stream = None
             try:
-                await self.publish(subject, data)
+                await self.bus.publish_once(subject, data)
                 break
             except BusError as error:
                 if error.reason not in PASSING:
@@ -77,13 +72,13 @@ class FullServer:
     async def _keep_note(self, stream: str, is_full: bool) -> bool:
         """Write or remove the note; false if this node may not change the stream."""
         try:
-            seen = await self.ask(look_at(stream), b"")
+            seen = await self.bus.ask(look_at(stream), b"")
             config, metadata = seen["config"], dict(seen["config"].get("metadata") or {})
             metadata.pop(NOTE, None)
             if is_full:
                 metadata[NOTE] = seen["ts"]
             # With a full disk the server answers with an error, and shows the note all the same.
-            await self.ask(update(stream), json.dumps({**config, "metadata": metadata}).encode())
+            await self.bus.ask(update(stream), json.dumps({**config, "metadata": metadata}).encode())
         except Error as error:
             return reason_of(error) is not Reason.BUS_DENIED
         return True

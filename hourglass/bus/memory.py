@@ -124,6 +124,10 @@ class MemoryHub:
         self.streams.pop(name, None)
         self.notify()
 
+    def durable(self, stream: str, name: str) -> _Durable | None:
+        """None if the stream or the consumer does not exist."""
+        return self.streams[stream].durables.get(name) if stream in self.streams else None
+
     def delete_durable(self, name: str) -> None:
         """Delete this durable in every stream. Once recreated, it begins with the stream's first message."""
         for stream in self.streams.values():
@@ -188,7 +192,7 @@ class MemoryBus:
     async def ensure_streams(self, streams: tuple[StreamSpec, ...]) -> None:
         """Create or update these streams, and remember them."""
         self._streams.update({stream.name: stream for stream in streams})
-        await self._until(lambda: self.hub.up and self.link.sends and self.link.hears)
+        await self._until(self._is_linked)
         self._make_streams()
 
     async def check(self, streams: tuple[StreamSpec, ...], access: Access | None = None) -> None:
@@ -211,7 +215,7 @@ class MemoryBus:
 
     async def read(self, stream: str, subjects: tuple[str, ...]) -> AsyncIterator[StoredMessage]:
         """The messages that the stream holds now, oldest first."""
-        await self._until(lambda: self.hub.up and self.link.sends and self.link.hears)
+        await self._until(self._is_linked)
         kept = self.hub.streams.get(stream)
         for one in () if kept is None else tuple(kept.messages):
             if matches_any(subjects, one.subject):
@@ -219,18 +223,15 @@ class MemoryBus:
 
     async def last_seen(self, stream: str, durable: str) -> ConsumerState | None:
         """State of a node's consumer; None if it does not exist."""
-        await self._until(lambda: self.hub.up and self.link.sends and self.link.hears)
-        kept = self.hub.streams.get(stream)
-        found = None if kept is None else kept.durables.get(durable)
-        return (
-            None
-            if found is None
-            else ConsumerState(found.since, found.last, bool(found.listeners), found.notes())
-        )
+        await self._until(self._is_linked)
+        found = self.hub.durable(stream, durable)
+        if found is None:
+            return None
+        return ConsumerState(found.since, found.last, bool(found.listeners), found.notes())
 
     async def remembers_since(self, stream: str) -> float | None:
         """When the stream was created: a stream of this hub never drops messages for lack of space."""
-        await self._until(lambda: self.hub.up and self.link.sends and self.link.hears)
+        await self._until(self._is_linked)
         kept = self.hub.streams.get(stream)
         return None if kept is None else kept.since
 
@@ -262,16 +263,15 @@ class MemoryBus:
             async with aclosing(self._deliveries(stream, durable, subjects, notes, only, me)) as deliveries:
                 yield deliveries
         finally:
-            if stream in self.hub.streams and durable in self.hub.streams[stream].durables:
-                self.hub.streams[stream].durables[durable].listeners.discard(me)
+            if (found := self.hub.durable(stream, durable)) is not None:
+                found.listeners.discard(me)
 
     async def listeners(
         self, stream: str, durable: str, subjects: tuple[str, ...], notes: Notes = dict
     ) -> int:
         """How many connections wait for this consumer's messages now."""
-        await self._until(lambda: self.hub.up and self.link.sends and self.link.hears)
-        kept = self.hub.streams.get(stream)
-        found = None if kept is None else kept.durables.get(durable)
+        await self._until(self._is_linked)
+        found = self.hub.durable(stream, durable)
         return 0 if found is None else len(found.listeners)
 
     async def certified_until(self) -> float | None:
@@ -327,8 +327,7 @@ class MemoryBus:
 
     async def _wait(self, stream: str, durable: str, subjects: tuple[str, ...], due: float) -> None:
         """Wait for a new message, a delayed delivery or a redelivery."""
-        kept = self.hub.streams.get(stream)
-        known = kept.durables.get(durable) if kept is not None else None
+        known = self.hub.durable(stream, durable)
         again = min(known.unacknowledged.values(), default=float("inf")) if known is not None else due
         at = min(due, again)
         timeout_s = None if at == float("inf") else max(0.0, at - asyncio.get_running_loop().time())
@@ -336,6 +335,9 @@ class MemoryBus:
             # Links are repaired without a notification, so poll.
             timeout_s = RECONNECT_S
         await self.hub.changed(stream, subjects, timeout_s)
+
+    def _is_linked(self) -> bool:
+        return self.hub.up and self.link.sends and self.link.hears
 
     async def _until(self, holds: Callable[[], bool]) -> None:
         try:

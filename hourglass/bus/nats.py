@@ -25,6 +25,7 @@ from nats.js import JetStreamContext
 from nats.js.api import AckPolicy, ConsumerConfig, ConsumerInfo, DeliverPolicy
 
 from hourglass.bus.config import BusConfig
+from hourglass.bus.full_server import FullServer
 from hourglass.bus.nats_client import (
     PASSING,
     TRACEPARENT,
@@ -33,6 +34,7 @@ from hourglass.bus.nats_client import (
     NodeClient,
     close_client,
     describe,
+    failure,
     inbox_prefix,
     mask,
     open_client,
@@ -88,12 +90,13 @@ class NatsBus:
     publisher: Publisher | None = None
     """This connection's publisher, opened when it is first needed."""
     health: NodeHealth = field(init=False)
+    full: FullServer = field(init=False)
     listening: dict[str, DurableConsumer] = field(default_factory=dict)
     """The consumers that the node listens to, by name."""
     _opening: asyncio.Lock = field(default_factory=asyncio.Lock)
 
     def __post_init__(self) -> None:
-        self.health = NodeHealth(self)
+        self.health, self.full = NodeHealth(self), FullServer(self)
 
     @classmethod
     @asynccontextmanager
@@ -110,7 +113,7 @@ class NatsBus:
         try:
             yield bus
         finally:
-            await bus.health.full.close()
+            await bus.full.close()
             await close_client(bus.client)
 
     async def ensure_streams(self, streams: tuple[StreamSpec, ...], limit_s: float | None = None) -> None:
@@ -154,14 +157,12 @@ class NatsBus:
 
         async def attempt() -> None:
             if next(tries) == DOUBTFUL_TRY and self._stored == stored and await self._could_store():
-                self.health.full.noticed(unconfirmed, subject, data)
+                self.full.noticed(unconfirmed, subject, data)
             try:
-                await (await self._opened_publisher()).publish(
-                    subject, data, headers, self.config.publish_timeout_s
-                )
+                await self._publish(subject, data, headers, self.config.publish_timeout_s)
             except nats.js.errors.APIError as error:
                 if reason_of(error) is Reason.BUS_FULL:
-                    self.health.full.noticed(describe(error), subject, data)
+                    self.full.noticed(describe(error), subject, data)
                 raise
 
         unconfirmed = f"{mask(self.config.url)} answers, but did not confirm that it stored the message."
@@ -171,25 +172,25 @@ class NatsBus:
             # A server that is only slow confirms other messages.
             is_silent = error.reason is Reason.BUS_UNREACHABLE and self._stored == stored
             if is_silent and await self._could_store():
-                raise self.health.full.noticed(unconfirmed, subject, data) from error
+                raise self.full.noticed(unconfirmed, subject, data) from error
             raise
 
     @property
     def _stored(self) -> int:
         return 0 if self.publisher is None else self.publisher.stored
 
-    async def _opened_publisher(self) -> Publisher:
+    async def _publish(
+        self, subject: str, data: bytes, headers: Mapping[str, str] | None, limit_s: float
+    ) -> None:
         if self.publisher is None:
             self.publisher = await Publisher.open(self.client, self.refusals)
-        return self.publisher
+        await self.publisher.publish(subject, data, headers, limit_s)
 
     async def publish_once(self, subject: str, data: bytes) -> None:
         """Raises BusError unless the server stores it soon."""
-
-        async def attempt() -> None:
-            await (await self._opened_publisher()).publish(subject, data, None, FIRST_PATIENCE_S)
-
-        await self.retry(attempt, limit_s=FIRST_PATIENCE_S)
+        await self.retry(
+            partial(self._publish, subject, data, None, FIRST_PATIENCE_S), limit_s=FIRST_PATIENCE_S
+        )
 
     async def _could_store(self) -> bool:
         """Does the server answer, and have all streams? After a failed disk write it does both, but confirms no
@@ -252,8 +253,7 @@ class NatsBus:
                 return
             except Error as error:
                 if reason_of(error) not in PASSING or clock() - heard_at > self.config.publish_timeout_s:
-                    detail = f"{mask(self.config.url)}: {describe(error)}"
-                    raise BusError(reason_of(error), detail) from error
+                    raise failure(self.config, error) from error
                 await asyncio.sleep(RETRY_S)
 
     async def _make_reader(self, stream: str, subjects: tuple[str, ...], first: int) -> ConsumerInfo | None:

@@ -347,7 +347,7 @@ async def _open(config: BusConfig, refusals: Refusals, servers: list[str]) -> No
                     **proofs,
                 )
         except Error as error:
-            raise BusError(reason_of(error), f"{mask(config.url)}: {describe(error)}") from error
+            raise failure(config, error) from error
         server = client.connected_server_version
         if (server.major, server.minor) < OLDEST_SERVER:
             oldest = ".".join(map(str, OLDEST_SERVER))
@@ -412,6 +412,11 @@ def describe(error: BaseException) -> str:
     if isinstance(error, BusError):
         return error.detail
     return f"{type(error).__name__}: {error}" if str(error) else type(error).__name__
+
+
+def failure(config: BusConfig, error: BaseException) -> BusError:
+    """An error of the client's as a BusError that names the servers."""
+    return BusError(reason_of(error), f"{mask(config.url)}: {describe(error)}")
 
 
 def mask(url: str) -> str:

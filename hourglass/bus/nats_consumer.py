@@ -60,47 +60,32 @@ log = Logger()
 
 
 @dataclass(slots=True)
-class _Arrived:
-    """Received messages, at most as many as one pull requests."""
-
-    client: NodeClient
-    messages: deque[NatsDelivery] = field(default_factory=deque)
-    news: asyncio.Future[None] | None = None
-    """Set while the consumer waits."""
-
-    def put(self, subject: bytes, reply: bytes, data: bytes, headers: bytes) -> None:
-        """The client's callback."""
-        # No node uses a subject that is no text, but the subscriber has to see the message to acknowledge it.
-        readable = subject.decode("utf-8", "backslashreplace")
-        self.messages.append(NatsDelivery(self.client, readable, data, reply, headers))
-        if self.news is not None and not self.news.done():
-            self.news.set_result(None)
-
-    async def next(self, patience_s: float) -> NatsDelivery:
-        """Raises TimeoutError."""
-        if not self.messages:
-            self.news = asyncio.get_running_loop().create_future()
-            await self.client.time_limits.wait(self.news, patience_s)
-        return self.messages.popleft()
-
-
-@dataclass(slots=True)
 class Pulls:
     """Pulls of one consumer through one subscription."""
 
     client: NodeClient
     stream: str
     consumer: str
-    subscription: Subscription
-    arrived: "_Arrived"
+    subscription: Subscription = field(init=False)
     count: int = 0
+    _arrived: deque[NatsDelivery] = field(default_factory=deque)
+    """Received messages, at most as many as one pull requests."""
+    _news: asyncio.Future[None] | None = None
+    """Set while the consumer waits."""
 
     @classmethod
     async def open(cls, client: NodeClient, stream: str, consumer: str) -> "Pulls":
         """Subscribe to the answers. Raises an error of the client's."""
-        arrived = _Arrived(client)
-        subscription = await client.subscribe_directly(f"{client.new_inbox()}.*", arrived.put)
-        return cls(client, stream, consumer, subscription, arrived)
+        pulls = cls(client, stream, consumer)
+        pulls.subscription = await client.subscribe_directly(f"{client.new_inbox()}.*", pulls._put)
+        return pulls
+
+    def _put(self, subject: bytes, reply: bytes, data: bytes, headers: bytes) -> None:
+        # No node uses a subject that is not text, but the subscriber has to see the message to acknowledge it.
+        readable = subject.decode("utf-8", "backslashreplace")
+        self._arrived.append(NatsDelivery(self.client, readable, data, reply, headers))
+        if self._news is not None and not self._news.done():
+            self._news.set_result(None)
 
     async def next(
         self, stands_s: float = PULL_S, is_enough: Callable[[], bool] = lambda: False
@@ -113,7 +98,11 @@ class Pulls:
         inbox = await self._ask(stands_s)
         ours = self.subscription.subject.removesuffix("*")
         for number in range(BATCH):
-            while (message := await self.arrived.next(SILENCE_S)) is not None:
+            while True:
+                if not self._arrived:
+                    self._news = asyncio.get_running_loop().create_future()
+                    await self.client.time_limits.wait(self._news, SILENCE_S)
+                message = self._arrived.popleft()
                 if not message.subject.startswith(ours):
                     yield message
                     break
@@ -137,11 +126,7 @@ class Pulls:
             "expires": int(stands_s * NANOSECONDS),
             "idle_heartbeat": int(HEARTBEAT_S * NANOSECONDS),
         }
-        await self.client.publish(
-            pull(self.stream, self.consumer),
-            json.dumps(request).encode(),
-            reply=inbox,
-        )
+        await self.client.publish(pull(self.stream, self.consumer), json.dumps(request).encode(), reply=inbox)
         return inbox
 
     async def close(self) -> None:

@@ -19,19 +19,6 @@ NO_RESPONDERS = "503"
 """Status code of the server's answer if no stream has the subject."""
 
 
-@dataclass(slots=True, eq=False)
-class _Published:
-    """A message that waits for its confirmation."""
-
-    subject: str
-    answer: asyncio.Future[tuple[bytes, bytes]]
-    """Data and headers."""
-
-    def stop(self, refusal: BusError) -> None:
-        if not self.answer.done():
-            self.answer.set_exception(BusError(refusal.reason, refusal.detail))
-
-
 @dataclass(slots=True)
 class Publisher:
     """Publishes on one connection."""
@@ -39,8 +26,8 @@ class Publisher:
     client: NodeClient
     refusals: Refusals
     _inbox: str
-    _waiting: dict[bytes, _Published] = field(default_factory=dict)
-    """The messages that wait for their confirmation, by its subject."""
+    _waiting: dict[bytes, asyncio.Future[tuple[bytes, bytes]]] = field(default_factory=dict)
+    """Data and headers of the awaited confirmations, by their subjects."""
     _count: int = 0
     stored: int = 0
     """Messages that were confirmed."""
@@ -60,15 +47,20 @@ class Publisher:
             raise BusError(self.refusals.shut_out.reason, self.refusals.shut_out.detail)
         self._count += 1
         inbox = f"{self._inbox}.{self._count}"
-        key, published = inbox.encode(), _Published(subject, asyncio.get_running_loop().create_future())
-        self._waiting[key], self.refusals.waiting[published] = published, None
+        key, confirmed = inbox.encode(), asyncio.get_running_loop().create_future()
+
+        def stop(refusal: BusError) -> None:
+            if not confirmed.done():
+                confirmed.set_exception(BusError(refusal.reason, refusal.detail))
+
+        self._waiting[key], self.refusals.waiting[stop] = confirmed, subject
         try:
             await self.client.publish(
                 subject, data, reply=inbox, headers=None if headers is None else {**headers}
             )
-            answer, status = await self.client.time_limits.wait(published.answer, limit_s)
+            answer, status = await self.client.time_limits.wait(confirmed, limit_s)
         finally:
-            del self._waiting[key], self.refusals.waiting[published]
+            del self._waiting[key], self.refusals.waiting[stop]
         if status_of(status)[0] == NO_RESPONDERS:
             raise nats.js.errors.NoStreamResponseError
         if b'"error"' in answer:
@@ -76,6 +68,6 @@ class Publisher:
         self.stored += 1
 
     def _confirm(self, subject: bytes, _: bytes, data: bytes, headers: bytes) -> None:
-        published = self._waiting.get(subject)
-        if published is not None and not published.answer.done():
-            published.answer.set_result((data, headers))
+        confirmed = self._waiting.get(subject)
+        if confirmed is not None and not confirmed.done():
+            confirmed.set_result((data, headers))

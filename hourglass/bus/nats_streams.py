@@ -161,14 +161,9 @@ class NatsStreams:
         try:
             await self._may(update(spec.name), jetstream.update_stream, config)
         except nats.js.errors.APIError as error:
-            if error.err_code == NO_ROOM and _differs(
-                found.config, config.evolve(max_bytes=found.config.max_bytes)
-            ):
-                await self._may(
-                    update(spec.name),
-                    jetstream.update_stream,
-                    config.evolve(max_bytes=found.config.max_bytes),
-                )
+            same_size = config.evolve(max_bytes=found.config.max_bytes)
+            if error.err_code == NO_ROOM and _differs(found.config, same_size):
+                await self._may(update(spec.name), jetstream.update_stream, same_size)
             elif error.err_code == NO_PEERS:
                 log.warning("too few servers for a stream's replicas", stream=spec.name, replicas=wanted)
             elif error.err_code != NO_ROOM:

@@ -6,38 +6,26 @@ not JSON. Nothing is stored or created, and no consumer's message is taken.
 """
 
 import asyncio
+import time
+from dataclasses import dataclass
+from datetime import datetime
+from functools import partial
 from typing import TYPE_CHECKING
 
 import nats.errors
 
-from hourglass.bus.nats_client import Error, describe, inbox_prefix, mask, reason_of
-from hourglass.bus.permissions import (
-    ACKS_NAME_ACCOUNT,
-    Access,
-    consumer_of,
-    names_account,
-    permissions_for,
-)
+from hourglass.bus.full_server import is_noted
+from hourglass.bus.nats_client import Error, failure, inbox_prefix
+from hourglass.bus.permissions import ACKS_NAME_ACCOUNT, Access, consumer_of, names_account, permissions_for
+from hourglass.bus.port import StreamSpec
 from hourglass.errors import BusError
 from hourglass.reasons import Reason
 
 if TYPE_CHECKING:
     from hourglass.bus.nats import NatsBus
-import time
-from dataclasses import dataclass, field
-from datetime import datetime
-from functools import partial
-from typing import TYPE_CHECKING
-
-from hourglass.bus.full_server import FullServer, is_noted
-from hourglass.bus.port import StreamSpec
-
-if TYPE_CHECKING:
-    from hourglass.bus.nats import NatsBus
-
 
 CHECK_S = 1.5
-"""Readiness waits a little longer than this, and would then not hear the reason."""
+"""Shorter than the time limit of a readiness check, which would hide the reason."""
 PERMITTED_S = 30.0
 """The time between two looks at the node's permissions. The server logs each one that it refuses."""
 
@@ -47,19 +35,15 @@ class NodeHealth:
     """What the latest check found for one node."""
 
     bus: "NatsBus"
-    full: FullServer = field(init=False)
     clock_ahead_s: float = 0.0
     _permitted_until: float = 0.0
     """The time of the next look at the permissions, by the loop's clock."""
-
-    def __post_init__(self) -> None:
-        self.full = FullServer(self.bus.publish_once, self.bus.ask, self.bus.streams)
 
     async def check(self, streams: tuple[StreamSpec, ...], access: Access | None) -> None:
         """Raise BusError unless the node can work with the bus. See `port.Bus.check`."""
         bus = self.bus
         await bus.ensure_streams(streams, CHECK_S)
-        if (error := self.full.error) is not None:
+        if (error := bus.full.error) is not None:
             raise BusError(error.reason, error.detail)
         for consumer in tuple(bus.listening.values()):
             await consumer.check(CHECK_S)
@@ -77,7 +61,12 @@ class NodeHealth:
         clock = asyncio.get_running_loop().time
         if clock() < self._permitted_until:
             return
-        if refused := await refused_now(self.bus, access):
+        server = self.bus.client.connected_server_version
+        # Only later releases of the server need the newer form of acknowledgements.
+        needs_both = (server.major, server.minor) >= ACKS_NAME_ACCOUNT
+        if refused := [
+            one for one in await forbidden(self.bus, access) if needs_both or not names_account(one)
+        ]:
             raise BusError(Reason.BUS_DENIED, f"The server forbids {', '.join(refused)}.")
         self._permitted_until = clock() + PERMITTED_S
 
@@ -108,7 +97,7 @@ async def look_at_server(bus: "NatsBus", streams: tuple[str, ...]) -> ServerSeen
         latency_s = min([await bus.client.rtt() for _ in range(TRIES)])
         answers = {name: await bus.stream_seen(name, ANSWER_S) or {} for name in streams}
     except Error as error:
-        raise BusError(reason_of(error), f"{mask(bus.config.url)}: {describe(error)}") from error
+        raise failure(bus.config, error) from error
     times = [datetime.fromisoformat(one["ts"]).timestamp() for one in answers.values() if "ts" in one]
     lacks = tuple(name for name, answer in answers.items() if "config" not in answer)
     on_disk = tuple(
@@ -123,13 +112,6 @@ FOR_NO_STREAM = {"Nats-Expected-Stream": "none"}
 """JetStream stores a message with this header only in the named stream (ADR-22)."""
 ANSWER_S = 5.0
 """A refusal comes at once; the limit allows for a busy server."""
-
-
-async def refused_now(bus: "NatsBus", access: Access) -> tuple[str, ...]:
-    """The subjects that are `forbidden`, without what only a later release of the server needs."""
-    server = bus.client.connected_server_version
-    needs_both = (server.major, server.minor) >= ACKS_NAME_ACCOUNT
-    return tuple(one for one in await forbidden(bus, access) if needs_both or not names_account(one))
 
 
 async def forbidden(bus: "NatsBus", access: Access) -> tuple[str, ...]:
@@ -168,5 +150,5 @@ async def _may_publish(bus: "NatsBus", subject: str) -> bool:
     except nats.errors.NoRespondersError:
         return True  # Permitted, but the stream or consumer does not exist yet.
     except Error as error:
-        raise BusError(reason_of(error), f"{mask(bus.config.url)}: {describe(error)}") from error
+        raise failure(bus.config, error) from error
     return True

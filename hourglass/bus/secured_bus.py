@@ -12,7 +12,7 @@
 Each run updates the nodes: remaining ones keep their keys, new ones get one, and removed ones can no longer connect.
 """
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime
 from pathlib import Path
@@ -90,9 +90,9 @@ def write_bus(
         raise ConfigError(Reason.INVALID_CONFIG, f"{error.filename or folder}: {error.strerror}.") from error
     return BusChanges(
         added=tuple(sorted(keys.keys() - known.keys())),
-        rekeyed=tuple(sorted(name for name in keys.keys() & known.keys() if keys[name] != known[name])),
+        rekeyed=tuple(sorted(changed)),
         removed=removed,
-        kept=tuple(sorted(name for name in keys.keys() & known.keys() if keys[name] == known[name])),
+        kept=tuple(sorted((keys.keys() & known.keys()) - changed)),
         relinked=relinked,
         ending=files.ending(),
     )
@@ -155,7 +155,7 @@ def _write_servers(
         leaf: {user: users[user] for name in leaf.nodes for user in users_of.get(name, ())}
         for leaf in files.place.leaves
     }
-    sites = {leaf.node: Site(keys[leaf.node], _said_by(its.values())) for leaf, its in behind.items()}
+    sites = {leaf.node: Site(keys[leaf.node], its) for leaf, its in behind.items()}
     relinked = [files.write_server(one, users_of_cluster(users, sites)) for one in files.place.servers]
     relinked += [files.write_leaf(leaf.server, users_of_leaf(its)) for leaf, its in behind.items()]
     return any(relinked)
@@ -164,11 +164,6 @@ def _write_servers(
 def _user(member: BusMember, key: str) -> User:
     # A node that may create streams can do anything with them, so the guests' account would not restrict it.
     return User(key, permissions_for(member.access, inbox_of(key)), is_guest=not member.access.creates)
-
-
-def _said_by(users: Iterable[User]) -> tuple[str, ...]:
-    """The subjects that these nodes publish on, each once."""
-    return tuple(dict.fromkeys(subject for one in users for subject in one.permissions.publish))
 
 
 def _write_node(home: Path, name: str, place: Topology, files: ServerFiles) -> None:

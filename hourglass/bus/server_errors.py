@@ -8,10 +8,9 @@ whole node.
 import asyncio
 import re
 import ssl
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
-from typing import Protocol
 
 from hourglass.bus.permissions import ASKED, PASSED_ON
 from hourglass.errors import BusError
@@ -27,59 +26,40 @@ class UnencryptedServerError(OSError):
     """A server without TLS, where the settings require it."""
 
 
-class Waiting(Protocol):
-    """A call that waits for the server's answer on this subject."""
-
-    @property
-    def subject(self) -> str:
-        """The subject that was published on."""
-        ...
-
-    def stop(self, refusal: BusError) -> None:
-        """Have the call raise this."""
-        ...
-
-
-@dataclass(slots=True, eq=False)
-class _Waiting:
-    """A call that is cancelled when the server refuses it."""
-
-    subject: str
-    patience: asyncio.Timeout = field(default_factory=lambda: asyncio.timeout(None))
-    refusal: BusError | None = None
-
-    def stop(self, refusal: BusError) -> None:
-        if self.refusal is None:
-            self.refusal = refusal
-            self.patience.reschedule(asyncio.get_running_loop().time())
-
-
 @dataclass(slots=True)
 class Refusals:
     """The refusals on one node's connection."""
 
     shut_out: BusError | None = None
     """Why the server refuses this node, or the node does not trust the server; None once it is admitted."""
-    waiting: dict[Waiting, None] = field(default_factory=dict)
-    """Calls that are stopped if the server refuses them."""
+    waiting: dict[Callable[[BusError], None], str] = field(default_factory=dict)
+    """For each call that waits: the function that makes it raise a refusal, and the subject that it published on."""
 
     @asynccontextmanager
     async def raised(self, subject: str = "") -> AsyncIterator[None]:
         """Raises BusError inside this context as soon as the server refuses the subject or the node, or the node does
         not trust the server."""
-        waiting = _Waiting(subject)
+        limit = asyncio.timeout(None)
+        refusal: BusError | None = None
+
+        def stop(error: BusError) -> None:
+            nonlocal refusal
+            if refusal is None:
+                refusal = error
+                limit.reschedule(asyncio.get_running_loop().time())
+
         try:
-            async with waiting.patience:
-                self.waiting[waiting] = None
+            async with limit:
+                self.waiting[stop] = subject
                 if self.shut_out is not None:
-                    waiting.stop(self.shut_out)
+                    stop(self.shut_out)
                 yield
         except TimeoutError:
-            if waiting.refusal is None:
+            if refusal is None:
                 raise
-            raise BusError(waiting.refusal.reason, waiting.refusal.detail) from None
+            raise BusError(refusal.reason, refusal.detail) from None
         finally:
-            self.waiting.pop(waiting, None)
+            self.waiting.pop(stop, None)
 
     def report(self, error: Exception) -> BusError | None:
         """Cancel the calls that this connection error concerns; return the error if there are none."""
@@ -93,20 +73,20 @@ class Refusals:
             is_out_of_date = error.verify_code in OUT_OF_DATE
             reason = Reason.BUS_CERTIFICATE_EXPIRED if is_out_of_date else Reason.BUS_UNTRUSTED
             self.shut_out = BusError(reason, f"{error.verify_message}.")
-            self._stop(self.shut_out)
         elif isinstance(error, UnencryptedServerError):
             self.shut_out = BusError(Reason.BUS_UNTRUSTED, f"{error}.")
-            self._stop(self.shut_out)
         elif UNKNOWN_NODE.search(text):
             self.shut_out = BusError(
                 Reason.BUS_DENIED, "The server refuses this node: its key or credentials are not accepted."
             )
-            self._stop(self.shut_out)
+        else:
+            return None
+        self._stop(self.shut_out)
         return None
 
     def _stop(self, refusal: BusError, subject: str | None = None) -> bool:
         """Cancel the calls that wait; false if there are none."""
-        concerned = [one for one in self.waiting if subject in (None, one.subject.lower())]
-        for waiting in concerned:
-            waiting.stop(refusal)
+        concerned = [stop for stop, its in self.waiting.items() if subject in (None, its.lower())]
+        for stop in concerned:
+            stop(refusal)
         return bool(concerned)

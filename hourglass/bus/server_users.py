@@ -84,15 +84,17 @@ class Site:
     """A site's own server, as the cluster sees it."""
 
     public_key: str
-    says: tuple[str, ...]
-    """The subjects that the nodes behind it may publish on."""
+    users: Mapping[str, User]
+    """The nodes behind it, by name."""
 
 
 def users_of_cluster(users: Mapping[str, User], sites: Mapping[str, Site]) -> str:
     """Users of the only server, or of each in a cluster: nodes and sites, by name."""
     guests = {name: _asking(one) for name, one in users.items() if one.is_guest}
     says = {GUESTS: _all_of(users[name].permissions.publish for name in guests)}
-    says |= {name: site.says for name, site in sites.items()}
+    says |= {
+        name: _all_of(one.permissions.publish for one in site.users.values()) for name, site in sites.items()
+    }
     heard_from = {
         subject: [name for name, its in says.items() if subject in its] for subject in _all_of(says.values())
     }
@@ -104,7 +106,7 @@ def users_of_cluster(users: Mapping[str, User], sites: Mapping[str, Site]) -> st
         passed=PASSED_ON,
         imports="\n".join(map(_import, says[GUESTS])),
         sites="".join(
-            SITE.format(name=quote(name), key=site.public_key, imports="\n".join(map(_import, site.says)))
+            SITE.format(name=quote(name), key=site.public_key, imports="\n".join(map(_import, says[name])))
             for name, site in sorted(sites.items())
         ),
     )
