@@ -5,19 +5,17 @@ Prometheus, an expression has a value for each combination of labels. A comparis
 true, and two sides are joined where their labels are equal.
 """
 
+import operator
+import re
+from abc import ABC, abstractmethod
 from collections import defaultdict, deque
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, ClassVar
 
 if TYPE_CHECKING:
     # Settings are validated against the rules also in processes without Prometheus metrics.
     from prometheus_client.metrics_core import Metric as Family
-import operator
-import re
-from abc import ABC, abstractmethod
-from collections.abc import Callable
-from typing import ClassVar
 
 Labels = frozenset[tuple[str, str]]
 Vector = Mapping[Labels, float]

@@ -1,5 +1,6 @@
 """All alerts. `make docs` writes them into deploy/monitoring/alerts.yaml for Prometheus."""
 
+from collections.abc import Callable
 from dataclasses import dataclass
 from enum import Enum
 
@@ -33,25 +34,30 @@ class Rule:
 MINUTE_S = 60
 HOUR_S = 3_600
 DAY_S = 24 * HOUR_S
-BUS_REASONS = "bus_.*"
+NODES = ("agent", "aggregator")
 
-CHECK_PASSES = tuple(MetricSeries(f"hourglass_{node}_check_passes") for node in ("agent", "aggregator"))
-CHAIN_PASSES = tuple(
-    MetricSeries(f"hourglass_{node}_check_passes", {"check": "chain"}) for node in ("agent", "aggregator")
-)
-HEAD_TIME = tuple(
-    MetricSeries(f"hourglass_{node}_chain_head_timestamp_seconds") for node in ("agent", "aggregator")
-)
-AGENT_REFUSALS, AGGREGATOR_REFUSALS = (f"hourglass_{node}_refusals_total" for node in ("agent", "aggregator"))
 STAKE = MetricSeries("hourglass_aggregator_participating_stake_ratio")
 THRESHOLD = MetricSeries("hourglass_aggregator_threshold_ratio")
-LAG = tuple(MetricSeries(f"hourglass_{node}_event_loop_lag_max_seconds") for node in ("agent", "aggregator"))
-CERTIFICATE = tuple(
-    MetricSeries(f"hourglass_{node}_bus_certificate_expiry_timestamp_seconds")
-    for node in ("agent", "aggregator")
-)
-CLOCK = tuple(MetricSeries(f"hourglass_{node}_clock_ahead_seconds") for node in ("agent", "aggregator"))
 CONFIRMATIONS = MetricSeries("hourglass_aggregator_setting", {"name": "chain.confirmations"})
+
+
+def _on_any_node(name: str, condition: Callable[[MetricSeries], Expression]) -> Expression:
+    """A condition on a metric that agents and aggregators both have."""
+    agent, aggregator = (condition(MetricSeries(f"hourglass_{node}_{name}")) for node in NODES)
+    return agent | aggregator
+
+
+def _refused(node: str, reasons: str, window_s: int = 5 * MINUTE_S) -> Expression:
+    return Increase(MetricSeries(f"hourglass_{node}_refusals_total", {"reason": reasons}), window_s) > 0
+
+
+def _chain_lags(node: str) -> Expression:
+    """A local chain may mine on request only: there an old block is no lag, and the check passes."""
+    is_old = Now() - MetricSeries(f"hourglass_{node}_chain_head_timestamp_seconds") > 2 * MINUTE_S
+    return is_old & Ignoring(
+        MetricSeries(f"hourglass_{node}_check_passes", {"check": "chain"}) < 1, ("check",)
+    )
+
 
 RULES = (
     Rule(
@@ -65,7 +71,7 @@ RULES = (
     ),
     Rule(
         "HourglassNodeNotReady",
-        (CHECK_PASSES[0] < 1) | (CHECK_PASSES[1] < 1),
+        _on_any_node("check_passes", lambda passes: passes < 1),
         2 * MINUTE_S,
         AlertSeverity.CRITICAL,
         "{{ $labels.instance }} is not ready: its check `{{ $labels.check }}` fails.",
@@ -191,7 +197,8 @@ RULES = (
     ),
     Rule(
         "HourglassClockWrong",
-        (CLOCK[0] > 15) | (CLOCK[1] > 15) | (CLOCK[0] < -15) | (CLOCK[1] < -15),
+        _on_any_node("clock_ahead_seconds", lambda ahead: ahead > 15)
+        | _on_any_node("clock_ahead_seconds", lambda ahead: ahead < -15),
         5 * MINUTE_S,
         AlertSeverity.WARNING,
         "The clock of {{ $labels.instance }} is {{ $value | humanizeDuration }} ahead of the bus server's.",
@@ -200,9 +207,7 @@ RULES = (
     ),
     Rule(
         "HourglassChainLags",
-        # A local chain may mine on request only: there an old block is no lag, and the check passes.
-        ((Now() - HEAD_TIME[0] > 2 * MINUTE_S) & Ignoring(CHAIN_PASSES[0] < 1, ("check",)))
-        | ((Now() - HEAD_TIME[1] > 2 * MINUTE_S) & Ignoring(CHAIN_PASSES[1] < 1, ("check",))),
+        _chain_lags("agent") | _chain_lags("aggregator"),
         2 * MINUTE_S,
         AlertSeverity.WARNING,
         "The newest block that {{ $labels.instance }} sees is {{ $value | humanizeDuration }} old.",
@@ -221,7 +226,7 @@ RULES = (
     ),
     Rule(
         "HourglassNodeStops",
-        (LAG[0] > 1) | (LAG[1] > 1),
+        _on_any_node("event_loop_lag_max_seconds", lambda lag: lag > 1),
         5 * MINUTE_S,
         AlertSeverity.WARNING,
         "{{ $labels.instance }} stops again and again, for up to {{ $value | humanizeDuration }}.",
@@ -230,8 +235,7 @@ RULES = (
     ),
     Rule(
         "HourglassBusFull",
-        (Increase(MetricSeries(AGENT_REFUSALS, {"reason": "bus_full"}), 5 * MINUTE_S) > 0)
-        | (Increase(MetricSeries(AGGREGATOR_REFUSALS, {"reason": "bus_full"}), 5 * MINUTE_S) > 0),
+        _refused("agent", "bus_full") | _refused("aggregator", "bus_full"),
         0,
         AlertSeverity.CRITICAL,
         "The bus stores nothing that {{ $labels.instance }} sends.",
@@ -240,11 +244,7 @@ RULES = (
     ),
     Rule(
         "HourglassBusLags",
-        (Increase(MetricSeries(AGENT_REFUSALS, {"reason": BUS_REASONS}), 5 * MINUTE_S) > 0)
-        | (
-            Increase(MetricSeries(AGGREGATOR_REFUSALS, {"reason": f"{BUS_REASONS}|inbox_full"}), 5 * MINUTE_S)
-            > 0
-        ),
+        _refused("agent", "bus_.*") | _refused("aggregator", "bus_.*|inbox_full"),
         5 * MINUTE_S,
         AlertSeverity.WARNING,
         "{{ $labels.instance }} loses messages: {{ $labels.reason }}.",
@@ -253,7 +253,7 @@ RULES = (
     Rule(
         "HourglassBusCertificateExpires",
         # Servers whose certificates last 90 days renew them 30 days before the end.
-        (CERTIFICATE[0] - Now() < 21 * DAY_S) | (CERTIFICATE[1] - Now() < 21 * DAY_S),
+        _on_any_node("bus_certificate_expiry_timestamp_seconds", lambda end: end - Now() < 21 * DAY_S),
         5 * MINUTE_S,
         AlertSeverity.WARNING,
         "A certificate of the bus expires in {{ $value | humanizeDuration }}, as {{ $labels.instance }} sees it.",
@@ -270,7 +270,7 @@ RULES = (
     ),
     Rule(
         "HourglassWouldEquivocate",
-        Increase(MetricSeries(AGENT_REFUSALS, {"reason": "would_equivocate"}), 10 * MINUTE_S) > 0,
+        _refused("agent", "would_equivocate", 10 * MINUTE_S),
         0,
         AlertSeverity.CRITICAL,
         "{{ $labels.instance }} was asked to sign a second result for one slot, and refused.",

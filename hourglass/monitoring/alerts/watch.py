@@ -1,9 +1,9 @@
-"""Looks at a node's own numbers, and tells a webhook what is the matter. A node works on as if it were not there.
+"""Evaluates the rules on a node's own metrics, and sends alerts to a webhook. It never holds up the node.
 
     the node's metrics ──▶ look, every 5 s ──▶ AlertGroups ──▶ tell ──▶ webhook
 
-Looking never waits for telling. Telling is tried for as long as there is something to tell, ever more seldom, and each
-time it is the present that is told. Nothing is stored: after a restart, what still holds fires again.
+Evaluation never waits for the webhook. A notice is retried with growing pauses, each time with the present state.
+Nothing is stored: after a restart, alerts whose conditions still hold fire again.
 """
 
 import asyncio
@@ -114,23 +114,18 @@ class AlertWatch:
 
     async def tell(self) -> None:
         """Send notices, for ever."""
+        retrying = AsyncRetrying(
+            retry=retry_if_exception_type(WebhookError),
+            wait=wait_exponential(RETRY_S, RETRY_CEILING_S),
+            before_sleep=self._say_why,
+        )
         while True:
             await self._looked.wait()
             self._looked.clear()
             try:
-                await self._tell_until_heard()
+                await retrying(self._tell)
             except Exception:
                 log.exception("alerts could not be sent")
-
-    async def _tell_until_heard(self) -> None:
-        async for attempt in AsyncRetrying(
-            retry=retry_if_exception_type(WebhookError),
-            wait=wait_exponential(RETRY_S, RETRY_CEILING_S),
-            before_sleep=self._say_why,
-            reraise=True,
-        ):
-            with attempt:
-                await self._tell()
 
     async def _tell(self) -> None:
         """Send all due notices, even if one fails. Raises the last WebhookError."""
