@@ -1,12 +1,12 @@
 """Several endpoints of one chain that answer as one.
 
-    transactions       to all that are well; one that takes it suffices
-    contract reads     with a quorum: the same question about the same block to all, and so many must answer the same
-    what to pay        with a quorum: all are asked, and the one in the middle is believed
-    all else           one endpoint, the same as long as it is well, so that a watcher sees one history; then the next
+    transactions       go to all healthy endpoints; it suffices that one accepts
+    contract reads     with a quorum: all get the same request about the same block, and a quorum must answer alike
+    gas prices         with a quorum: all are asked, and the median counts
+    all else           goes to one endpoint while it is healthy, so that a watcher sees one history; then to the next
 
-An endpoint that fails, stalls, lags or contradicts the others is set aside, ever longer, and tried again after that.
-Nothing here runs by itself: who asks pays.
+An endpoint that fails, stalls, lags or contradicts the others is set aside for a growing time, and then tried again.
+Nothing runs in the background: all checks are part of a request.
 """
 
 import asyncio
@@ -40,7 +40,7 @@ log = Logger()
 
 @dataclass(slots=True)
 class Endpoint:
-    """One of them, and how it fares."""
+    """One endpoint and its health."""
 
     rpc: Requests
     rests_until: float = 0.0
@@ -54,7 +54,7 @@ class Endpoint:
 
     @property
     def name(self) -> str:
-        """What may be shown."""
+        """Its URL without secrets."""
         return masked(self.rpc.url)
 
 
@@ -69,7 +69,7 @@ class Head:
 
 @dataclass(slots=True)
 class Endpoints:
-    """`Requests` over several. `quorum` of them must agree on what a contract says; 1: whoever is asked is believed."""
+    """`Requests` over several endpoints. `quorum` of them must agree on a contract's answer; 1 trusts any."""
 
     members: tuple[Endpoint, ...]
     chain_id: int
@@ -113,7 +113,7 @@ class Endpoints:
                 await self._compare()
                 return await self._in_turn(method, parameters)
             case "eth_getLogs", ({"toBlock": block} | {"blockHash": block},):
-                # Of blocks that it has not seen yet, an endpoint may say that nothing happened in them.
+                # An endpoint may report no events for blocks that it has not seen yet.
                 return await self._in_turn(method, parameters, must_have=block)
             case _:
                 return await self._in_turn(method, parameters)
@@ -130,7 +130,7 @@ class Endpoints:
                     await self._require_block(endpoint, must_have)
                 answer = await self._ask(endpoint, method, *parameters)
                 if answer is None and method == "eth_getBlockByNumber":
-                    # Some let go of old blocks, or have yet to hear of the newest.
+                    # Some endpoints discard old blocks, or lack the newest.
                     is_missing = True
                     continue
                 if self._current is not None and not self._is_well(self._current):
@@ -178,31 +178,31 @@ class Endpoints:
         if method == "eth_chainId":
             self._is_back(endpoint)
             return hex(self.chain_id)
-        asked_at = loop_time()
         try:
-            answer = await endpoint.rpc.request(method, *parameters)
+            answer = await self._request(endpoint, method, *parameters)
         except RpcRefusedError:
             self._is_back(endpoint)
-            raise
-        except ChainError as error:
-            if endpoint.set_aside_at <= asked_at:
-                self._set_aside(endpoint, error.reason, error.detail)
             raise
         self._is_back(endpoint)
         return answer
 
-    async def _checked(self, endpoint: Endpoint) -> None:
+    async def _request(self, endpoint: Endpoint, method: str, *parameters: Any) -> Any:
+        """Requests that were under way together set an endpoint aside only once."""
         asked_at = loop_time()
         try:
-            found = int(str(await endpoint.rpc.request("eth_chainId")), 16)
-        except (RpcRefusedError, ValueError) as error:
-            detail = f"{endpoint.name} does not tell its chain: {error}"
-            self._set_aside(endpoint, Reason.CHAIN_UNREACHABLE, detail)
-            raise ChainError(Reason.CHAIN_UNREACHABLE, detail) from error
+            return await endpoint.rpc.request(method, *parameters)
         except ChainError as error:
             if endpoint.set_aside_at <= asked_at:
                 self._set_aside(endpoint, error.reason, error.detail)
             raise
+
+    async def _checked(self, endpoint: Endpoint) -> None:
+        try:
+            found = int(str(await self._request(endpoint, "eth_chainId")), 16)
+        except (RpcRefusedError, ValueError) as error:
+            detail = f"{endpoint.name} does not tell its chain: {error}"
+            self._set_aside(endpoint, Reason.CHAIN_UNREACHABLE, detail)
+            raise ChainError(Reason.CHAIN_UNREACHABLE, detail) from error
         endpoint.is_checked = found == self.chain_id
         if not endpoint.is_checked:
             detail = f"{endpoint.name} is chain {found}, not {self.chain_id}."
@@ -214,7 +214,7 @@ class Endpoints:
     async def _to_all(self, method: str, parameters: Sequence[Any]) -> Any:
         """The first good answer, once all have been asked: a transaction that one drops, another keeps.
 
-        Refused it is only if nobody can have taken it: who does not answer may have.
+        It counts as refused only if no endpoint can have accepted it: one that did not answer may have.
         """
         refusals: list[RpcRefusedError] = []
         failures: list[ChainError] = []
@@ -237,9 +237,9 @@ class Endpoints:
         raise (unheard or refusals or failures)[0]
 
     async def _agreed_call(self, question: Any) -> Any:
-        """What a quorum says about one block, the newest that so many have; of two forks, the one that so many hold."""
+        """A quorum's answer as of the newest block that a quorum has, also where there are two forks."""
         heads = sorted(await self._heads(self._jury()), key=lambda head: -head.number)
-        # A head may be younger elsewhere by now, so all are asked: who lacks the block has no vote.
+        # Others may have the block by now, so all are asked. An endpoint that lacks it has no vote.
         voters = [head.endpoint for head in heads]
         count, refusals = len(heads), list[RpcRefusedError]()
         for block, number in {head.hash: head.number for head in heads[self.quorum - 1 :]}.items():
@@ -251,10 +251,8 @@ class Endpoints:
         raise self._too_few(count, refusals)
 
     async def _agreed_state(self, method: str, parameters: Sequence[Any]) -> Any:
-        """What a quorum says about the block that the question names: who lacks it has no vote."""
-        votes, refusals = await self._votes(self._jury(), partial(self._vote, (method, *parameters)))
-        if len(votes) < self.quorum:
-            raise refusals[0] if refusals else self._too_few(len(votes))
+        """A quorum's answer as of the block that the request names. An endpoint that lacks it has no vote."""
+        votes = await self._at_least(self.quorum, partial(self._vote, (method, *parameters)))
         return self._counted(votes, f"{method} at block {parameters[1]['blockHash']}")
 
     async def _agreed_logs(self, query: Any, last: str) -> Any:
@@ -263,26 +261,27 @@ class Endpoints:
             found = await self._ask(endpoint, "eth_getLogs", query)
             return Vote(endpoint, endpoint.name, plain_logs(found), found)
 
-        votes, refusals = await self._votes(self._jury(), ask)
-        if len(votes) < self.quorum:
-            # Of fewer blocks, who refuses may tell.
-            raise refusals[0] if refusals else self._too_few(len(votes))
+        votes = await self._at_least(self.quorum, ask)
         return self._counted(votes, f"eth_getLogs up to block {int(last, 16)}")
 
     async def _middle(self, method: str) -> str:
-        """The number between the others, the lower of two. Of advice no two need say the same, but whoever alone gives
-        it could have us pay anything."""
+        """The median, or the lower of two. Prices need not agree, but a single endpoint could make us pay anything."""
 
         async def ask(endpoint: Endpoint) -> int:
             return int(str(await self._ask(endpoint, method)), 16)
 
-        advised, refusals = await self._votes(self._jury(), ask)
-        if not advised:
-            raise refusals[0] if refusals else self._too_few(0)
+        advised = await self._at_least(1, ask)
         return hex(sorted(advised)[(len(advised) - 1) // 2])
 
+    async def _at_least(self, count: int, ask: Callable[[Endpoint], Awaitable[T]]) -> list[T]:
+        """The voters' answers. If they are too few, a refusal is raised first: the caller may ask for fewer blocks."""
+        answers, refusals = await self._votes(self._jury(), ask)
+        if len(answers) < count:
+            raise refusals[0] if refusals else self._too_few(len(answers))
+        return answers
+
     def _jury(self) -> list[Endpoint]:
-        """Who is asked for a vote. Those that only failed are asked again rather than leaving too few."""
+        """The endpoints that vote. If too few are healthy, those that only failed to answer are asked again."""
         well = [one for one in self.members if self._is_well(one)]
         if len(well) >= self.quorum:
             return well
@@ -318,7 +317,7 @@ class Endpoints:
     async def _some(
         self, endpoints: Sequence[Endpoint], ask: Callable[[Endpoint], Awaitable[T | None]], enough: int
     ) -> list[T]:
-        """What they answer, in their order. Once enough have, the rest have a moment; who takes longer is set aside."""
+        """Their answers, in their order. Once enough have answered, the rest get STRAGGLE_S or are set aside."""
         asked = {asyncio.ensure_future(ask(one)): one for one in endpoints}
         waiting = set(asked)
         try:
@@ -337,7 +336,7 @@ class Endpoints:
         return [answer for answer in answers if answer is not None]
 
     def _counted(self, votes: Sequence[Vote[Endpoint]], question: str) -> Any:
-        """The one answer that a quorum gives; who gives another is set aside. Raises ChainError(ENDPOINTS_DISAGREE)."""
+        """The quorum's answer. Endpoints with another one are set aside. Raises ChainError(ENDPOINTS_DISAGREE)."""
         agreed, dissenting = decided(votes, self.quorum, question)
         against = " and ".join(one.name for one in agreed)
         for vote in dissenting:
