@@ -122,7 +122,7 @@ async def test_the_root_of_an_ecdsa_set_is_asked_about_at_its_own_verifier(is_va
     class Views:
         async def view(self, _: object, to: Address, function: str, *arguments: object) -> tuple[object, ...]:
             answers = {
-                (ecdsa_verifier, "operatorTableUpdater"): (str(updater),),
+                (ecdsa_verifier, "operatorTableUpdater"): (updater,),
                 (updater, "isRootValidByTimestamp", 77): (is_valid,),
             }
             return answers[(to, function, *arguments)]
