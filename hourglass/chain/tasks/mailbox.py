@@ -12,7 +12,7 @@ from hourglass.chain.codec import Contract, load_contract
 from hourglass.chain.config import ChainConfig
 from hourglass.chain.decoding import NOT_UNDERSTOOD, Json, standing
 from hourglass.chain.deployed_contract import FollowedContract
-from hourglass.chain.endpoints.shared_reads import all_of
+from hourglass.chain.endpoints.shared_reads import JointReads, all_of
 from hourglass.chain.port import Block
 from hourglass.chain.tasks.port import LoggedTaskEvent, StoreAbsent
 from hourglass.chain.tasks.values import (
@@ -51,6 +51,8 @@ class EvmTaskMailbox(FollowedContract[LoggedTaskEvent]):
     """A `port.TaskMailbox`."""
 
     contract: Contract = field(default_factory=partial(load_contract, "TaskMailbox"))
+    _looking: JointReads[Address, Block] = field(default_factory=partial(JointReads, is_current=True))
+    """Reads of the newest block in progress."""
 
     @property
     def chain_id(self) -> ChainId:
@@ -94,7 +96,7 @@ class EvmTaskMailbox(FollowedContract[LoggedTaskEvent]):
 
     async def task(self, task_hash: TaskHash) -> TaskView | None:
         """The task by the newest state; `as_of` and `block` are those of the head, which may be a block earlier."""
-        head = await self.head()
+        head = await self._looking.read(self.address, self.head)
         found = await self.read_one("getTaskInfo", task_hash)
         try:
             return _view(head, task_hash, found)
