@@ -17,21 +17,12 @@ import structlog
 
 from agent.performers.port import Reduction, Work
 from agent.performers.python_process import PythonProcess, start_process
-from hourglass.certificate.digests import definition_hash
 from hourglass.certificate.slots import ContractKind
 from hourglass.errors import ConfigError, HandlerError
 from hourglass.reasons import Reason, reason_by_code
 from hourglass.time_limits import TimeLimits
 from hourglass.workflow.chain_reads import ChainReader, SeenEvent, pack_event
-from hourglass.workflow.definition import (
-    FailurePolicy,
-    PhaseDefinition,
-    PhaseOptions,
-    TriggerMode,
-    WorkflowDefinition,
-)
-from hourglass.workflow.identifiers import Address, BasisPoints, PhaseIndex
-from hourglass.workflow.phases import PhaseType
+from hourglass.workflow.identifiers import PhaseIndex
 from hourglass.workflow.trigger_conditions import Condition
 from hourglass.workflow.trigger_encoding import decode_filtered
 
@@ -300,17 +291,14 @@ class PythonPerformer:
             both = " and ".join(self.specs[place] for place in answering)
             raise ConfigError(Reason.UNKNOWN_NAME, f"Plain tasks have one handler: {both} both have one.")
         self._task_place = answering[0] if answering else None
-        self.definitions = {
-            spec: definition_hash(_definition(described))
-            for spec, described in zip(self.specs, hello["loaded"], strict=True)
-            if "phases" in described
-        }
+        loaded = dict(zip(self.specs, hello["loaded"], strict=True))
+        self.definitions = {spec: one["definition"] for spec, one in loaded.items() if one["definition"]}
         places = {definition: self.specs.index(spec) for spec, definition in self.definitions.items()}
         self._places = dict.fromkeys(self._places) | places
         self._look_every_s = {
-            (self.definitions[spec], phase): seconds
-            for spec, described in zip(self.specs, hello["loaded"], strict=True)
-            for phase, seconds in described.get("look_every", ())
+            (one["definition"], phase): seconds
+            for one in loaded.values()
+            for phase, seconds in one["look_every"]
         }
         self.files = self.files_tried = hello["sources"]
 
@@ -335,43 +323,3 @@ def request_of(work: Work) -> dict[str, Any]:
         "chain": None if work.chain is None else (work.chain.block, work.chain.time),
         "ahead": work.is_ahead,
     }
-
-
-def _definition(described: dict[str, Any]) -> WorkflowDefinition:
-    return WorkflowDefinition(
-        described["name"],
-        tuple(
-            PhaseDefinition(
-                name,
-                PhaseType(phase_type),
-                timeout,
-                tuple(dependencies),
-                trigger,
-                operator_set,
-                metadata,
-                int(stake),
-                BasisPoints(threshold),
-                PhaseOptions(
-                    Address(avs) if avs else None,
-                    attempts,
-                    FailurePolicy(on_failure),
-                    PhaseIndex(fallback),
-                    TriggerMode(mode),
-                    skip,
-                ),
-            )
-            for (
-                name,
-                phase_type,
-                timeout,
-                dependencies,
-                trigger,
-                operator_set,
-                metadata,
-                stake,
-                threshold,
-                (avs, attempts, on_failure, fallback, mode, skip),
-            ) in described["phases"]
-        ),
-        described["execution_timeout"],
-    )

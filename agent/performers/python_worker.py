@@ -26,6 +26,7 @@ from typing import Any
 
 import msgpack
 
+from hourglass.certificate.digests import definition_hash
 from hourglass.certificate.slots import MAX_TASK_BYTES
 from hourglass.errors import HandlerError, HourglassError
 from hourglass.handler_sources import mistake, note_sources
@@ -94,36 +95,10 @@ class Threads(ThreadPoolExecutor):
 
 
 def describe(workflow: Workflow) -> Message:
-    """The definition as plain values; the agent hashes it, sparing every worker the ABI library's import."""
-    if workflow.has_only_tasks:
-        return {"takes_tasks": True}
-    definition = workflow.compile()
+    """What the agent has to know of a workflow. One with only plain tasks has no definition."""
     return {
         "takes_tasks": workflow.task_handler is not None,
-        "name": definition.name,
-        "phases": [
-            [
-                phase.name,
-                int(phase.phase_type),
-                phase.timeout_s,
-                list(phase.dependencies),
-                phase.trigger_condition,
-                phase.operator_set_id,
-                phase.metadata,
-                str(phase.required_stake),
-                phase.consensus_threshold,
-                [
-                    bytes(phase.options.avs or b""),
-                    phase.options.max_attempts,
-                    int(phase.options.on_failure),
-                    phase.options.fallback_phase,
-                    int(phase.options.trigger_mode),
-                    phase.options.skip_if_unmet,
-                ],
-            ]
-            for phase in definition.phases
-        ],
-        "execution_timeout": definition.execution_timeout_s,
+        "definition": None if workflow.has_only_tasks else definition_hash(workflow.compile()),
         "look_every": [
             (phase.index, phase.look_every_s) for phase in workflow.phases if phase.look_every_s is not None
         ],
