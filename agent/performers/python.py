@@ -92,16 +92,12 @@ class PythonPerformer:
     async def perform(self, work: Work, timeout_s: float) -> bytes:
         """Run the phase's handler; its value, encoded."""
         kind = "task" if work.kind is ContractKind.TASK else "perform"
-        value: bytes = await self._ask(
-            _definition_of(work), timeout_s, work.chain, kind=kind, **request_of(work)
-        )
+        value: bytes = await self._ask_about(work, timeout_s, kind=kind)
         return value
 
     async def watch(self, work: Work, timeout_s: float) -> list[bytes] | None:
         """Run what the author gave to watch a condition with."""
-        seen: list[bytes] | None = await self._ask(
-            _definition_of(work), timeout_s, work.chain, kind="watch", **request_of(work)
-        )
+        seen: list[bytes] | None = await self._ask_about(work, timeout_s, kind="watch")
         return seen
 
     def look_every_s(self, definition: bytes, phase_index: PhaseIndex) -> int | None:
@@ -110,19 +106,15 @@ class PythonPerformer:
 
     async def condition(self, work: Work, timeout_s: float) -> Condition:
         """Ask the author's code for the phase's condition."""
-        encoded, places = await self._ask(
-            _definition_of(work), timeout_s, work.chain, kind="condition", **request_of(work)
-        )
+        encoded, places = await self._ask_about(work, timeout_s, kind="condition")
         return decode_filtered(encoded, places, [index for index, _ in work.results])
 
     async def first_accepted(
         self, work: Work, place: int, events: Sequence[SeenEvent], timeout_s: float
     ) -> int | None:
         """Which of these the condition's `where` accepts first."""
-        question = {"place": place, "events": [pack_event(one) for one in events]} | request_of(work)
-        accepted: bytes = await self._ask(
-            _definition_of(work), timeout_s, work.chain, kind="accept", **question
-        )
+        packed = [pack_event(one) for one in events]
+        accepted: bytes = await self._ask_about(work, timeout_s, kind="accept", place=place, events=packed)
         return int.from_bytes(accepted, "big") if accepted else None
 
     async def reduce(self, reduction: Reduction, timeout_s: float) -> bytes:
@@ -147,6 +139,10 @@ class PythonPerformer:
             raise HandlerError(Reason.UNKNOWN_WORKFLOW, f"Definition 0x{definition.hex()}.{changed}")
         return place
 
+    async def _ask_about(self, work: Work, timeout_s: float, **request: Any) -> Any:
+        definition = work.definition_hash if work.kind is ContractKind.PHASE else None
+        return await self._ask(definition, timeout_s, work.chain, **request, **request_of(work))
+
     async def _ask(
         self, definition: bytes | None, timeout_s: float, reader: ChainReader | None = None, **request: Any
     ) -> Any:
@@ -158,15 +154,10 @@ class PythonPerformer:
         # Only now: a new worker has read the files anew, and the same place may be another workflow's.
         place = self._place(definition)
         which = next(self._ids)
-        future: asyncio.Future[dict[str, Any]] = loop.create_future()
-        worker.waiting[which] = future
-        worker.send({"id": which, "workflow": place, **request})
+        future = worker.ask({"id": which, "workflow": place, **request})
         try:
-            worker.reads.begin(which, reader)
-            try:
+            with worker.reading(which, reader):
                 answer = await self._time_limits.wait(future, ends - loop.time())
-            finally:
-                worker.reads.end(which)
         except TimeoutError as error:
             await self._cancel(worker, which)
             raise HandlerError(Reason.HANDLER_TIMED_OUT, f"After {timeout_s:.0f} s.") from error
@@ -196,13 +187,10 @@ class PythonPerformer:
     async def _cancel(self, worker: PythonProcess, which: int) -> None:
         """Cancel one handler. A worker that does not say so is killed."""
         worker.waiting.pop(which, None)
-        confirmation = next(self._ids)
-        future: asyncio.Future[dict[str, Any]] = asyncio.get_running_loop().create_future()
-        worker.waiting[confirmation] = future
-        worker.send({"id": confirmation, "kind": "cancel", "cancelled": which})
+        confirmed = worker.ask({"id": next(self._ids), "kind": "cancel", "cancelled": which})
         try:
             async with asyncio.timeout(CANCEL_TIMEOUT_S):
-                await future
+                await confirmed
         except HandlerError:
             return  # it has ended by itself
         except TimeoutError:
@@ -301,10 +289,6 @@ class PythonPerformer:
             for phase, seconds in one["look_every"]
         }
         self.files = self.files_tried = hello["sources"]
-
-
-def _definition_of(work: Work) -> bytes | None:
-    return work.definition_hash if work.kind is ContractKind.PHASE else None
 
 
 def request_of(work: Work) -> dict[str, Any]:

@@ -3,28 +3,29 @@
 import asyncio
 import os
 import signal
-import struct
 import sys
-from collections import deque
-from collections.abc import Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any
+from typing import Any, cast
 
 import msgpack
+import structlog
 
 from agent.performers.avs_process import environment_with, finish_log, how_it_ended, log_lines, reader_of
-from agent.performers.piped_reads import PipedReads
 from hourglass.errors import HandlerError
 from hourglass.reasons import Reason
+from hourglass.workflow.chain_reads import ChainReader, ChainSource, answered
 
 WORKER = Path(__file__).with_name("python_worker.py")
-LENGTH = struct.Struct(">I")
 READ_BYTES = 65_536
 """What a pipe holds."""
 LAST_WORDS_S = 0.1
 """The time that a stuck process has to say where it is: that takes no turn of its loop."""
+
+Message = dict[str, Any]
+log = structlog.get_logger(__name__)
 
 
 @dataclass(slots=True, eq=False)
@@ -36,23 +37,30 @@ class PythonProcess:
     answers: asyncio.StreamReader
     answers_transport: asyncio.ReadTransport
     output: asyncio.Task[None]
-    waiting: dict[int, asyncio.Future[dict[str, Any]]] = field(default_factory=dict)
-    reads: PipedReads = field(default_factory=PipedReads)
+    waiting: dict[int, asyncio.Future[Message]] = field(default_factory=dict)
     alive: bool = True
     """False as soon as its answers have ended, which may be before the process is reaped."""
     killed_for: str = ""
     """Why, if the agent has killed it."""
     _unsent: list[bytes] = field(default_factory=list)
-    _received: deque[dict[str, Any]] = field(default_factory=deque)
-    _begun: bytearray = field(default_factory=bytearray)
-    """The first bytes of an answer whose rest has not come yet."""
+    _unpacker: msgpack.Unpacker = field(default_factory=lambda: msgpack.Unpacker(max_buffer_size=0))
+    _sources: dict[int, ChainSource] = field(default_factory=dict)
+    """Where each request's handler reads the chain."""
+    _reads: dict[int, set[asyncio.Task[None]]] = field(default_factory=dict)
+    """Each request's reads that are under way."""
 
-    def send(self, message: dict[str, Any]) -> None:
+    def send(self, message: Message) -> None:
         """A request, or the cancelling of one. What one turn of the loop sends is written at once."""
         data: bytes = msgpack.packb(message, use_bin_type=True)
         if not self._unsent:
             asyncio.get_running_loop().call_soon(self._write)
-        self._unsent += LENGTH.pack(len(data)), data
+        self._unsent.append(data)
+
+    def ask(self, request: Message) -> asyncio.Future[Message]:
+        """Send a request; its answer to come."""
+        future = self.waiting[request["id"]] = asyncio.get_running_loop().create_future()
+        self.send(request)
+        return future
 
     def _write(self) -> None:
         data = b"".join(self._unsent)
@@ -60,35 +68,23 @@ class PythonProcess:
         if not self.requests.is_closing():
             self.requests.write(data)
 
-    async def receive(self) -> dict[str, Any] | None:
+    async def receive(self) -> Message | None:
         """The next answer; None once there will be none."""
-        while not self._received:
+        while (message := next(self._unpacker, None)) is None:
             try:
                 data = await self.answers.read(READ_BYTES)
             except ConnectionError:
                 return None
             if not data:
                 return None
-            self._unpack(data)
-        return self._received.popleft()
-
-    def _unpack(self, data: bytes) -> None:
-        """Whole answers out of what has come; a large one comes in several pieces."""
-        self._begun += data
-        begins = 0
-        while len(self._begun) >= (start := begins + LENGTH.size):
-            (length,) = LENGTH.unpack_from(self._begun, begins)
-            if len(self._begun) < start + length:
-                break
-            begins = start + length
-            self._received.append(msgpack.unpackb(self._begun[start:begins], raw=False))
-        del self._begun[:begins]
+            self._unpacker.feed(data)
+        return cast("Message", message)
 
     async def hand_out(self) -> None:
         """Give every answer to whoever waits for it, until the worker is gone."""
         while (message := await self.receive()) is not None:
             if "read" in message:
-                self.reads.answer(message, self.send)
+                self._begin_read(message)
                 continue
             future = self.waiting.pop(message["id"], None)
             if future is not None and not future.done():
@@ -103,6 +99,34 @@ class PythonProcess:
                 future.set_exception(HandlerError(Reason.PERFORMER_CRASHED, why))
         self.waiting.clear()
         await self.end()
+
+    @contextmanager
+    def reading(self, request: int, chain: ChainReader | None) -> Iterator[None]:
+        """Meanwhile the request's handler may read this chain. Its reads end with the context."""
+        if chain is not None:
+            self._sources[request] = chain.source
+        try:
+            yield
+        finally:
+            self._sources.pop(request, None)
+            for task in self._reads.pop(request, ()):
+                task.cancel()
+
+    def _begin_read(self, question: Message) -> None:
+        if (source := self._sources.get(question["id"])) is not None:
+            task = asyncio.create_task(self._read(source, question))
+            tasks = self._reads.setdefault(question["id"], set())
+            tasks.add(task)
+            task.add_done_callback(tasks.discard)
+
+    async def _read(self, source: ChainSource, question: Message) -> None:
+        try:
+            found = await answered(source, question["asked"])
+        except Exception as error:
+            # Else the handler would wait for it until its time is over.
+            log.exception("a handler's read of the chain failed")
+            found = {"reason": Reason.HANDLER_FAILED.code, "detail": f"{type(error).__name__} in the agent."}
+        self.send({"kind": "read", "read": question["read"], "answer": found})
 
     async def say_where_it_is(self) -> None:
         """Into its output: the lines that its code is at."""

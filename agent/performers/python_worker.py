@@ -1,8 +1,8 @@
 """The child process that loads the AVS's workflows and runs their handlers.
 
 It is started as a script, not as a module of `agent`: nothing of `agent`, `aggregator` or `messages` is imported
-here, so the author's own modules of those names are found, and are his. Requests come and answers go as length-prefixed
-msgpack on two pipes of their own; what handlers print goes to the agent's log. It ends when its pipe closes.
+here, so the author's own modules of those names are found, and are his. Requests come and answers go as msgpack maps
+on two pipes of their own; what handlers print goes to the agent's log. It ends when its pipe closes.
 """
 
 import asyncio
@@ -11,12 +11,11 @@ import io
 import os
 import select
 import signal
-import struct
 import sys
 import threading
 import time
 import traceback
-from collections.abc import Callable, Coroutine, Iterator
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import contextmanager, suppress
 from functools import partial
@@ -44,14 +43,14 @@ from hourglass.workflow.compiling import check_given
 from hourglass.workflow.context import Context, ContextAhead, EarlyStop, TaskContext
 from hourglass.workflow.identifiers import Address, StakeWeight
 from hourglass.workflow.phases import PLANS
-from hourglass.workflow.reducers import Weighed
-from hourglass.workflow.series import TickValue
+from hourglass.workflow.series import TickValue, decode_observations
 from hourglass.workflow.trigger_conditions import Condition
 from hourglass.workflow.trigger_encoding import encode_filtered, filtered_event
 from hourglass.workflow.values import BYTES, INT
 from hourglass.workflow_files import load_for_handlers
 
-LENGTH = struct.Struct(">I")
+READ_BYTES = 65_536
+"""What a pipe holds."""
 EVENT_NUMBER_BYTES = 4
 THREADS = 128
 """Python's own default goes by the processors: on a small machine six slow answers would hold up all other phases."""
@@ -236,17 +235,12 @@ def _context(workflow: Workflow, request: Message, chain: ChainSource | None) ->
 
 
 def reduce(workflow: Workflow, request: Message) -> bytes:
-    """Run one reducer. An observation that is no value of the phase's type is left out: it cannot be counted."""
+    """Run one reducer."""
     phase = workflow.phases[request["phase"]]
     if phase.reducer is None:
         raise HandlerError(Reason.REDUCER_FAILED, f"Phase {phase.name!r} has no reducer.")
-    observations = []
-    for raw, weight in request["observations"]:
-        try:
-            value = TickValue.decode(raw).value if PLANS[phase.phase_type].ticks else raw
-            observations.append(Weighed(phase.value_type.decode(value), StakeWeight(int(weight))))
-        except ValueError:
-            continue
+    stakes = [(raw, StakeWeight(int(weight))) for raw, weight in request["observations"]]
+    observations = decode_observations(stakes, phase.phase_type, phase.value_type)
     try:
         reduced = phase.reducer.reduce(observations)
     except BaseException as error:
@@ -311,7 +305,6 @@ async def serve(requests: int, answers: int, specs: list[str]) -> None:
     def send(message: Message) -> None:
         # An error may quote a file's name or a reply that is no Unicode.
         data: bytes = msgpack.packb(message, use_bin_type=True, unicode_errors="backslashreplace")
-        data = LENGTH.pack(len(data)) + data
         while data:
             data = data[os.write(answers, data) :]
 
@@ -347,7 +340,7 @@ async def serve(requests: int, answers: int, specs: list[str]) -> None:
         return
     async with asyncio.TaskGroup() as group:
         tasks: dict[int, asyncio.Task[None]] = {}
-        while (request := await _receive(reader)) is not None:
+        async for request in _requests(reader):
             if request["kind"] == "read":
                 if (read := reads.get(request["read"])) is not None and not read.done():
                     read.set_result(request["answer"])
@@ -390,13 +383,12 @@ def _end_without_threads(threads: Threads) -> None:
         os.killpg(0, signal.SIGKILL)
 
 
-async def _receive(reader: asyncio.StreamReader) -> Message | None:
-    try:
-        (length,) = LENGTH.unpack(await reader.readexactly(LENGTH.size))
-        request: Message = msgpack.unpackb(await reader.readexactly(length), raw=False)
-    except asyncio.IncompleteReadError:
-        return None
-    return request
+async def _requests(reader: asyncio.StreamReader) -> AsyncIterator[Message]:
+    unpacker = msgpack.Unpacker(max_buffer_size=0)
+    while data := await reader.read(READ_BYTES):
+        unpacker.feed(data)
+        for request in unpacker:
+            yield request
 
 
 def _run(served: Coroutine[Any, Any, None]) -> None:

@@ -18,7 +18,6 @@ from hourglass.workflow.identifiers import PhaseIndex, StakeWeight
 from hourglass.workflow.phases import PLANS
 from hourglass.workflow.reducers import (
     Reducer,
-    Weighed,
     identical,
     majority,
     mean,
@@ -28,7 +27,7 @@ from hourglass.workflow.reducers import (
     total,
     trimmed_mean,
 )
-from hourglass.workflow.series import TickValue, decode_continuous
+from hourglass.workflow.series import decode_continuous, decode_observations
 from hourglass.workflow.trigger_conditions import Condition
 from hourglass.workflow.values import BYTES, INT, TEXT, ValueType
 from hourglass.workflow.votes import weighted_vote
@@ -97,13 +96,7 @@ def reduce_as_defined(phase: PhaseDefinition, observations: Sequence[tuple[bytes
     if name not in RULES:
         raise HandlerError(Reason.REDUCER_UNKNOWN, f"Phase {phase.name!r} names {name!r}."[:200])
     rule, value_type = RULES[name]
-    seen = []
-    for raw, weight in observations:
-        try:
-            value = TickValue.decode(raw).value if PLANS[phase.phase_type].ticks else raw
-            seen.append(Weighed(value_type.decode(value), weight))
-        except ValueError:
-            continue
+    seen = decode_observations(observations, phase.phase_type, value_type)
     try:
         return value_type.encode(rule.reduce(seen))
     except ValueError as error:

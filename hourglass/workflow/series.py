@@ -5,7 +5,7 @@ drifts. `hourglass.workflow.tick_clock` tells what time it is.
 """
 
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
 from functools import lru_cache
 from types import MappingProxyType
@@ -15,8 +15,9 @@ from hourglass.workflow import abi
 from hourglass.workflow.abi import WORD
 from hourglass.workflow.definition import KEEPS_LATEST, MAX_OBSERVATION_BYTES, MAX_RESULT_BYTES, marks_stream
 from hourglass.workflow.feed_updates import UpdateRule
-from hourglass.workflow.identifiers import BasisPoints, ChainTime, Tick
-from hourglass.workflow.reducers import stake_weighted_median
+from hourglass.workflow.identifiers import BasisPoints, ChainTime, StakeWeight, Tick
+from hourglass.workflow.phases import PLANS, PhaseType
+from hourglass.workflow.reducers import Weighed, stake_weighted_median
 from hourglass.workflow.streams import END_S, END_SHARE, LARGEST_VALUE, StreamValue, latest_result
 from hourglass.workflow.tick_clock import LEAD_S, TOLERANCE_S
 from hourglass.workflow.values import ValueType
@@ -135,6 +136,20 @@ class TickValue:
         if not data or data[0] > 1:
             raise ValueError("a tick's value must begin with 0 or 1")
         return cls(data[0] == 1, data[1:])
+
+
+def decode_observations(
+    observations: Iterable[tuple[bytes, StakeWeight]], phase_type: PhaseType, value_type: ValueType[T]
+) -> list[Weighed[T]]:
+    """Observations as a reducer takes them. One that is not a value of this type can't be counted, and is left out."""
+    found = []
+    for raw, weight in observations:
+        try:
+            value = TickValue.decode(raw).value if PLANS[phase_type].ticks else raw
+            found.append(Weighed(value_type.decode(value), weight))
+        except ValueError:
+            continue
+    return found
 
 
 # ── When ──────────────────────────────────────────────────────────────────────────────────────────────
