@@ -68,7 +68,9 @@ class Engine:
         try:
             with _translated():
                 async with asyncio.timeout(PULL_TIMEOUT_S):
-                    await self._have_image()
+                    if not await _is_stored(self.docker, self.config.image):
+                        log.info("the performer's image is pulled", image=self.config.image)
+                        await self.docker.images.pull(self.config.image)
                 async with asyncio.timeout(ENGINE_TIMEOUT_S):
                     await self.remove_leftovers()
                     container = await self.docker.containers.create(self._settings())
@@ -92,15 +94,6 @@ class Engine:
         for container in found:
             log.warning("a performer of an earlier run is removed", container=container.id[:12])
             await _remove(container)
-
-    async def _have_image(self) -> None:
-        try:
-            await self.docker.images.inspect(self.config.image)
-        except aiodocker.DockerError as error:
-            if error.status != NOT_FOUND:
-                raise
-            log.info("the performer's image is pulled", image=self.config.image)
-            await self.docker.images.pull(self.config.image)
 
     def _settings(self) -> dict[str, Any]:
         config, port = self.config, f"{self.config.port}/tcp"
@@ -160,13 +153,17 @@ async def has_image(image: str) -> bool:
     """Does the engine have it already? Raises ConfigError or HandlerError(PERFORMER_UNREACHABLE) without an engine."""
     async with connect() as docker:
         with _translated():
-            try:
-                async with asyncio.timeout(ENGINE_TIMEOUT_S):
-                    await docker.images.inspect(image)
-            except aiodocker.DockerError as error:
-                if error.status != NOT_FOUND:
-                    raise
-                return False
+            async with asyncio.timeout(ENGINE_TIMEOUT_S):
+                return await _is_stored(docker, image)
+
+
+async def _is_stored(docker: aiodocker.Docker, image: str) -> bool:
+    try:
+        await docker.images.inspect(image)
+    except aiodocker.DockerError as error:
+        if error.status != NOT_FOUND:
+            raise
+        return False
     return True
 
 

@@ -10,7 +10,7 @@ import asyncio
 import ssl
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, fields
 from pathlib import Path
 from typing import Any
 
@@ -177,10 +177,7 @@ class GrpcPerformer(DefinedReducers):
                 return answer
             except grpc.aio.AioRpcError as error:
                 failure = failure_of(error)
-            except (asyncio.CancelledError, grpc.aio.UsageError):
-                # Its channel was closed, since what the agent had started has ended; or the agent itself gives up.
-                if _is_cancelled():
-                    raise
+            except _ChannelClosedError:
                 failure = HandlerError(Reason.PERFORMER_CRASHED, "The connection was closed meanwhile.")
             finally:
                 self._at_work -= 1
@@ -234,9 +231,7 @@ class GrpcPerformer(DefinedReducers):
                 self._knows_no_health = True
                 return None
             return problem_of(error)
-        except (asyncio.CancelledError, grpc.aio.UsageError):
-            if _is_cancelled():
-                raise
+        except _ChannelClosedError:
             return NOT_UP
         if answer.status != HealthCheckResponse.SERVING:
             states = {number: name for name, number in HealthCheckResponse.ServingStatus.items()}
@@ -256,9 +251,7 @@ class GrpcPerformer(DefinedReducers):
         except grpc.aio.AioRpcError as error:
             if error.code() is not grpc.StatusCode.UNIMPLEMENTED:
                 return problem_of(error)
-        except (asyncio.CancelledError, grpc.aio.UsageError):
-            if _is_cancelled():
-                raise
+        except _ChannelClosedError:
             return NOT_UP
         finally:
             self._starting = None
@@ -272,23 +265,14 @@ def request_of(work: Work) -> TaskRequest:
         if is_phase(work.payload):
             raise HandlerError(Reason.TASK_POSES_AS_PHASE)
         return TaskRequest(task_id=task_id(work.execution_id), payload=work.payload)
-    phase = PhasePayload(
-        definition_hash=work.definition_hash,
-        execution_id=work.execution_id,
-        phase_index=work.phase_index,
-        phase_name=work.phase_name,
-        phase_type=work.phase_type,
-        attempt=work.attempt,
-        tick=work.tick,
-        deadline=work.deadline,
-        operator=work.operator,
-        payload=work.payload,
-        results=work.results,
-        trigger_data=work.trigger_data,
-        metadata=work.metadata,
-    )
+    phase = PhasePayload(**payload_fields(work))
     which = task_id_of_phase(work.execution_id, work.phase_index, work.attempt, work.tick)
     return TaskRequest(task_id=task_id(which), payload=phase.encode())
+
+
+def payload_fields(source: Work | PhasePayload) -> dict[str, Any]:
+    """The fields of a phase's payload, which `Work` has under the same names."""
+    return {one.name: getattr(source, one.name) for one in fields(PhasePayload)}
 
 
 def _channel_to(address: str, ca_file: Path | None) -> grpc.aio.Channel:
@@ -303,22 +287,26 @@ def _channel_to(address: str, ca_file: Path | None) -> grpc.aio.Channel:
     return grpc.aio.secure_channel(address, grpc.ssl_channel_credentials(roots), options=OPTIONS)
 
 
+class _ChannelClosedError(Exception):
+    """The agent closed the channel under a call, since the performer that it had started has ended."""
+
+
 async def _call(
     channel: grpc.aio.Channel, method: str, request: Message, answer: Any, timeout_s: float
 ) -> Any:
-    """Its answer. Raises gRPC's errors, and HandlerError(PERFORMER_WRONG_ANSWER) for bytes that are none."""
-    ask: Any = channel.unary_unary(
-        method,
-        request_serializer=lambda message: message.SerializeToString(),
-        response_deserializer=answer.FromString,
-    )
-    answered = await ask(request, timeout=max(timeout_s, 0.001))
+    """Its answer. Raises AioRpcError, _ChannelClosedError, and HandlerError(PERFORMER_WRONG_ANSWER) for other bytes."""
+    try:
+        ask: Any = channel.unary_unary(
+            method,
+            request_serializer=lambda message: message.SerializeToString(),
+            response_deserializer=answer.FromString,
+        )
+        answered = await ask(request, timeout=max(timeout_s, 0.001))
+    except (asyncio.CancelledError, grpc.aio.UsageError):
+        task = asyncio.current_task()
+        if task is not None and task.cancelling():
+            raise  # the task itself is cancelled, not only this call
+        raise _ChannelClosedError from None
     if answered is None:  # gRPC logs what it can't decode, and says nothing
         raise HandlerError(Reason.PERFORMER_WRONG_ANSWER, f"It is no {answer.DESCRIPTOR.name}.")
     return answered
-
-
-def _is_cancelled() -> bool:
-    """Is this task itself being cancelled, and not only the call that it waits for?"""
-    task = asyncio.current_task()
-    return task is not None and task.cancelling() > 0

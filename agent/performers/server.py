@@ -2,14 +2,15 @@
 
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
-from typing import Any, NoReturn, cast
+from functools import partial
+from typing import Any, NoReturn, TypeAlias, cast
 
 import grpc
 import structlog
 from google.protobuf.message import Message
 from grpc_health.v1 import health, health_pb2, health_pb2_grpc
 
-from agent.performers.grpc import MAX_MESSAGE_BYTES, SERVICE
+from agent.performers.grpc import MAX_MESSAGE_BYTES, SERVICE, payload_fields
 from agent.performers.port import Performer, Work
 from agent.performers.statuses import REASON_KEY
 from agent.performers.wire.performer_pb2 import StartSyncRequest, StartSyncResponse, TaskRequest, TaskResponse
@@ -18,7 +19,7 @@ from hourglass.errors import ConfigError, HandlerError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import (
     WORD_BYTES,
-    Address,
+    ZERO_ADDRESS,
     Attempt,
     ChainTime,
     ExecutionId,
@@ -44,6 +45,7 @@ OPTIONS = (
     ("grpc.so_reuseport", 0),
 )
 
+Context: TypeAlias = "grpc.aio.ServicerContext[Any, Any]"
 log = structlog.get_logger(__name__)
 
 
@@ -57,18 +59,11 @@ async def serving(
     ConfigError(INVALID_CONFIG) if nothing can listen there.
     """
     server = grpc.aio.server(options=OPTIONS)
-    service = _Service(performer, timeout_s)
-    server.add_generic_rpc_handlers(
-        (
-            grpc.method_handlers_generic_handler(
-                SERVICE,
-                {
-                    "ExecuteTask": _method(service.execute_task, TaskRequest),
-                    "StartSync": _method(service.start_sync, StartSyncRequest),
-                },
-            ),
-        )
-    )
+    methods = {
+        "ExecuteTask": _method(partial(_execute_task, performer, timeout_s), TaskRequest),
+        "StartSync": _method(_start_sync, StartSyncRequest),
+    }
+    server.add_generic_rpc_handlers([grpc.method_handlers_generic_handler(SERVICE, methods)])
     state = health.aio.HealthServicer()
     health_pb2_grpc.add_HealthServicer_to_server(state, server)
     try:
@@ -85,31 +80,25 @@ async def serving(
         await server.stop(grace_s)
 
 
-class _Service:
-    def __init__(self, performer: Performer, timeout_s: float) -> None:
-        self._performer = performer
-        self._timeout_s = timeout_s
+async def _execute_task(
+    performer: Performer, longest_s: float, request: TaskRequest, context: Context
+) -> TaskResponse:
+    left_s = cast("float | None", context.time_remaining())
+    timeout_s = longest_s if left_s is None else min(longest_s, left_s)
+    try:
+        result = await performer.perform(work_of(request), timeout_s)
+    except UnsupportedVersionError as error:
+        await _refuse(context, grpc.StatusCode.UNIMPLEMENTED, Reason.PERFORMER_UNSUITED, f"{error}.")
+    except ValueError as error:
+        await context.abort(grpc.StatusCode.INVALID_ARGUMENT, f"{error}.")
+    except HandlerError as error:
+        log.warning(error.reason.summary, reason=error.reason.code, detail=error.detail)
+        await _refuse(context, STATUS.get(error.reason, OTHERWISE), error.reason, error.detail)
+    return TaskResponse(task_id=request.task_id, result=result)
 
-    async def execute_task(
-        self, request: TaskRequest, context: "grpc.aio.ServicerContext[Any, Any]"
-    ) -> TaskResponse:
-        left_s = cast("float | None", context.time_remaining())
-        timeout_s = self._timeout_s if left_s is None else min(self._timeout_s, left_s)
-        try:
-            result = await self._performer.perform(work_of(request), timeout_s)
-        except UnsupportedVersionError as error:
-            await _refuse(context, grpc.StatusCode.UNIMPLEMENTED, Reason.PERFORMER_UNSUITED, f"{error}.")
-        except ValueError as error:
-            await context.abort(grpc.StatusCode.INVALID_ARGUMENT, f"{error}.")
-        except HandlerError as error:
-            log.warning(error.reason.summary, reason=error.reason.code, detail=error.detail)
-            await _refuse(context, STATUS.get(error.reason, OTHERWISE), error.reason, error.detail)
-        return TaskResponse(task_id=request.task_id, result=result)
 
-    async def start_sync(
-        self, request: StartSyncRequest, context: "grpc.aio.ServicerContext[Any, Any]"
-    ) -> StartSyncResponse:
-        return StartSyncResponse()
+async def _start_sync(request: StartSyncRequest, context: Context) -> StartSyncResponse:
+    return StartSyncResponse()
 
 
 def work_of(request: TaskRequest) -> Work:
@@ -125,7 +114,7 @@ def work_of(request: TaskRequest) -> Work:
     if task_id(digest) != which.lower() or len(digest) != WORD_BYTES:
         raise ValueError("the task id is not 0x and the hexadecimal digits of 32 bytes")
     if is_phase(payload):
-        return _phase_of(PhasePayload.decode(payload))
+        return Work(**payload_fields(PhasePayload.decode(payload)))
     return Work(
         definition_hash=bytes(WORD_BYTES),
         execution_id=ExecutionId(digest),
@@ -138,33 +127,13 @@ def work_of(request: TaskRequest) -> Work:
         payload=payload,
         results=(),
         trigger_data=None,
-        operator=Address(bytes(20)),
+        operator=ZERO_ADDRESS,
         deadline=ChainTime(0),
         kind=ContractKind.TASK,
     )
 
 
-def _phase_of(phase: PhasePayload) -> Work:
-    return Work(
-        definition_hash=phase.definition_hash,
-        execution_id=phase.execution_id,
-        phase_index=phase.phase_index,
-        phase_name=phase.phase_name,
-        phase_type=phase.phase_type,
-        metadata=phase.metadata,
-        attempt=phase.attempt,
-        tick=phase.tick,
-        payload=phase.payload,
-        results=phase.results,
-        trigger_data=phase.trigger_data,
-        operator=phase.operator,
-        deadline=phase.deadline,
-    )
-
-
-async def _refuse(
-    context: "grpc.aio.ServicerContext[Any, Any]", code: grpc.StatusCode, reason: Reason, detail: str
-) -> NoReturn:
+async def _refuse(context: Context, code: grpc.StatusCode, reason: Reason, detail: str) -> NoReturn:
     context.set_trailing_metadata(((REASON_KEY, reason.code),))
     await context.abort(code, f"{reason.summary} {detail}".strip())
 
