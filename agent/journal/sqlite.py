@@ -23,7 +23,7 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import TypeVar
+from typing import Any, TypeVar
 
 from agent.journal.port import KEPT_TICKS, JournalEntry, PastAttempt
 from agent.journal.pruning import DAYS, LATEST_TICK, PAST, Change, forgotten, without_old_ticks
@@ -199,12 +199,11 @@ class Journal:
     def check_owner(self, operator: Address) -> None:
         """Raises SignerError(JOURNAL_UNAVAILABLE) if another operator has signed here: of this one's signatures it
         knows nothing, and would vouch for them all the same."""
-        with self._turn, _unavailable_if(self.path, sqlite3.Error):
-            row = self._connection.execute(
-                "SELECT operator FROM attestations WHERE operator != ? "
-                "UNION ALL SELECT operator FROM observations WHERE operator != ? LIMIT 1",
-                (bytes(operator), bytes(operator)),
-            ).fetchone()
+        row = self._first_row(
+            "SELECT operator FROM attestations WHERE operator != ? "
+            "UNION ALL SELECT operator FROM observations WHERE operator != ? LIMIT 1",
+            (bytes(operator), bytes(operator)),
+        )
         if row is not None:
             detail = f"{self.path} has signatures of {Address(_blob(row[0]))}: it is not {operator}'s."
             raise SignerError(Reason.JOURNAL_UNAVAILABLE, detail)
@@ -249,24 +248,18 @@ class Journal:
         if not self._may_have_forgotten:
             return False
         attempt: PastAttempt = (slot.execution_id, slot.phase_index, slot.attempt)
-        with self._turn, _unavailable_if(self.path, sqlite3.Error):
-            row = self._connection.execute(
-                "SELECT 1 FROM past WHERE (execution_id, phase_index, attempt) = (?, ?, ?)", attempt
-            ).fetchone()
-        return row is not None
+        found = "SELECT 1 FROM past WHERE (execution_id, phase_index, attempt) = (?, ?, ?)"
+        return self._first_row(found, attempt) is not None
 
     def _latest_tick(self, slot: ObservationSlot | Slot) -> int:
-        attempt = _key(slot.observation_slot if isinstance(slot, Slot) else slot)[:-1]
-        with self._turn, _unavailable_if(self.path, sqlite3.Error):
-            (latest,) = self._connection.execute(LATEST_TICK, attempt * 2).fetchone()
+        (latest,) = self._first_row(LATEST_TICK, _key(slot)[:-1] * 2)
         return int(latest)
 
     def size(self) -> tuple[int, int]:
         """How many attestations and observations it holds. In a year that may be millions."""
-        with self._turn, _unavailable_if(self.path, sqlite3.Error):
-            counted = "SELECT (SELECT count(*) FROM attestations), (SELECT count(*) FROM observations)"
-            attested, observed = self._connection.execute(counted).fetchone()
-            return attested, observed
+        counted = "SELECT (SELECT count(*) FROM attestations), (SELECT count(*) FROM observations)"
+        attested, observed = self._first_row(counted)
+        return attested, observed
 
     def everything(self) -> tuple[Iterator[JournalEntry], Iterator[Observation], Iterator[PastAttempt]]:
         """All attestations and all observations, in the order in which they were made, and the attempts of which it has
@@ -307,7 +300,7 @@ class Journal:
                 if found is None:
                     new.append(one.wanted)
         if new:
-            keys = [_key(one.attestation.slot.observation_slot) for one in new]
+            keys = [_key(one.attestation.slot) for one in new]
             self._write(
                 (f"INSERT INTO {ATTESTED}", self._attested(new)), without_old_ticks("attestations", keys)
             )
@@ -356,6 +349,10 @@ class Journal:
             )
 
     # ── How ───────────────────────────────────────────────────────────────────────────────────────────
+
+    def _first_row(self, query: str, values: tuple[object, ...] = ()) -> Any:
+        with self._turn, _unavailable_if(self.path, sqlite3.Error):
+            return self._connection.execute(query, values).fetchone()
 
     def _attested(self, entries: Iterable[JournalEntry]) -> Iterator[tuple[object, ...]]:
         """Rows to insert. Their slots are known before they are: a thread that looks meanwhile looks in vain."""
@@ -446,7 +443,7 @@ class Journal:
             return None
         row = self._connection.execute(
             f"SELECT * FROM attestations WHERE ({SLOT_COLUMNS}, round) = (?, ?, ?, ?, ?, ?, ?)",
-            (*_key(slot.observation_slot), slot.round),
+            (*_key(slot), slot.round),
         ).fetchone()
         return None if row is None else _entry(slot.observation_slot, row)
 
@@ -487,13 +484,10 @@ def _lock(connection: sqlite3.Connection) -> None:
 def _prepare(connection: sqlite3.Connection) -> int:
     """Create the schema or check it; the number of commits so far."""
     (version,) = connection.execute("PRAGMA user_version").fetchone()
-    if version == 0:
-        if connection.execute("SELECT 1 FROM sqlite_master").fetchone() is not None:
-            raise ValueError("it is another program's database, not a journal")
-        tables = strict_if_known(SCHEMA + TIMES)
-        connection.executescript(f"BEGIN; {tables} PRAGMA user_version = {SCHEMA_VERSION}; COMMIT;")
-    elif version == 1:
-        tables = strict_if_known(TIMES)
+    if version == 0 and connection.execute("SELECT 1 FROM sqlite_master").fetchone() is not None:
+        raise ValueError("it is another program's database, not a journal")
+    if version in (0, 1):
+        tables = strict_if_known(SCHEMA + TIMES if version == 0 else TIMES)
         connection.executescript(f"BEGIN; {tables} PRAGMA user_version = {SCHEMA_VERSION}; COMMIT;")
     elif version != SCHEMA_VERSION:
         raise ValueError(f"it has schema {version}, this release reads {SCHEMA_VERSION}")
@@ -506,7 +500,7 @@ def _prepare(connection: sqlite3.Connection) -> int:
     return int(generation)
 
 
-def _key(slot: ObservationSlot) -> tuple[object, ...]:
+def _key(slot: ObservationSlot | Slot) -> tuple[object, ...]:
     # Chain ids may exceed SQLite's integers.
     return (
         str(slot.chain_id),
@@ -520,7 +514,7 @@ def _key(slot: ObservationSlot) -> tuple[object, ...]:
 
 def _attested_row(digest: Digest, attestation: Attestation) -> tuple[object, ...]:
     return (
-        *_key(attestation.slot.observation_slot),
+        *_key(attestation.slot),
         attestation.slot.round,
         digest,
         bytes(attestation.operator_set.avs),

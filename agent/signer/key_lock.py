@@ -8,7 +8,7 @@ the journal's watermark helps against what was forgotten, and nothing against tw
 import fcntl
 import os
 import tempfile
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from hashlib import sha256
 from pathlib import Path
@@ -37,9 +37,12 @@ def lock_keys(keys: OperatorKeys, folder: Path | None = None) -> Iterator[None]:
     if not _folder(folder).is_dir():
         raise ConfigError(Reason.INVALID_CONFIG, f"key_locks: the folder {folder} does not exist.")
     with ExitStack() as held:
-        for name, public in _each_once(names.items()):
-            path = _lock_of(public, folder)
-            held.callback(_release, path, _locked(path, name))
+        locked: set[bytes] = set()
+        for name, public in names.items():
+            if public not in locked:  # one key may serve several sets, and a process can't wait for itself
+                locked.add(public)
+                path = _lock_of(public, folder)
+                held.callback(_release, path, _locked(path, name))
         yield
 
 
@@ -59,15 +62,6 @@ def _folder(named: Path | None) -> Path:
 
 def _lock_of(public: bytes, folder: Path | None) -> Path:
     return _folder(folder) / f"hourglass-key-{sha256(public).hexdigest()[:32]}.lock"
-
-
-def _each_once(names: Iterable[tuple[str, bytes]]) -> Iterator[tuple[str, bytes]]:
-    """One key may serve several sets; a process can't wait for itself."""
-    seen: set[bytes] = set()
-    for name, public in names:
-        if public not in seen:
-            seen.add(public)
-            yield name, public
 
 
 def _locked(path: Path, name: str) -> int:
