@@ -12,10 +12,11 @@ from pathlib import Path
 import grpc
 from google.protobuf.message import DecodeError as ProtobufError
 
-from hourglass.bls.curve import G1_BYTES, G1_GENERATOR, G2_GENERATOR, Backend, G1Point, G2Point, compressed
+from hourglass.bls.curve import G1_BYTES, Backend, G1Point, G2Point, compressed
 from hourglass.bls.signatures import PublicKey, verify
 from hourglass.cerberus.config import CerberusConfig
 from hourglass.cerberus.wire.signer_pb2 import SignGenericRequest, SignGenericResponse
+from hourglass.certificate.certificates import is_one_key
 from hourglass.errors import ConfigError, PointError, SignerError
 from hourglass.keccak import keccak
 from hourglass.reasons import Reason
@@ -116,17 +117,11 @@ class CerberusSigner:
         return "".join(letter if letter.isprintable() else " " for letter in text[:SHOWN_CHARACTERS])
 
 
-@contextmanager
-def _channel(config: CerberusConfig) -> Iterator[grpc.Channel]:
+def _channel(config: CerberusConfig) -> grpc.Channel:
     if config.plaintext:
-        channel = grpc.insecure_channel(config.address, OPTIONS)
-    else:
-        roots = read_sealed(config.ca_file) if config.ca_file is not None else None
-        channel = grpc.secure_channel(config.address, grpc.ssl_channel_credentials(roots), OPTIONS)
-    try:
-        yield channel
-    finally:
-        channel.close()
+        return grpc.insecure_channel(config.address, OPTIONS)
+    roots = read_sealed(config.ca_file) if config.ca_file is not None else None
+    return grpc.secure_channel(config.address, grpc.ssl_channel_credentials(roots), OPTIONS)
 
 
 def _secret(path: Path | None) -> str:
@@ -141,7 +136,7 @@ def _public_key(text: str, backend: Backend) -> PublicKey:
         raise ConfigError(
             Reason.KEY_UNUSABLE, f"The configured public key is invalid. {error.detail}"
         ) from error
-    if not backend.pairing_is_one([(key.g1, G2_GENERATOR), (-G1_GENERATOR, key.g2)]):
+    if not is_one_key(key.g1, key.g2, backend):
         raise ConfigError(
             Reason.KEY_UNUSABLE, "The configured public key combines halves of two different keys."
         )

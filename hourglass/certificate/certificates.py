@@ -158,7 +158,7 @@ def verify_certificate(
         return signed
     if not (
         verify(certificate.apk, digest, certificate.signature, backend)
-        and _same_key(signer_key, certificate.apk, backend)
+        and is_one_key(signer_key, certificate.apk, backend)
     ):
         raise _rejected("VerificationFailed")
     return signed
@@ -202,7 +202,7 @@ def _check_points(certificate: Certificate, backend: Backend) -> None:
             raise _rejected("VerificationFailed") from error
 
 
-def _same_key(g1: G1Point, g2: G2Point, backend: Backend) -> bool:
+def is_one_key(g1: G1Point, g2: G2Point, backend: Backend) -> bool:
     """e(g1, G2) = e(G1, g2): one secret behind both. The contract folds this into its gamma check."""
     return backend.pairing_is_one([(g1, G2_GENERATOR), (-G1_GENERATOR, g2)])
 

@@ -15,7 +15,7 @@ from typing import assert_never
 from hourglass.bls.curve import Backend, G1Point
 from hourglass.bls.signatures import find_invalid, verify, verify_all
 from hourglass.certificate.certificates import Certificate, certify, verify_certificate
-from hourglass.certificate.ecdsa import SIGNATURE_BYTES, recover_signer
+from hourglass.certificate.ecdsa import SIGNATURE_BYTES, recover_signer, recover_signers
 from hourglass.certificate.ecdsa_table import (
     EcdsaCertificate,
     EcdsaOperatorTable,
@@ -174,9 +174,7 @@ def signers_of(certificate: AnyCertificate, table: AnyTable) -> frozenset[Addres
             absent = certificate.absent
             return frozenset(one.address for index, one in enumerate(table.operators) if index not in absent)
         case EcdsaOperatorTable(), EcdsaCertificate():
-            digest, joined = table.digest(certificate.message_hash), certificate.signatures
-            blocks = [joined[at : at + SIGNATURE_BYTES] for at in range(0, len(joined), SIGNATURE_BYTES)]
-            keys = {recover_signer(digest, one) for one in blocks}
+            keys = set(recover_signers(table.digest(certificate.message_hash), certificate.signatures))
             return frozenset(one.address for one in table.operators if one.key in keys)
         case _:
             raise TypeError(f"a {type(certificate).__name__} is for another curve than {table.curve.name}")

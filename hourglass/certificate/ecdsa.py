@@ -4,6 +4,7 @@ libsecp256k1 computes them where `coincurve` has a wheel, which is missing for P
 same in pure Python, in milliseconds instead of microseconds. An installed `coincurve` is used on any Python.
 """
 
+from collections.abc import Iterator
 from functools import lru_cache
 from typing import Protocol
 
@@ -80,6 +81,12 @@ def recover_signer(digest: Digest, signature: bytes) -> Address | None:
     recoverable = signature[:-1] + bytes([signature[-1] - V_OFFSET])
     key = recovered_key(recoverable, digest)
     return None if key is None else _address(key)
+
+
+def recover_signers(digest: Digest, signatures: bytes) -> Iterator[Address | None]:
+    """`recover_signer` of each of these concatenated signatures."""
+    for start in range(0, len(signatures), SIGNATURE_BYTES):
+        yield recover_signer(digest, signatures[start : start + SIGNATURE_BYTES])
 
 
 def address_of(secret: bytes) -> Address:

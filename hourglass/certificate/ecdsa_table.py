@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from functools import cached_property
 
 from hourglass.certificate.digests import ecdsa_certificate_digest
-from hourglass.certificate.ecdsa import SIGNATURE_BYTES, recover_signer
+from hourglass.certificate.ecdsa import SIGNATURE_BYTES, recover_signers
 from hourglass.certificate.operator_table import CurveType, Membership
 from hourglass.errors import RefusedError
 from hourglass.reasons import Reason
@@ -94,11 +94,8 @@ class EcdsaCertificate:
 
     def encode(self) -> bytes:
         """abi.encode(certificate)."""
-        return bytes(
-            abi_encode(
-                [ECDSA_CERTIFICATE_ABI], [(self.reference_timestamp, self.message_hash, self.signatures)]
-            )
-        )
+        fields = self.reference_timestamp, self.message_hash, self.signatures
+        return abi_encode([ECDSA_CERTIFICATE_ABI], [fields])
 
     @classmethod
     def decode(cls, data: bytes) -> "EcdsaCertificate":
@@ -134,10 +131,8 @@ def verify_ecdsa_certificate(
     signatures = certificate.signatures
     if not signatures or len(signatures) % SIGNATURE_BYTES:
         raise _rejected("InvalidSignatureLength")
-    digest = table.digest(certificate.message_hash)
     keys: list[Address] = []
-    for start in range(0, len(signatures), SIGNATURE_BYTES):
-        key = recover_signer(digest, signatures[start : start + SIGNATURE_BYTES])
+    for key in recover_signers(table.digest(certificate.message_hash), signatures):
         if key is None:
             raise _rejected("InvalidSignature")
         if keys and key <= keys[-1]:

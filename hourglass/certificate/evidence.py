@@ -9,8 +9,9 @@ the chain's verifier holds. For ECDSA, the verifier answers that.
 from dataclasses import dataclass
 from typing import assert_never
 
-from hourglass.bls.curve import G1_GENERATOR, G2_GENERATOR, Backend, G1Point, G2Point
+from hourglass.bls.curve import Backend, G1Point, G2Point
 from hourglass.bls.signatures import verify
+from hourglass.certificate.certificates import is_one_key
 from hourglass.certificate.certification import AnyTable
 from hourglass.certificate.digests import certificate_digest, ecdsa_certificate_digest, message_hash
 from hourglass.certificate.ecdsa import recover_signer
@@ -167,8 +168,7 @@ def _signed(g1: G1Point, g2: G2Point, digest: bytes, signature: bytes, backend: 
         g2.check(backend)
     except PointError:
         return False
-    one_key = backend.pairing_is_one([(g1, G2_GENERATOR), (-G1_GENERATOR, g2)])
-    return one_key and verify(g2, digest, point, backend)
+    return is_one_key(g1, g2, backend) and verify(g2, digest, point, backend)
 
 
 def _void(detail: str) -> RefusedError:

@@ -4,13 +4,13 @@ It contains every field of the digests, as hexadecimal with 0x, or as a decimal 
 for JSON readers. Readers refuse versions that they do not know.
 """
 
+import json
 from typing import Annotated, Literal
 
-from pydantic import BeforeValidator, Field, PlainSerializer, ValidationError
+from pydantic import BeforeValidator, Field, ValidationError
 
 from hourglass.bls.curve import G1_BYTES, G2_BYTES, G1Point, G2Point
 from hourglass.certificate.evidence import Bn254Key, EcdsaKey, Equivocation, Key, KeyMembership, Statement
-from hourglass.certificate.operator_table import CurveType
 from hourglass.certificate.slots import MAX_TASK_BYTES, ContractKind, Slot
 from hourglass.errors import DecodeError
 from hourglass.reasons import Reason
@@ -47,24 +47,11 @@ def _to_hex(value: bytes) -> str:
     return "0x" + value.hex()
 
 
-Word = Annotated[
-    bytes,
-    BeforeValidator(_from_hex),
-    PlainSerializer(_to_hex),
-    Field(min_length=WORD_BYTES, max_length=WORD_BYTES),
-]
-AddressField = Annotated[
-    bytes,
-    BeforeValidator(_from_hex),
-    PlainSerializer(lambda raw: str(Address(raw))),
-    Field(min_length=ADDRESS_BYTES, max_length=ADDRESS_BYTES),
-]
-Bytes = Annotated[
-    bytes, BeforeValidator(_from_hex), PlainSerializer(_to_hex), Field(max_length=MAX_TASK_BYTES)
-]
-BigInteger = Annotated[
-    int, BeforeValidator(lambda text: int(str(text))), PlainSerializer(str), Field(ge=0, lt=2**256)
-]
+Hex = Annotated[bytes, BeforeValidator(_from_hex)]
+Word = Annotated[Hex, Field(min_length=WORD_BYTES, max_length=WORD_BYTES)]
+AddressField = Annotated[Hex, Field(min_length=ADDRESS_BYTES, max_length=ADDRESS_BYTES)]
+Bytes = Annotated[Hex, Field(max_length=MAX_TASK_BYTES)]
+BigInteger = Annotated[int, BeforeValidator(lambda text: int(str(text))), Field(ge=0, lt=2**256)]
 
 
 class MembershipPart(StrictModel):
@@ -132,26 +119,26 @@ class EvidenceFile(StrictModel):
 def encode_evidence(evidence: Equivocation) -> bytes:
     """The evidence as a file; equal evidence gives equal bytes."""
     slot = evidence.slot
-    page = EvidenceFile.model_construct(
-        operator=bytes(evidence.operator),
-        operator_set=OperatorSetPart.model_construct(
-            avs=bytes(evidence.operator_set.avs), number=evidence.operator_set.number
-        ),
-        slot=SlotPart.model_construct(
-            kind=slot.kind,
-            chain_id=slot.chain_id,
-            contract=bytes(slot.state_machine),
-            execution=slot.execution_id,
-            phase=slot.phase_index,
-            attempt=slot.attempt,
-            tick=slot.tick,
-            round=slot.round,
-        ),
-        key=_key_part(evidence.key),
-        first=_statement_part(evidence.first),
-        second=_statement_part(evidence.second),
-    )
-    return page.model_dump_json(indent=2, exclude_none=True).encode("utf-8") + b"\n"
+    page = {
+        "version": 1,
+        "proves": "equivocation",
+        "operator": str(evidence.operator),
+        "operator_set": {"avs": str(evidence.operator_set.avs), "number": evidence.operator_set.number},
+        "slot": {
+            "kind": slot.kind.value,
+            "chain_id": str(slot.chain_id),
+            "contract": str(slot.state_machine),
+            "execution": _to_hex(slot.execution_id),
+            "phase": slot.phase_index,
+            "attempt": slot.attempt,
+            "tick": slot.tick,
+            "round": slot.round,
+        },
+        "key": _key_part(evidence.key),
+        "first": _statement_part(evidence.first),
+        "second": _statement_part(evidence.second),
+    }
+    return json.dumps(page, indent=2).encode("ascii") + b"\n"
 
 
 def decode_evidence(data: bytes) -> Equivocation:
@@ -174,29 +161,29 @@ def decode_evidence(data: bytes) -> Equivocation:
 # ── How ───────────────────────────────────────────────────────────────────────────────────────────────
 
 
-def _key_part(key: Key) -> KeyPart:
+def _key_part(key: Key) -> dict[str, str]:
     match key:
         case Bn254Key(g1, g2):
-            return KeyPart.model_construct(curve=CurveType.BN254.name, g1=g1.to_bytes(), g2=g2.to_bytes())
+            return {"curve": "BN254", "g1": _to_hex(g1.to_bytes()), "g2": _to_hex(g2.to_bytes())}
         case EcdsaKey(address, domain):
-            return KeyPart.model_construct(
-                curve=CurveType.ECDSA.name, address=bytes(address), domain_separator=domain
-            )
+            return {"curve": "ECDSA", "address": str(address), "domain_separator": _to_hex(domain)}
 
 
-def _statement_part(statement: Statement) -> StatementPart:
-    kept = statement.membership
-    return StatementPart.model_construct(
-        inputs_hash=statement.inputs_hash,
-        reference_timestamp=statement.reference_timestamp,
-        result=statement.result,
-        signature=statement.signature,
-        membership=None
-        if kept is None
-        else MembershipPart.model_construct(
-            index=kept.index, weights=tuple(kept.weights), proof=kept.proof, root=kept.root
-        ),
-    )
+def _statement_part(statement: Statement) -> dict[str, object]:
+    part: dict[str, object] = {
+        "inputs_hash": _to_hex(statement.inputs_hash),
+        "reference_timestamp": statement.reference_timestamp,
+        "result": _to_hex(statement.result),
+        "signature": _to_hex(statement.signature),
+    }
+    if (row := statement.membership) is not None:
+        part["membership"] = {
+            "index": row.index,
+            "weights": [str(weight) for weight in row.weights],
+            "proof": _to_hex(row.proof),
+            "root": _to_hex(row.root),
+        }
+    return part
 
 
 def _evidence(page: EvidenceFile) -> Equivocation:
@@ -221,7 +208,7 @@ def _evidence(page: EvidenceFile) -> Equivocation:
 
 
 def _key(part: KeyPart) -> Key:
-    if part.curve == CurveType.ECDSA.name:
+    if part.curve == "ECDSA":
         if part.address is None or part.domain_separator is None:
             raise ValueError("an ECDSA key needs an address and a domain_separator")
         return EcdsaKey(Address(part.address), part.domain_separator)

@@ -5,12 +5,10 @@ from dataclasses import dataclass
 from hourglass.bls.signatures import BlsSigner
 from hourglass.certificate.digests import ecdsa_key_registration_digest, key_registration_digest
 from hourglass.certificate.ecdsa import EcdsaSigner
-from hourglass.keccak import keccak
-from hourglass.workflow.abi import encode as abi_encode
+from hourglass.workflow.abi_signatures import function
 from hourglass.workflow.identifiers import Address, ChainId, Digest, OperatorSetId
 
 REGISTER_KEY = "registerKey(address,(address,uint32),bytes,bytes)"
-SELECTOR_BYTES = 4
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,10 +27,8 @@ class KeyRegistration:
     @property
     def calldata(self) -> bytes:
         """The call, for the operator's own account to send."""
-        types = ["address", "(address,uint32)", "bytes", "bytes"]
-        which = (str(self.operator_set.avs), self.operator_set.number)
-        arguments = abi_encode(types, [str(self.operator), which, self.key_data, self.proof])
-        return bytes(keccak(REGISTER_KEY.encode("ascii"))[:SELECTOR_BYTES]) + arguments
+        arguments = self.operator, self.operator_set, self.key_data, self.proof
+        return function(REGISTER_KEY).calldata(arguments)
 
 
 def bn254_registration(

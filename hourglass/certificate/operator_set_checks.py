@@ -5,7 +5,7 @@ Errors have the name of the custom error with which the contract would refuse th
 """
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from hourglass.certificate.certification import AnyTable
 from hourglass.certificate.operator_table import CurveType
@@ -102,7 +102,7 @@ def check_operator_sets(
     found: list[Finding] = []
     for number, (phase, state, span) in enumerate(zip(definition.phases, states, spans, strict=True)):
         index = PhaseIndex(number)
-        for severity, rule, text in (
+        own = (
             *_table(state),
             *_stake(phase, state),
             *_freshness(phase, state, now, index in first, span.ends_s),
@@ -112,100 +112,93 @@ def check_operator_sets(
             *_waits_too_long(phase, now, span.ends_s),
             *_series_too_large(phase, state),
             *_certificate_too_large(phase, state),
-        ):
-            found.append(Finding(severity, rule, text, index))
+        )
+        found += [replace(one, phase=index) for one in own]
     return tuple(found)
 
 
-Said = tuple[Severity, str, str]
-
-
-def _table(state: OperatorSetState) -> Iterator[Said]:
+def _table(state: OperatorSetState) -> Iterator[Finding]:
     if state.reference_timestamp is None:
-        yield (
+        yield Finding(
             Severity.ERROR,
             "TableMissing",
             f"Operator set {state.operator_set} has no stake table on this chain, so nobody could work the phase.",
         )
     if state.is_disabled:
-        yield (
+        yield Finding(
             Severity.ERROR,
             "RootDisabled",
             "EigenLayer has disabled its newest table, so no result could be certified. Wait for the next one.",
         )
 
 
-def _stake(phase: PhaseDefinition, state: OperatorSetState) -> Iterator[Said]:
+def _stake(phase: PhaseDefinition, state: OperatorSetState) -> Iterator[Finding]:
     if state.reference_timestamp is None:
         return
     total = state.total_weights[0] if state.total_weights else 0
     if total == 0 or total < phase.required_stake:
         wanted = f"{phase.required_stake:,} is required" if phase.required_stake else "there must be some"
-        yield Severity.ERROR, "RequiredStakeNotMet", f"Its operator set holds {total:,} stake; {wanted}."
+        yield Finding(
+            Severity.ERROR, "RequiredStakeNotMet", f"Its operator set holds {total:,} stake; {wanted}."
+        )
     else:
         required = f" of {phase.required_stake:,} required" if phase.required_stake else ""
-        yield Severity.FINE, "stake", f"Operator set {state.operator_set} holds {total:,} stake{required}."
+        yield Finding(
+            Severity.FINE, "stake", f"Operator set {state.operator_set} holds {total:,} stake{required}."
+        )
 
 
 def _freshness(
     phase: PhaseDefinition, state: OperatorSetState, now: ChainTime, starts_at_once: bool, ends_s: int
-) -> Iterator[Said]:
+) -> Iterator[Finding]:
     limit_s, fresh_until = state.max_staleness_s, state.fresh_until
     if limit_s and phase.timeout_s > limit_s:
-        yield (
+        yield Finding(
             Severity.ERROR,
             "TimeoutExceedsStaleness",
             f"Its timeout is {phase.timeout_s} s, and tables of its operator set last {limit_s} s.",
         )
     elif fresh_until is not None and fresh_until > MAX_CLOCK:
-        yield (
+        yield Finding(
             Severity.ERROR,
             "staleness_overflows",
-            (
-                f"Tables of its operator set last {limit_s} s, more than EigenLayer's verifier can count. It refuses "
-                "every result. The set's owner can set 0, which means forever."
-            ),
+            f"Tables of its operator set last {limit_s} s, more than EigenLayer's verifier can count. It refuses "
+            "every result. The set's owner can set 0, which means forever.",
         )
     elif fresh_until is None:
         if state.reference_timestamp is not None:
-            yield Severity.FINE, "freshness", "Its table never goes stale."
+            yield Finding(Severity.FINE, "freshness", "Its table never goes stale.")
     elif starts_at_once and now + phase.timeout_s > fresh_until:
-        yield (
+        yield Finding(
             Severity.ERROR,
             "TableStale",
-            (
-                f"It would start at once and may take {phase.timeout_s} s, but its table goes stale in "
-                f"{max(0, fresh_until - now)} s. An execution can start once there is a newer table."
-            ),
+            f"It would start at once and may take {phase.timeout_s} s, but its table goes stale in "
+            f"{max(0, fresh_until - now)} s. An execution can start once there is a newer table.",
         )
     elif now + ends_s > fresh_until:
-        yield (
+        yield Finding(
             Severity.WARNING,
             "table_ages",
-            (
-                f"It may end {ends_s} s after an execution's start, but its table goes stale in "
-                f"{max(0, fresh_until - now)} s. Without a newer table by then, it could not start or retry."
-            ),
+            f"It may end {ends_s} s after an execution's start, but its table goes stale in "
+            f"{max(0, fresh_until - now)} s. Without a newer table by then, it could not start or retry.",
         )
     else:
-        yield Severity.FINE, "freshness", f"Its table stays fresh for {fresh_until - now} s."
+        yield Finding(Severity.FINE, "freshness", f"Its table stays fresh for {fresh_until - now} s.")
 
 
-def _renewal(phase: PhaseDefinition, state: OperatorSetState) -> Iterator[Said]:
+def _renewal(phase: PhaseDefinition, state: OperatorSetState) -> Iterator[Finding]:
     """A phase needs a table that stays fresh until its deadline, also in the last hours before the next one."""
     lasts_s, every_s = state.max_staleness_s, state.renewed_every_s
     left_s = lasts_s - phase.timeout_s
     if not lasts_s or not every_s or not 0 <= left_s < every_s:
         return
     when = f"in the last {_hours(every_s - left_s)} before each new table" if left_s else "at all"
-    yield (
+    yield Finding(
         Severity.WARNING if left_s else Severity.ERROR,
         "table_too_short",
-        (
-            f"It can't start {when}: it may take {_hours(phase.timeout_s)}, tables of its operator set last "
-            f"{_hours(lasts_s)}, and EigenLayer publishes new ones every {_hours(every_s)}. Allow several shorter "
-            f"`attempts`, or have the set's owner let tables last {_hours(every_s + phase.timeout_s)}."
-        ),
+        f"It can't start {when}: it may take {_hours(phase.timeout_s)}, tables of its operator set last "
+        f"{_hours(lasts_s)}, and EigenLayer publishes new ones every {_hours(every_s)}. Allow several shorter "
+        f"`attempts`, or have the set's owner let tables last {_hours(every_s + phase.timeout_s)}.",
     )
 
 
@@ -213,31 +206,29 @@ def _hours(seconds: int) -> str:
     return f"{seconds / 3_600:.4g} h"
 
 
-def _keys_end(state: OperatorSetState, now: ChainTime) -> Iterator[Said]:
+def _keys_end(state: OperatorSetState, now: ChainTime) -> Iterator[Finding]:
     if state.keys_end is None:
         return
     if now > state.keys_end:
-        yield (
+        yield Finding(
             Severity.ERROR,
             "Bn254Ended",
             "Its operators sign with BN254 keys, which the state machine no longer accepts.",
         )
     else:
-        yield (
+        yield Finding(
             Severity.WARNING,
             "bn254_ends",
-            (
-                f"Its operators sign with BN254 keys, which the state machine accepts for another "
-                f"{state.keys_end - now} s. Use an operator set with ECDSA keys."
-            ),
+            f"Its operators sign with BN254 keys, which the state machine accepts for another "
+            f"{state.keys_end - now} s. Use an operator set with ECDSA keys.",
         )
 
 
-def _operators(phase: PhaseDefinition, state: OperatorSetState) -> Iterator[Said]:
+def _operators(phase: PhaseDefinition, state: OperatorSetState) -> Iterator[Finding]:
     if state.reference_timestamp is None or not state.total_weights or not state.total_weights[0]:
         return
     if state.table is None:
-        yield (
+        yield Finding(
             Severity.WARNING,
             "operators_unknown",
             "The verifier does not reveal the table's members, so the number of operators needed is unknown.",
@@ -246,74 +237,66 @@ def _operators(phase: PhaseDefinition, state: OperatorSetState) -> Iterator[Said
     weights = [operator.weights for operator in state.table.operators]
     least = least_operators(weights, phase.consensus_threshold)
     at_least = "at least " if len(weights[0]) > 1 else ""
-    yield (
+    yield Finding(
         Severity.FINE,
         "operators",
         f"{at_least}{least} of {len(weights)} operators can decide.".capitalize(),
     )
     if least == 1 and len(weights) > 1 and phase.consensus_threshold:
-        yield Severity.WARNING, "one_decides", "One operator's stake alone meets the threshold."
+        yield Finding(Severity.WARNING, "one_decides", "One operator's stake alone meets the threshold.")
     if len(needed := indispensable(weights, phase.consensus_threshold)):
         who = ", ".join(str(state.table.operators[index].address) for index in needed)
-        yield (
+        yield Finding(
             Severity.WARNING,
             "one_can_stop_it",
             f"The threshold can't be met without {'any of ' if len(needed) > 1 else ''}{who}.",
         )
 
 
-def _waits_too_long(phase: PhaseDefinition, now: ChainTime, ends_s: int) -> Iterator[Said]:
+def _waits_too_long(phase: PhaseDefinition, now: ChainTime, ends_s: int) -> Iterator[Finding]:
     """Warn if the condition's time is later than the phase's last possible deadline."""
     if not phase.trigger_condition:
         return
     match decode(phase.trigger_condition, phase.dependencies):
         case TimeThreshold(timestamp) if timestamp > now + ends_s:
-            yield (
+            yield Finding(
                 Severity.WARNING,
                 "never_in_time",
-                (
-                    f"Its condition holds in {timestamp - now} s at the earliest, but in an execution that starts now "
-                    f"the phase ends in {ends_s} s at the latest."
-                ),
+                f"Its condition holds in {timestamp - now} s at the earliest, but in an execution that starts now "
+                f"the phase ends in {ends_s} s at the latest.",
             )
 
 
-def _series_too_large(phase: PhaseDefinition, state: OperatorSetState) -> Iterator[Said]:
+def _series_too_large(phase: PhaseDefinition, state: OperatorSetState) -> Iterator[Finding]:
     if not PLANS[phase.phase_type].ticks or state.table is None:
         return
     schedule, operators = tick_schedule_of(phase.metadata, 0, phase.timeout_s), len(state.table.operators)
     ticks = 1 if schedule.keeps_latest else schedule.ticks
     if state.table.curve is CurveType.ECDSA and ticks * operators > MAX_SERIES_SIGNATURES:
-        yield (
+        yield Finding(
             Severity.WARNING,
             "series_too_large",
-            (
-                f"{operators} operators sign {ticks} ticks with ECDSA keys, but a series can have at most "
-                f"{MAX_SERIES_SIGNATURES:,} signatures. Use fewer ticks, or BLS keys."
-            ),
+            f"{operators} operators sign {ticks} ticks with ECDSA keys, but a series can have at most "
+            f"{MAX_SERIES_SIGNATURES:,} signatures. Use fewer ticks, or BLS keys.",
         )
 
 
-def _certificate_too_large(phase: PhaseDefinition, state: OperatorSetState) -> Iterator[Said]:
+def _certificate_too_large(phase: PhaseDefinition, state: OperatorSetState) -> Iterator[Finding]:
     if state.table is None or not state.total_weights[0]:
         return
     weights = [operator.weights for operator in state.table.operators]
     if state.table.curve is CurveType.ECDSA:
         if len(weights) > MAX_ECDSA_SIGNERS:
-            yield (
+            yield Finding(
                 Severity.WARNING,
                 "certificate_too_large",
-                (
-                    f"{len(weights)} operators sign with ECDSA keys. With more than {MAX_ECDSA_SIGNERS}, EigenLayer's "
-                    "verifier needs more gas than a transaction may use. Use BLS keys."
-                ),
+                f"{len(weights)} operators sign with ECDSA keys. With more than {MAX_ECDSA_SIGNERS}, EigenLayer's "
+                "verifier needs more gas than a transaction may use. Use BLS keys.",
             )
     elif len(weights) - least_operators(weights, phase.consensus_threshold) > MAX_PROVEN_ABSENT:
-        yield (
+        yield Finding(
             Severity.WARNING,
             "certificate_too_large",
-            (
-                f"If more than {MAX_PROVEN_ABSENT} of {len(weights)} operators are absent, the proof needs more gas "
-                "than a transaction may use, however small their stake. Remove inactive operators from the set."
-            ),
+            f"If more than {MAX_PROVEN_ABSENT} of {len(weights)} operators are absent, the proof needs more gas "
+            "than a transaction may use, however small their stake. Remove inactive operators from the set.",
         )

@@ -7,14 +7,8 @@ in the signed message are computed from the proof, and the stake is that of the 
 from dataclasses import dataclass
 
 from hourglass.bls.curve import Backend
-from hourglass.certificate.certificates import Certificate, verify_certificate
-from hourglass.certificate.certification import AnyCertificate, AnyTable
+from hourglass.certificate.certification import AnyTable, decode_certificate, verify_any
 from hourglass.certificate.digests import execution_id, inputs_hash, phase_message_hash, workflow_id
-from hourglass.certificate.ecdsa_table import (
-    EcdsaCertificate,
-    EcdsaOperatorTable,
-    verify_ecdsa_certificate,
-)
 from hourglass.certificate.slots import Slot
 from hourglass.certificate.stake_tally import quorum_reached
 from hourglass.errors import RefusedError
@@ -105,13 +99,8 @@ class StreamProof:
     def check(self, source: StreamSource, table: AnyTable, threshold: BasisPoints, backend: Backend) -> None:
         """Raise RefusedError(CERTIFICATE_REJECTED) unless a quorum of this table's stake has signed the value."""
         try:
-            certificate: AnyCertificate
-            if isinstance(table, EcdsaOperatorTable):
-                certificate = EcdsaCertificate.decode(self.certificate)
-                weights = verify_ecdsa_certificate(certificate, table)
-            else:
-                certificate = Certificate.decode(self.certificate)
-                weights = verify_certificate(certificate, table, backend)
+            certificate = decode_certificate(table, self.certificate)
+            weights = verify_any(certificate, table, backend)
         except ValueError as error:
             raise RefusedError(Reason.CERTIFICATE_REJECTED, f"It can't be read: {error}.") from error
         if not self.tick or certificate.message_hash != self.message_hash(source):

@@ -12,7 +12,7 @@ from hourglass.bls.signatures import COEFFICIENT_BYTES, verify_all
 from hourglass.certificate.certificates import Certificate, NonSignerWitness
 from hourglass.certificate.certification import AnyCertificate, AnyTable
 from hourglass.certificate.digests import phase_message_hash
-from hourglass.certificate.ecdsa import SIGNATURE_BYTES, recover_signer
+from hourglass.certificate.ecdsa import SIGNATURE_BYTES, recover_signers
 from hourglass.certificate.ecdsa_table import EcdsaCertificate, EcdsaOperatorTable
 from hourglass.certificate.slots import ObservationSlot
 from hourglass.certificate.stake_tally import quorum_reached
@@ -133,11 +133,8 @@ def _is_signed_by_each(one: CertifiedTick, scope: TickScope, table: EcdsaOperato
     if not indices or len(one.signature) != len(indices) * SIGNATURE_BYTES:
         return False
     keys = sorted(table.operators[index].key for index in indices)
-    digest = scope.digest(one)
-    return all(
-        recover_signer(digest, one.signature[place * SIGNATURE_BYTES : (place + 1) * SIGNATURE_BYTES]) == key
-        for place, key in enumerate(keys)
-    )
+    signers = recover_signers(scope.digest(one), one.signature)
+    return all(signer == key for signer, key in zip(signers, keys, strict=True))
 
 
 def certificate(one: CertifiedTick, scope: TickScope, backend: Backend) -> AnyCertificate:
