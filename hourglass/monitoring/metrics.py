@@ -7,7 +7,7 @@ process.
 import platform
 from bisect import bisect_left
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, fields
 from enum import Enum
 from itertools import accumulate, chain
 
@@ -152,16 +152,7 @@ class CommonMetrics:
     @property
     def all(self) -> tuple[Metric, ...]:
         """All of these metrics."""
-        return (
-            self.build,
-            self.setting,
-            self.check,
-            self.head,
-            self.head_time,
-            self.certificate,
-            self.clock,
-            self.lag,
-        )
+        return tuple(getattr(self, one.name) for one in fields(self))
 
 
 @dataclass(frozen=True, slots=True)
@@ -223,8 +214,6 @@ def numbers_in(settings: BaseModel, prefix: str = "") -> Iterator[tuple[str, flo
 CONTENT_TYPE = "text/plain; version=0.0.4; charset=utf-8"
 """Every reader supports this version. The official client's 1.0.0 differs only in names that no metric here has, and
 Metricbeat refuses it."""
-CREATED = "_created"
-"""A histogram's creation time, which the client adds for another format. Here it would be an extra metric."""
 
 
 def text_of(families: Iterable[Family]) -> bytes:
@@ -237,8 +226,7 @@ def _lines(family: Family) -> Iterator[str]:
     meaning = family.documentation.replace("\\", r"\\").replace("\n", r"\n")
     yield f"# HELP {name} {meaning}\n# TYPE {name} {family.type}\n"
     for sample in family.samples:
-        if not sample.name.endswith(CREATED):
-            yield f"{sample.name}{_labels(sample)} {float(sample.value)!r}\n"
+        yield f"{sample.name}{_labels(sample)} {float(sample.value)!r}\n"
 
 
 def _labels(sample: Sample) -> str:
