@@ -232,32 +232,21 @@ class Workflow(AutomaticStarts):
 
         def decorate(handler: Handler[Any]) -> Phase[Any]:
             made = _phase(PhaseType.CONTINUOUS, handler, operator_set, threshold, timeout, common)
+            where, keeps_latest = f"phase {made.name!r}", keep == "latest"
             if keep not in KEPT:
-                raise DefinitionError(f'phase {made.name!r}: `keep` is "all" or "latest".')
-            keeps_latest = keep == "latest"
+                raise DefinitionError(f'{where}: `keep` is "all" or "latest".')
             if keeps_latest:
                 _check_stream(made, deliver_when)
             elif deliver_when is not None:
-                raise DefinitionError(
-                    f'phase {made.name!r}: `deliver_when` is for phases with keep="latest".'
-                )
-            interval_s = seconds(interval, f"phase {made.name!r}", "its interval")
+                raise DefinitionError(f'{where}: `deliver_when` is for phases with keep="latest".')
+            interval_s = seconds(interval, where, "its interval")
             try:
                 metadata = encode_continuous(interval_s, updates, reduce.name, keeps_latest, deliver_when)
             except ValueError as error:
-                raise DefinitionError(
-                    f"phase {made.name!r}: its interval or updates are out of range: {error}.",
-                    "ContinuousMetadataMalformed",
-                ) from error
+                detail = f"{where}: its interval or updates are out of range: {error}."
+                raise DefinitionError(detail, "ContinuousMetadataMalformed") from error
             result_type: ValueType[Any] = (latest_of if keeps_latest else series_of)(made.value_type)
-            return self._add(
-                replace(
-                    made,
-                    reducer=reduce,
-                    result_type=result_type,
-                    metadata=metadata,
-                )
-            )
+            return self._add(replace(made, reducer=reduce, result_type=result_type, metadata=metadata))
 
         return decorate
 
@@ -293,29 +282,27 @@ class Workflow(AutomaticStarts):
 
         def decorate(handler: Handler[T]) -> Phase[T]:
             made = _phase(PhaseType.CONDITIONAL, handler, operator_set, threshold, timeout, common)
-            if triggered_by not in modes:
-                raise DefinitionError(f'phase {made.name!r}: `triggered_by` is "operators" or "source".')
-            if watch is not None and not inspect.iscoroutinefunction(watch):
-                raise DefinitionError(f"phase {made.name!r}: write its watch as `async def`.")
+            where, mode = f"phase {made.name!r}", modes.get(triggered_by)
+            if mode is None:
+                raise DefinitionError(f'{where}: `triggered_by` is "operators" or "source".')
             if watch is not None:
-                takes_context(watch, f"phase {made.name!r}")
+                if not inspect.iscoroutinefunction(watch):
+                    raise DefinitionError(f"{where}: write its watch as `async def`.")
+                takes_context(watch, where)
             condition, in_code = _defined(when)
             if in_code is not None:
-                _check_when(in_code, modes[triggered_by], f"phase {made.name!r}")
-            return self._add(
-                replace(
-                    made,
-                    metadata=own_metadata(metadata, f"phase {made.name!r}"),
-                    watch=watch,
-                    trigger_condition=encode(condition),
-                    when=in_code,
-                    trigger_mode=modes[triggered_by],
-                    skip_if_unmet=skip_if_unmet,
-                    look_every_s=look_every_s(
-                        look_every, modes[triggered_by], made.settings.timeout_s, f"phase {made.name!r}"
-                    ),
-                )
+                _check_when(in_code, mode, where)
+            gated = replace(
+                made,
+                metadata=own_metadata(metadata, where),
+                watch=watch,
+                trigger_condition=encode(condition),
+                when=in_code,
+                trigger_mode=mode,
+                skip_if_unmet=skip_if_unmet,
+                look_every_s=look_every_s(look_every, mode, made.settings.timeout_s, where),
             )
+            return self._add(gated)
 
         return decorate
 
@@ -332,7 +319,8 @@ class Workflow(AutomaticStarts):
 
         def decorate(handler: Handler[T]) -> Phase[T]:
             made = _phase(PhaseType.AGGREGATION, handler, operator_set, threshold, timeout, common)
-            _check_combines(made)
+            if not made.settings.after:
+                raise DefinitionError(f"phase {made.name!r}: an AGGREGATION phase needs phases in `after`.")
             return self._add(replace(made, metadata=own_metadata(metadata, f"phase {made.name!r}")))
 
         return decorate
@@ -523,8 +511,3 @@ def _check_stream(phase: Phase[Any], deliver_when: object) -> None:
 def _check_reducer(rule: object) -> None:
     if not isinstance(rule, Reducer):
         raise DefinitionError("`reduce` is not a Reducer: decorate your function with @reducer(name).")
-
-
-def _check_combines(phase: Phase[Any]) -> None:
-    if not phase.settings.after:
-        raise DefinitionError(f"phase {phase.name!r}: an AGGREGATION phase needs phases in `after`.")

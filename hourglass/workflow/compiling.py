@@ -1,6 +1,6 @@
 """Turns an author's phases into the definition for the contract."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from fractions import Fraction
 from typing import Any
 
@@ -8,6 +8,7 @@ from hourglass.errors import DefinitionError
 from hourglass.workflow.abi import WORD
 from hourglass.workflow.authored_phase import FixedCondition, Phase
 from hourglass.workflow.definition import (
+    NO_FALLBACK,
     FailurePolicy,
     PhaseDefinition,
     PhaseOptions,
@@ -31,8 +32,7 @@ POLICIES = {"fail": FailurePolicy.FAIL_EXECUTION, "continue": FailurePolicy.CONT
 
 def compile_workflow(name: str, timeout_s: int, phases: Sequence[Phase[Any]]) -> WorkflowDefinition:
     """The validated definition. Raises DefinitionError if it can never run."""
-    index_of = {phase.name: phase.index for phase in phases}
-    compiled = tuple(_compiled(phase, phases, index_of) for phase in phases)
+    compiled = tuple(_compiled(phase, phases) for phase in phases)
     definition = WorkflowDefinition(name, compiled, timeout_s)
     validate(definition)
     _check_values_per_second(definition)
@@ -46,11 +46,12 @@ def compile_workflow(name: str, timeout_s: int, phases: Sequence[Phase[Any]]) ->
     return definition
 
 
-def _compiled(
-    phase: Phase[Any], phases: Sequence[Phase[Any]], index_of: Mapping[str, PhaseIndex]
-) -> PhaseDefinition:
+def _compiled(phase: Phase[Any], phases: Sequence[Phase[Any]]) -> PhaseDefinition:
     settings = phase.settings
-    policy, fallback = _on_failure(phase, phases, index_of)
+    if isinstance(settings.on_failure, str) and settings.on_failure in POLICIES:
+        policy, fallback = POLICIES[settings.on_failure], NO_FALLBACK
+    else:
+        policy, fallback = FailurePolicy.FALLBACK, _index(phase, "on_failure", settings.on_failure, phases)
     if settings.attempts < 1:
         raise DefinitionError(
             f"phase {phase.name!r}: it needs at least one attempt, not {settings.attempts}."
@@ -59,7 +60,7 @@ def _compiled(
         name=phase.name,
         phase_type=phase.phase_type,
         timeout_s=settings.timeout_s,
-        dependencies=tuple(_index(phase, one, phases, index_of, "after") for one in settings.after),
+        dependencies=tuple(_index(phase, "after", one, phases) for one in settings.after),
         trigger_condition=phase.trigger_condition,
         operator_set_id=settings.operator_set,
         metadata=phase.metadata,
@@ -79,38 +80,19 @@ def _compiled(
     )
 
 
-def _on_failure(
-    phase: Phase[Any], phases: Sequence[Phase[Any]], index_of: Mapping[str, PhaseIndex]
-) -> tuple[FailurePolicy, PhaseIndex]:
-    wish = phase.settings.on_failure
-    if isinstance(wish, str) and wish in POLICIES:
-        return POLICIES[wish], PhaseIndex(0)
-    return FailurePolicy.FALLBACK, _index(phase, wish, phases, index_of, "on_failure")
-
-
 def _index(
-    phase: Phase[Any],
-    other: "Phase[Any] | str",
-    phases: Sequence[Phase[Any]],
-    index_of: Mapping[str, PhaseIndex],
-    where: str,
+    phase: Phase[Any], option: str, other: Phase[Any] | str, phases: Sequence[Phase[Any]]
 ) -> PhaseIndex:
+    """The number of the phase that an option names, by its name or as an object."""
+    for own in phases:
+        if own is other or own.name == other:
+            return own.index
+    where = f"phase {phase.name!r}: `{option}`"
     if isinstance(other, str):
-        if other not in index_of:
-            raise DefinitionError(
-                f"phase {phase.name!r}: `{where}` names {other!r}, which is not a phase of this workflow."
-            )
-        return index_of[other]
-    if not any(other is own for own in phases):
-        named = getattr(other, "name", None)
-        if named is None:
-            raise DefinitionError(
-                f"phase {phase.name!r}: `{where}` contains {other!r}; use phases or their names."
-            )
-        raise DefinitionError(
-            f"phase {phase.name!r}: `{where}` names {named!r}, a phase of another workflow."
-        )
-    return other.index
+        raise DefinitionError(f"{where} names {other!r}, which is not a phase of this workflow.")
+    if getattr(other, "name", None) is None:
+        raise DefinitionError(f"{where} contains {other!r}; use phases or their names.")
+    raise DefinitionError(f"{where} names {other.name!r}, a phase of another workflow.")
 
 
 def check_given(given: Any, phase: Phase[Any], whole: WorkflowDefinition) -> Condition:
@@ -130,31 +112,19 @@ def check_given(given: Any, phase: Phase[Any], whole: WorkflowDefinition) -> Con
 def _check_condition(phase: Phase[Any], condition: Condition, whole: WorkflowDefinition) -> None:
     """Raise DefinitionError for a condition that can never hold, as what it waits for does not exist."""
     compiled = whole.phases[phase.index]
-    _check_watched(phase, condition, compiled)
-    _check_deliveries(phase, condition, compiled, whole)
-
-
-def _check_watched(phase: Phase[Any], condition: Condition, compiled: PhaseDefinition) -> None:
-    """A condition that compares a value needs a source for it."""
-    if compiled.options.trigger_mode is not TriggerMode.OPERATORS:
-        return
-    if reads_data(condition) and phase.watch is None and not compiled.dependencies:
+    by_operators = compiled.options.trigger_mode is TriggerMode.OPERATORS
+    if by_operators and reads_data(condition) and phase.watch is None and not compiled.dependencies:
         raise DefinitionError(
             f"phase {phase.name!r}: its condition has no value to compare: add a `watch`, or a phase "
             "in `after` whose result is the value."
         )
-
-
-def _check_deliveries(
-    phase: Phase[Any], condition: Condition, compiled: PhaseDefinition, whole: WorkflowDefinition
-) -> None:
-    """A condition that waits for a delivery needs a consumer, and operators who watch for it."""
+    # A condition that waits for a delivery needs a consumer, and operators who watch for it.
     for awaited in awaited_deliveries(condition):
         index = awaited.phase_index
         waits = f"phase {phase.name!r}: it waits for the delivery of phase number {index}'s result"
         if index not in compiled.dependencies:
             raise DefinitionError(f"{waits}, but does not depend on that phase: add it to `after`.")
-        if compiled.options.trigger_mode is TriggerMode.SOURCE:
+        if not by_operators:
             raise DefinitionError(
                 f'{waits}, which operators see, and no source: leave out `triggered_by="source"`.'
             )
@@ -200,9 +170,9 @@ def _check_values_per_second(definition: WorkflowDefinition) -> None:
 
 
 def _check_fallback_type(phase: Phase[Any], compiled: PhaseDefinition, phases: Sequence[Phase[Any]]) -> None:
-    if compiled.options.on_failure is not FailurePolicy.FALLBACK:
+    if compiled.fallback is None:
         return
-    fallback = phases[compiled.options.fallback_phase]
+    fallback = phases[compiled.fallback]
     if fallback.result_type != phase.result_type:
         raise DefinitionError(
             f"phase {phase.name!r}: its fallback {fallback.name!r} has a result of another type; both "

@@ -6,7 +6,7 @@ Only for definitions that `validate` accepts, which have no cycles. The block or
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from hourglass.workflow.definition import FailurePolicy, PhaseDefinition, WorkflowDefinition
+from hourglass.workflow.definition import PhaseDefinition, WorkflowDefinition
 from hourglass.workflow.identifiers import PhaseIndex
 from hourglass.workflow.phases import PLANS
 from hourglass.workflow.series import tick_schedule_of
@@ -40,12 +40,6 @@ def longest_s(definition: WorkflowDefinition) -> int:
     return max(span.ends_s for span in latest_spans(definition))
 
 
-def fallback_of(phase: PhaseDefinition) -> PhaseIndex | None:
-    """The phase's fallback, if it has one."""
-    wanted = phase.options.on_failure is FailurePolicy.FALLBACK
-    return phase.options.fallback_phase if wanted else None
-
-
 def _least_s(phase: PhaseDefinition) -> int:
     if not PLANS[phase.phase_type].ticks:
         return 0
@@ -57,25 +51,21 @@ def _spans(
     definition: WorkflowDefinition, length_s: Callable[[PhaseDefinition], int], with_fallbacks: bool
 ) -> tuple[PhaseWindow, ...]:
     phases = definition.phases
-    primaries = {
-        fallback: PhaseIndex(index)
-        for index, phase in enumerate(phases)
-        if (fallback := fallback_of(phase)) is not None and with_fallbacks
-    }
+    fallbacks = [phase.fallback if with_fallbacks else None for phase in phases]
     spans: dict[int, PhaseWindow] = {}
 
     def span(index: int) -> PhaseWindow:
         if index not in spans:
             phase = phases[index]
-            if index in primaries:
-                start_s = span(primaries[PhaseIndex(index)]).ends_s
+            if index in fallbacks:
+                start_s = span(fallbacks.index(PhaseIndex(index))).ends_s
             else:
                 start_s = max((resolved_s(one) for one in phase.dependencies), default=0)
             spans[index] = PhaseWindow(start_s, start_s + length_s(phase))
         return spans[index]
 
     def resolved_s(index: int) -> int:
-        fallback = fallback_of(phases[index]) if with_fallbacks else None
+        fallback = fallbacks[index]
         return span(index).ends_s if fallback is None else resolved_s(fallback)
 
     return tuple(span(index) for index in range(len(phases)))

@@ -113,6 +113,11 @@ class PhaseDefinition:
     """The contracts on other chains that do, one on each. Not compared either: they are stored in Reports."""
 
     @property
+    def fallback(self) -> PhaseIndex | None:
+        """The phase that stands in for it, if it has one."""
+        return self.options.fallback_phase if self.options.on_failure is FailurePolicy.FALLBACK else None
+
+    @property
     def is_stream(self) -> bool:
         """Whether it is a CONTINUOUS phase that keeps the latest value."""
         return self.phase_type is PhaseType.CONTINUOUS and marks_stream(self.metadata)
@@ -130,20 +135,13 @@ class WorkflowDefinition:
     @property
     def fallbacks(self) -> frozenset[PhaseIndex]:
         """The phases that start only as another one's fallback."""
-        return frozenset(
-            phase.options.fallback_phase
-            for phase in self.phases
-            if phase.options.on_failure is FailurePolicy.FALLBACK
-        )
+        return frozenset(one for phase in self.phases if (one := phase.fallback) is not None)
 
     @property
     def first_phases(self) -> frozenset[PhaseIndex]:
         """The phases that start with an execution."""
-        return frozenset(
-            PhaseIndex(index)
-            for index, phase in enumerate(self.phases)
-            if not phase.dependencies and index not in self.fallbacks
-        )
+        roots = (PhaseIndex(index) for index, phase in enumerate(self.phases) if not phase.dependencies)
+        return frozenset(roots) - self.fallbacks
 
     @property
     def hash_only_phases(self) -> frozenset[PhaseIndex]:
@@ -185,10 +183,8 @@ class WorkflowDefinition:
 
     def stand_ins(self, index: PhaseIndex) -> tuple[PhaseIndex, ...]:
         """The phase and its chain of fallbacks."""
-        options = self.phases[index].options
-        if options.on_failure is not FailurePolicy.FALLBACK:
-            return (index,)
-        return (index, *self.stand_ins(options.fallback_phase))
+        fallback = self.phases[index].fallback
+        return (index,) if fallback is None else (index, *self.stand_ins(fallback))
 
     def with_hash_only(self, hash_only: frozenset[PhaseIndex]) -> "WorkflowDefinition":
         """The same definition with these `hash_only_phases`."""

@@ -17,7 +17,7 @@ from hourglass.workflow.aggregator_order import MIN_PATIENCE_S, round_patience_s
 from hourglass.workflow.authored_phase import FixedCondition, Phase
 from hourglass.workflow.authoring import Workflow
 from hourglass.workflow.code_review.rules import INDEXED
-from hourglass.workflow.critical_path import earliest_end_s, fallback_of, longest_s
+from hourglass.workflow.critical_path import earliest_end_s, longest_s
 from hourglass.workflow.definition import FailurePolicy, PhaseDefinition, TriggerMode, WorkflowDefinition
 from hourglass.workflow.identifiers import PhaseIndex, StakeWeight, Tick
 from hourglass.workflow.phases import PLANS
@@ -197,8 +197,7 @@ def _may_lack_result(definition: WorkflowDefinition, index: PhaseIndex) -> bool:
     phase = definition.phases[index]
     if phase.options.skip_if_unmet or phase.options.on_failure is FailurePolicy.CONTINUE:
         return True
-    fallback = fallback_of(phase)
-    return fallback is not None and _may_lack_result(definition, fallback)
+    return phase.fallback is not None and _may_lack_result(definition, phase.fallback)
 
 
 def _names_in(function: Callable[..., Any]) -> set[str]:

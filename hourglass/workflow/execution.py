@@ -276,10 +276,11 @@ def startable(execution: ExecutionState, definition: WorkflowDefinition) -> tupl
     """
     if execution.status is not ExecutionStatus.RUNNING:
         return ()
+    fallbacks = definition.fallbacks
     return tuple(
         PhaseIndex(index)
         for index, phase in enumerate(definition.phases)
-        if index not in definition.fallbacks
+        if index not in fallbacks
         and execution.phase(PhaseIndex(index)).status is PhaseStatus.PENDING
         and all(execution.is_resolved(i) for i in phase.dependencies)
     )

@@ -55,10 +55,8 @@ def moved_by(share: str, *, or_older_than: Duration) -> UpdateRule:
     """
     if not PERCENT.fullmatch(str(share)):
         raise DefinitionError(f'moved_by: write the share as "0.5%", not {share!r}.')
-    deviation, heartbeat_s = (
-        basis_points(share, "moved_by"),
-        seconds(or_older_than, "moved_by", "`or_older_than`"),
-    )
+    deviation = basis_points(share, "moved_by")
+    heartbeat_s = seconds(or_older_than, "moved_by", "`or_older_than`")
     if deviation > WHOLE:
         raise DefinitionError(f"moved_by: the share is up to 100%, not {share}.")
     if not 1 <= heartbeat_s <= LONGEST_HEARTBEAT_S:

@@ -6,7 +6,7 @@ import typing
 from collections.abc import Callable, Collection, Iterable
 from dataclasses import replace
 from datetime import timedelta
-from decimal import Decimal, InvalidOperation
+from decimal import Decimal
 from difflib import get_close_matches
 from typing import Any
 
@@ -42,11 +42,8 @@ def basis_points(threshold: str | int, where: str) -> BasisPoints:
     if threshold == ANY_STAKE:
         return BasisPoints(0)
     matched = PERCENT.fullmatch(threshold)
-    try:
-        points = Decimal(matched[1]) * BASIS_POINTS_PER_PERCENT if matched else Decimal("NaN")
-    except InvalidOperation:
-        points = Decimal("NaN")
-    if points.is_nan() or points != points.to_integral_value():
+    points = Decimal(matched[1]) * BASIS_POINTS_PER_PERCENT if matched else None
+    if points is None or points != points.to_integral_value():
         raise DefinitionError(f"{where}: {threshold!r} is not a percentage with at most two decimals.")
     return BasisPoints(int(points))
 

@@ -63,31 +63,25 @@ class PhasePayload:
 
     def encode(self) -> bytes:
         """The payload's bytes. Raises ValueError for a value out of range."""
-        return (
-            MAGIC
-            + bytes([VERSION])
-            + abi.encode(
-                PAYLOAD_ABI,
-                [
-                    self.definition_hash,
-                    self.execution_id,
-                    self.phase_index,
-                    self.phase_name,
-                    int(self.phase_type),
-                    self.attempt,
-                    self.tick,
-                    self.deadline,
-                    bytes(self.operator),
-                    self.payload,
-                    [index for index, _ in self.results],
-                    [result is not None for _, result in self.results],
-                    [result or b"" for _, result in self.results],
-                    self.trigger_data is not None,
-                    self.trigger_data or b"",
-                    self.metadata,
-                ],
-            )
-        )
+        values = [
+            self.definition_hash,
+            self.execution_id,
+            self.phase_index,
+            self.phase_name,
+            int(self.phase_type),
+            self.attempt,
+            self.tick,
+            self.deadline,
+            bytes(self.operator),
+            self.payload,
+            [index for index, _ in self.results],
+            [result is not None for _, result in self.results],
+            [result or b"" for _, result in self.results],
+            self.trigger_data is not None,
+            self.trigger_data or b"",
+            self.metadata,
+        ]
+        return MAGIC + bytes([VERSION]) + abi.encode(PAYLOAD_ABI, values)
 
     @classmethod
     def decode(cls, data: bytes) -> "PhasePayload":
@@ -102,37 +96,21 @@ class PhasePayload:
             raise UnsupportedVersionError(
                 f"version {data[start - 1 : start].hex()} is unknown; this release reads {VERSION}"
             )
-        (
+        *first, phases, present, results, triggered, trigger, metadata = abi.decode(PAYLOAD_ABI, data[start:])
+        definition, execution, phase, name, phase_type, attempt, tick, deadline, operator, payload = first
+        made = cls(
             definition,
             execution,
             phase,
             name,
-            phase_type,
+            PhaseType(phase_type),
             attempt,
             tick,
             deadline,
             operator,
             payload,
-            phases,
-            present,
-            results,
-            triggered,
-            trigger_data,
-            metadata,
-        ) = abi.decode(PAYLOAD_ABI, data[start:])
-        made = cls(
-            definition,
-            ExecutionId(execution),
-            PhaseIndex(phase),
-            name,
-            PhaseType(phase_type),
-            Attempt(attempt),
-            Tick(tick),
-            ChainTime(deadline),
-            Address(operator),
-            payload,
             tuple(_inputs(phases, present, results)),
-            trigger_data if triggered else None,
+            trigger if triggered else None,
             metadata,
         )
         if made.encode() != data:

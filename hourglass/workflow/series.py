@@ -200,10 +200,8 @@ def decode_continuous(metadata: bytes) -> ContinuousPlan:
     if marks_stream(metadata):
         reducer, rule = plan.reducer.removeprefix(KEEPS_LATEST), None
         if written := DELIVERS.match(reducer):
-            reducer, rule = (
-                reducer[written.end() :],
-                UpdateRule(BasisPoints(int(written[1])), int(written[2])),
-            )
+            reducer = reducer[written.end() :]
+            rule = UpdateRule(BasisPoints(int(written[1])), int(written[2]))
         return replace(plan, reducer=reducer, keeps_latest=True, deliver_when=rule)
     if plan.reducer == DEFAULT_REDUCER:
         raise ValueError("it names the default reducer, which must be omitted")
@@ -252,7 +250,14 @@ class TickSchedule:
 
     def certified_value(self, data: bytes) -> "CertifiedValue":
         """A tick's signed value in these bytes. Raises ValueError if no phase with this schedule has such a one."""
-        return StreamValue.decode(data) if self.keeps_latest else tick_value_of(data, self.ticks)
+        if self.keeps_latest:
+            return StreamValue.decode(data)
+        value, most = TickValue.decode(data), self.largest_value
+        if len(value.value) > most:
+            raise ValueError(
+                f"a value of {self.ticks} ticks may have up to {most} bytes, not {len(value.value)}"
+            )
+        return value
 
     def result(self, certified: Mapping[Tick, "CertifiedValue"], last: Tick) -> bytes:
         """What operators sign at the end, from the certified values up to the last tick."""
@@ -330,15 +335,6 @@ def ended_at(schedule: TickSchedule, certified: Mapping[Tick, CertifiedValue], n
         return min(stops)
     last = Tick(schedule.ticks)
     return last if last in certified or now >= schedule.over_at else None
-
-
-def tick_value_of(data: bytes, ticks: int) -> TickValue:
-    """A tick's value in these bytes. Raises ValueError if it is too large for a series of this many ticks."""
-    value = TickValue.decode(data)
-    most = min(largest_value(ticks), MAX_OBSERVATION_BYTES - 1)
-    if len(value.value) > most:
-        raise ValueError(f"a value of {ticks} ticks may have up to {most} bytes, not {len(value.value)}")
-    return value
 
 
 def largest_value(ticks: int) -> int:

@@ -64,13 +64,6 @@ def is_result(topics: tuple[bytes | None, ...]) -> bool:
     return len(topics) == ALL_TOPICS and topics[0] == COMPLETED
 
 
-def result_in(data: bytes) -> bytes:
-    """The result in the log's data. Raises ValueError."""
-    result = abi.decode(DATA, data)[2]
-    assert isinstance(result, bytes)
-    return result
-
-
 def logged_data(result: bytes) -> bytes:
     """The log's data for a result, as of a successful first attempt."""
     return abi.encode(DATA, (1, 0, result, 1, 1, ANY[:ADDRESS_BYTES]))
@@ -124,7 +117,8 @@ class StartingEvent:
         """The result's bytes. Raises ValueError if a result did not start the execution."""
         if not is_result(self.topics):
             raise ValueError("this execution was started by another event, not by a workflow's result")
-        return result_in(self.data)
+        result: bytes = abi.decode(DATA, self.data)[2]
+        return result
 
 
 def event_in(payload: bytes) -> StartingEvent | None:

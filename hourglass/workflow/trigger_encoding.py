@@ -109,10 +109,6 @@ class _Leaf:
     read: Callable[..., Condition]
 
 
-def _multi_sig(signers: tuple[bytes, ...], required: int) -> MultiSig:
-    return MultiSig(tuple(map(Address, signers)), required)
-
-
 def _result_compare(phase_index: int, comparison: int, value: int) -> ResultCompare:
     try:
         return ResultCompare(PhaseIndex(phase_index), Comparison(comparison), value)
@@ -122,8 +118,8 @@ def _result_compare(phase_index: int, comparison: int, value: int) -> ResultComp
         ) from error
 
 
-def _chain_event(emitter: bytes, topics: tuple[bytes, ...]) -> ChainEvent | ResultDelivered | DecidedByCode:
-    event = ChainEvent(Address(emitter), topics)
+def _chain_event(emitter: Address, topics: tuple[bytes, ...]) -> ChainEvent | ResultDelivered | DecidedByCode:
+    event = ChainEvent(emitter, topics)
     if event == DecidedByCode().event:
         return DecidedByCode()
     return ResultDelivered.from_event(event) or event
@@ -134,7 +130,7 @@ LEAVES: dict[TriggerConditionType, _Leaf] = {
     TriggerConditionType.PRICE_THRESHOLD: _Leaf(PriceThreshold, ("uint256", "bool"), PriceThreshold),
     TriggerConditionType.TIME_THRESHOLD: _Leaf(TimeThreshold, ("uint256",), TimeThreshold),
     TriggerConditionType.DATA_HASH: _Leaf(DataHash, ("bytes32",), DataHash),
-    TriggerConditionType.MULTI_SIG: _Leaf(MultiSig, ("address[]", "uint256"), _multi_sig),
+    TriggerConditionType.MULTI_SIG: _Leaf(MultiSig, ("address[]", "uint256"), MultiSig),
     TriggerConditionType.ORACLE_VALUE: _Leaf(OracleValue, ("uint256", "uint256"), OracleValue),
     TriggerConditionType.BLOCK_THRESHOLD: _Leaf(BlockThreshold, ("uint256",), BlockThreshold),
     TriggerConditionType.RESULT_COMPARE: _Leaf(ResultCompare, ("uint32", "uint8", "int256"), _result_compare),
@@ -160,9 +156,7 @@ def _encode(condition: Condition, budget: _Budget, depth: int) -> bytes:
             if isinstance(leaf, FilteredEvent):
                 raise TriggerError("a definition can't hold `where`: use it only in a phase's `when`.")
             kind = KIND_OF[type(leaf)]
-            values = [getattr(leaf, one.name) for one in fields(leaf)]
-            plain = [int(value) if isinstance(value, Comparison) else value for value in values]
-            params = abi.encode(LEAVES[kind].params, plain)
+            params = abi.encode(LEAVES[kind].params, [getattr(leaf, one.name) for one in fields(leaf)])
     return abi.encode(ENVELOPE, [int(kind), params])
 
 

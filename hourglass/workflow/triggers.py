@@ -10,9 +10,10 @@ import inspect
 import math
 from collections.abc import Callable
 from datetime import datetime
-from typing import Protocol
+from typing import Any
 
 from hourglass.workflow import abi_signatures
+from hourglass.workflow.context import PhaseReference
 from hourglass.workflow.identifiers import (
     ADDRESS_BYTES,
     WORD_BYTES,
@@ -49,28 +50,6 @@ from hourglass.workflow.values import BOOL, ValueType
 TopicFilter = Address | bytes | str | int | None
 """None matches any. Use an address or 32 bytes, also as hexadecimal, or a number; for `string` or `bytes` the
 keccak256."""
-
-
-class Indexed(Protocol):
-    """A phase with its index."""
-
-    @property
-    def index(self) -> PhaseIndex:
-        """Its number within the workflow."""
-
-
-class YesOrNo(Indexed, Protocol):
-    """A phase that returns bool, used as a condition."""
-
-    @property
-    def name(self) -> str:
-        """The phase's name."""
-        ...
-
-    @property
-    def result_type(self) -> ValueType[bool]:
-        """The type of its result."""
-        ...
 
 
 # ── What authors write ────────────────────────────────────────────────────────────────────────────────
@@ -122,32 +101,32 @@ def approved_by(*signers: Address | str, required: int | None = None) -> Conditi
     return MultiSig(listed, len(listed) if required is None else required)
 
 
-def result_above(phase: Indexed | int, value: int) -> Condition:
+def result_above(phase: PhaseReference[Any] | int, value: int) -> Condition:
     """The result of a phase in `after` is above this."""
     return _result(phase, Comparison.GREATER, value)
 
 
-def result_at_least(phase: Indexed | int, value: int) -> Condition:
+def result_at_least(phase: PhaseReference[Any] | int, value: int) -> Condition:
     """The result of a phase in `after` is at least this."""
     return _result(phase, Comparison.AT_LEAST, value)
 
 
-def result_below(phase: Indexed | int, value: int) -> Condition:
+def result_below(phase: PhaseReference[Any] | int, value: int) -> Condition:
     """The result of a phase in `after` is below this."""
     return _result(phase, Comparison.LESS, value)
 
 
-def result_at_most(phase: Indexed | int, value: int) -> Condition:
+def result_at_most(phase: PhaseReference[Any] | int, value: int) -> Condition:
     """The result of a phase in `after` is at most this."""
     return _result(phase, Comparison.AT_MOST, value)
 
 
-def result_equals(phase: Indexed | int, value: int) -> Condition:
+def result_equals(phase: PhaseReference[Any] | int, value: int) -> Condition:
     """The result of a phase in `after` equals this; True or False for a phase that returns bool."""
     return _result(phase, Comparison.EQUAL, value)
 
 
-def result_differs(phase: Indexed | int, value: int) -> Condition:
+def result_differs(phase: PhaseReference[Any] | int, value: int) -> Condition:
     """A phase in `after` has a result other than this."""
     return _result(phase, Comparison.NOT_EQUAL, value)
 
@@ -187,7 +166,7 @@ def _check_where(where: Callable[..., bool], event: abi_signatures.EventSignatur
         raise TriggerError("`where` only checks the event's arguments: write it without `async`.")
 
 
-def delivered(phase: Indexed | int, chain: int | None = None) -> Condition:
+def delivered(phase: PhaseReference[Any] | int, chain: int | None = None) -> Condition:
     """The contract in the `deliver_to` of a phase in `after` has acted on its result.
 
     `chain`: the id of another chain, if the contract there is meant.
@@ -195,22 +174,22 @@ def delivered(phase: Indexed | int, chain: int | None = None) -> Condition:
     return ResultDelivered(_index(phase, "delivered"), None if chain is None else ChainId(chain))
 
 
-def all_of(*conditions: Condition | YesOrNo) -> Condition:
+def all_of(*conditions: Condition | PhaseReference[bool]) -> Condition:
     """All of these hold."""
     return AllOf(tuple(map(condition_of, conditions)))
 
 
-def any_of(*conditions: Condition | YesOrNo) -> Condition:
+def any_of(*conditions: Condition | PhaseReference[bool]) -> Condition:
     """At least one of these holds."""
     return AnyOf(tuple(map(condition_of, conditions)))
 
 
-def not_(condition: Condition | YesOrNo) -> Condition:
+def not_(condition: Condition | PhaseReference[bool]) -> Condition:
     """Holds if the condition does not, also while that one still waits for its value."""
     return Not(condition_of(condition))
 
 
-def condition_of(given: Condition | YesOrNo) -> Condition:
+def condition_of(given: Condition | PhaseReference[bool]) -> Condition:
     """The condition that a phase that returns bool returned True. Raises TriggerError for another phase."""
     if isinstance(given, Condition):
         return given
@@ -228,13 +207,13 @@ def condition_of(given: Condition | YesOrNo) -> Condition:
 # ── Friendly arguments ────────────────────────────────────────────────────────────────────────────────
 
 
-def _result(phase: Indexed | int | str, comparison: Comparison, value: int) -> Condition:
+def _result(phase: PhaseReference[Any] | int | str, comparison: Comparison, value: int) -> Condition:
     return ResultCompare(
         _index(phase, "compared"), comparison, int(value) if isinstance(value, bool) else value
     )
 
 
-def _index(phase: Indexed | int | str, done: str) -> PhaseIndex:
+def _index(phase: PhaseReference[Any] | int | str, done: str) -> PhaseIndex:
     if isinstance(phase, str):
         raise TriggerError(f"use the phase itself whose result is {done}, not its name {phase!r}.")
     return PhaseIndex(phase) if isinstance(phase, int) else phase.index

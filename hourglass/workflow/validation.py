@@ -9,7 +9,6 @@ from collections.abc import Callable
 from hourglass.errors import DefinitionError
 from hourglass.workflow.definition import (
     MAX_PHASES,
-    FailurePolicy,
     PhaseDefinition,
     TriggerMode,
     WorkflowDefinition,
@@ -219,7 +218,7 @@ def _check_fallbacks(definition: WorkflowDefinition) -> None:
     phases = definition.phases
     stands_in_for: dict[int, int] = {}
     for index, phase in enumerate(phases):
-        fallback, wanted = phase.options.fallback_phase, phase.options.on_failure is FailurePolicy.FALLBACK
+        fallback, wanted = phase.options.fallback_phase, phase.fallback is not None
         where = _where(index, phase)
         if (fallback and not wanted) or (wanted and (fallback == index or not 0 <= fallback < len(phases))):
             raise DefinitionError(
@@ -248,10 +247,5 @@ def _check_fallbacks(definition: WorkflowDefinition) -> None:
                     "fallback's result.",
                     "FallbackIsDependency",
                 )
-    if _never_done(definition, _fallback_of):
+    if _never_done(definition, lambda phase: () if phase.fallback is None else (phase.fallback,)):
         raise DefinitionError("the fallbacks form a cycle.", "FallbackCycle")
-
-
-def _fallback_of(phase: PhaseDefinition) -> tuple[int, ...]:
-    wanted = phase.options.on_failure is FailurePolicy.FALLBACK
-    return (phase.options.fallback_phase,) if wanted else ()

@@ -6,7 +6,6 @@
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from hourglass.workflow.critical_path import fallback_of
 from hourglass.workflow.definition import FailurePolicy, PhaseDefinition, TriggerMode, WorkflowDefinition
 from hourglass.workflow.identifiers import Address, PhaseIndex
 from hourglass.workflow.phases import PLANS
@@ -89,7 +88,7 @@ def share(basis_points: int) -> str:
 
 def _edges(definition: WorkflowDefinition) -> Iterator[DiagramEdge]:
     for number, phase in enumerate(definition.phases):
-        index, fallback = PhaseIndex(number), fallback_of(phase)
+        index, fallback = PhaseIndex(number), phase.fallback
         # A fallback has the same dependencies as its phase, so the edge from that phase suffices.
         if index not in definition.fallbacks:
             yield from (DiagramEdge(dependency, index, False) for dependency in phase.dependencies)

@@ -11,8 +11,8 @@ from itertools import pairwise
 
 from hourglass.workflow.drawing.diagram import DiagramEdge, Drawing
 
-SWEEPS = 4
-"""Passes down and up. More rarely change a graph of at most 64 nodes."""
+SWEEPS = 2
+"""Each goes down and up. More rarely change a graph of at most 64 nodes."""
 NODE_GAP = 28
 LAYER_GAP = 48
 WAYPOINT_WIDTH = 12
@@ -113,24 +113,18 @@ def _chain(line: list[_Item], target: _Item) -> list[_Item]:
 def _sort(rows: list[list[_Item]]) -> None:
     for row in rows:
         _number(row)
-    for sweep in range(SWEEPS):
-        down = sweep % 2 == 0
-        for row in rows if down else reversed(rows):
-            row.sort(key=_mean_above if down else _mean_below)
+    for _ in range(SWEEPS):
+        for row in rows:
+            row.sort(key=lambda item: _mean(item.above, item))
+            _number(row)
+        for row in reversed(rows):
+            row.sort(key=lambda item: _mean(item.below, item))
             _number(row)
 
 
 def _number(row: Iterable[_Item]) -> None:
     for place, item in enumerate(row):
         item.place = place
-
-
-def _mean_above(item: _Item) -> float:
-    return _mean(item.above, item)
-
-
-def _mean_below(item: _Item) -> float:
-    return _mean(item.below, item)
 
 
 def _mean(neighbours: Sequence[_Item], item: _Item) -> float:

@@ -8,8 +8,8 @@ from collections.abc import Iterator, Sequence
 from xml.sax.saxutils import escape
 
 from hourglass.workflow.definition import WorkflowDefinition
-from hourglass.workflow.drawing.diagram import DiagramEdge, DiagramNode, Drawing, drawing_of
-from hourglass.workflow.drawing.layout import Box, Layout, lay_out
+from hourglass.workflow.drawing.diagram import DiagramNode, Drawing, drawing_of
+from hourglass.workflow.drawing.layout import Layout, lay_out
 
 CELL = 7.5
 """Width of a character at this font size; wide characters take two."""
@@ -79,11 +79,7 @@ def _arrows() -> Iterator[str]:
 def _edges(layout: Layout) -> Iterator[str]:
     for edge, points in layout.routes:
         kind = "edge fallback" if edge.is_fallback else "edge"
-        yield f'    <path class="{kind}" data-edge="{_ends(edge)}" d="{curve(points)}"/>'
-
-
-def _ends(edge: DiagramEdge) -> str:
-    return f"{edge.source}-{edge.target}"
+        yield f'    <path class="{kind}" data-edge="{edge.source}-{edge.target}" d="{curve(points)}"/>'
 
 
 def curve(points: Sequence[tuple[float, float]]) -> str:
@@ -102,19 +98,15 @@ def curve(points: Sequence[tuple[float, float]]) -> str:
 
 def _nodes(drawing: Drawing, texts: Sequence[Sequence[str]], layout: Layout) -> Iterator[str]:
     for index, (node, lines, box) in enumerate(zip(drawing.nodes, texts, layout.boxes, strict=True)):
-        yield from _node(index, node, lines, box)
-
-
-def _node(index: int, node: DiagramNode, lines: Sequence[str], box: Box) -> Iterator[str]:
-    names = len(_wrap(node.name))
-    yield f'    <g class="node{" stand-in" if node.stands_in else ""}" data-phase="{index}">'
-    yield f"      <title>{_text('; '.join((node.name, *node.lines)))}</title>"
-    yield f'      <rect x="{box.x:g}" y="{box.y:g}" width="{box.width:g}" height="{box.height:g}" rx="6"/>'
-    for number, line in enumerate(lines):
-        y = box.y + PADDING + LINE_HEIGHT * (number + 0.75)
-        kind = ' class="name"' if number < names else ""
-        yield f'      <text{kind} x="{box.x + PADDING:g}" y="{y:g}">{_text(line)}</text>'
-    yield "    </g>"
+        names = len(_wrap(node.name))
+        yield f'    <g class="node{" stand-in" if node.stands_in else ""}" data-phase="{index}">'
+        yield f"      <title>{_text('; '.join((node.name, *node.lines)))}</title>"
+        yield f'      <rect x="{box.x:g}" y="{box.y:g}" width="{box.width:g}" height="{box.height:g}" rx="6"/>'
+        for number, line in enumerate(lines):
+            y = box.y + PADDING + LINE_HEIGHT * (number + 0.75)
+            kind = ' class="name"' if number < names else ""
+            yield f'      <text{kind} x="{box.x + PADDING:g}" y="{y:g}">{_text(line)}</text>'
+        yield "    </g>"
 
 
 # ── Text ──────────────────────────────────────────────────────────────────────────────────────────────
