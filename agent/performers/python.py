@@ -70,7 +70,7 @@ class PythonPerformer:
         async with asyncio.TaskGroup() as tasks:
             performer = cls(tuple(specs), environment, tasks)
             try:
-                await performer._ready()
+                await performer._start()
                 yield performer
             finally:
                 if performer._starting is not None:
@@ -173,7 +173,7 @@ class PythonPerformer:
     async def _started_again(self, timeout_s: float) -> PythonProcess:
         try:
             async with asyncio.timeout(timeout_s):
-                worker = await self._ready()
+                worker = await self._start()
         except TimeoutError as error:
             detail = f"It was being started again, and not up after {timeout_s:.0f} s."
             raise HandlerError(Reason.PERFORMER_CRASHED, detail) from error
@@ -211,7 +211,7 @@ class PythonPerformer:
         Raises ConfigError if it does not load; then the old code goes on.
         """
         old = self._worker
-        new = await self._start_again()
+        new = await self._start()
         if old is not None and old is not new and old.alive:
             self._finishing.add(old)
             self._tasks.create_task(self._let_finish(old))
@@ -222,24 +222,26 @@ class PythonPerformer:
         worker.kill()
         self._finishing.discard(worker)
 
-    async def _ready(self) -> PythonProcess:
-        if self._worker is not None and self._worker.alive:
-            return self._worker
-        return await self._start_again()
-
-    async def _start_again(self) -> PythonProcess:
+    async def _start(self) -> PythonProcess:
         if self._starting is None:
-            self._starting = self._tasks.create_task(self._start_one())
-        # Who has no more time leaves it to whoever comes next: else code that loads slowly would never be up.
+            self._starting = self._tasks.create_task(self._new_worker())
+        # The start goes on if a caller runs out of time: else code that loads slowly would never be up.
         started = await asyncio.shield(self._starting)
         if isinstance(started, ConfigError):
             raise started
         return started
 
-    async def _start_one(self) -> PythonProcess | ConfigError:
+    async def _new_worker(self) -> PythonProcess | ConfigError:
         try:
-            self._worker = await self._start()
-            return self._worker
+            worker = await start_process(self.specs, self.environment, self._tasks)
+            try:
+                await self._learn(worker)
+            except BaseException:
+                await worker.end()
+                raise
+            self._tasks.create_task(worker.hand_out())
+            self._worker = worker
+            return worker
         except ConfigError as error:
             return error
         except OSError as error:
@@ -247,16 +249,6 @@ class PythonPerformer:
             return ConfigError(Reason.PERFORMER_CRASHED, f"It cannot be started again: {error.strerror}.")
         finally:
             self._starting = None
-
-    async def _start(self) -> PythonProcess:
-        worker = await start_process(self.specs, self.environment, self._tasks)
-        try:
-            await self._learn(worker)
-        except BaseException:
-            await worker.end()
-            raise
-        self._tasks.create_task(worker.hand_out())
-        return worker
 
     async def _learn(self, worker: PythonProcess) -> None:
         """What the worker has loaded."""
