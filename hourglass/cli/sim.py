@@ -16,6 +16,7 @@ from hourglass.cli.refusals import invalid_config, unknown_name
 from hourglass.cli.screen import err, note, out
 from hourglass.testing.simulation.campaign import CampaignTotals, replay_command, run_seeds, shortened
 from hourglass.testing.simulation.campaign import report as page
+from hourglass.testing.simulation.invariants import Counts
 from hourglass.testing.simulation.plan import FaultKind, Plan
 from hourglass.testing.simulation.schedule_invariants import AT_TIMES, FOR_EVENTS
 from hourglass.testing.simulation.simulate import SeedResult, simulate
@@ -149,12 +150,7 @@ def _show_outcome(output: Format, one: SeedResult) -> None:
             "seed": one.seed,
             "trace": one.trace_digest,
             "faults": len(one.faults),
-            "phases completed": one.counts.completed,
-            "signed ahead of their start": one.counts.ahead,
-            "signed ahead in vain": one.counts.in_vain,
-            "executions started by schedules": one.counts.scheduled[AT_TIMES]
-            + one.counts.scheduled[FOR_EVENTS],
-            "submissions mined": one.counts.transactions,
+            **_counted(one.counts),
             "duplicates among them": one.counts.duplicates,
             "simulated seconds": round(one.virtual_s),
             "phases per second of CPU": round(one.counts.completed / one.cpu_s) if one.cpu_s else 0,
@@ -168,17 +164,23 @@ def _show_tally(output: Format, tally: CampaignTotals) -> None:
         output,
         {
             "seeds": tally.seeds,
-            "phases completed": tally.phases,
-            "signed ahead of their start": tally.ahead,
-            "signed ahead in vain": tally.in_vain,
-            "executions started by schedules": tally.scheduled[AT_TIMES] + tally.scheduled[FOR_EVENTS],
-            "submissions mined": tally.transactions,
+            **_counted(tally),
             "duplicates per 1,000 phases": round(tally.duplicates_per_thousand, 2),
             "simulated hours": round(tally.virtual_s / 3600, 1),
             "phases per second of CPU": round(tally.phases_per_cpu_s),
             "seeds that broke a promise": len(tally.failed),
         },
     )
+
+
+def _counted(counts: Counts) -> dict[str, int]:
+    return {
+        "phases completed": counts.completed,
+        "signed ahead of their start": counts.ahead,
+        "signed ahead in vain": counts.in_vain,
+        "executions started by schedules": counts.scheduled[AT_TIMES] + counts.scheduled[FOR_EVENTS],
+        "submissions mined": counts.transactions,
+    }
 
 
 def _tell(one: SeedResult, shorten: bool) -> None:

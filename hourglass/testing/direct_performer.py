@@ -1,8 +1,9 @@
 """Runs handlers in the test's own process, so that a debugger can reach them."""
 
 import asyncio
-from collections.abc import Mapping, Sequence
+from collections.abc import Awaitable, Mapping, Sequence
 from dataclasses import dataclass
+from typing import TypeVar
 
 from agent.performers import python_worker
 from agent.performers.port import Reduction, Work
@@ -16,6 +17,8 @@ from hourglass.workflow.identifiers import PhaseIndex
 from hourglass.workflow.trigger_conditions import Condition
 from hourglass.workflow.trigger_encoding import decode_filtered, encode_filtered
 
+T = TypeVar("T")
+
 
 @dataclass(frozen=True, slots=True)
 class DirectPerformer:
@@ -25,23 +28,15 @@ class DirectPerformer:
 
     async def perform(self, work: Work, timeout_s: float) -> bytes:
         """Run the handler of the phase or task."""
-        try:
-            async with asyncio.timeout(timeout_s):
-                if work.kind is ContractKind.TASK:
-                    return await python_worker.perform_task(self._for_tasks(), request_of(work))
-                workflow = self._workflow(work.definition_hash)
-                return await python_worker.perform(workflow, request_of(work), _source(work))
-        except TimeoutError as error:
-            raise HandlerError(Reason.HANDLER_TIMED_OUT) from error
+        if work.kind is ContractKind.TASK:
+            return await _within(timeout_s, python_worker.perform_task(self._for_tasks(), request_of(work)))
+        workflow = self._workflow(work.definition_hash)
+        return await _within(timeout_s, python_worker.perform(workflow, request_of(work), _source(work)))
 
     async def watch(self, work: Work, timeout_s: float) -> list[bytes] | None:
         """Run the phase's `watch`."""
-        try:
-            async with asyncio.timeout(timeout_s):
-                workflow = self._workflow(work.definition_hash)
-                return await python_worker.watch(workflow, request_of(work), _source(work))
-        except TimeoutError as error:
-            raise HandlerError(Reason.HANDLER_TIMED_OUT) from error
+        workflow = self._workflow(work.definition_hash)
+        return await _within(timeout_s, python_worker.watch(workflow, request_of(work), _source(work)))
 
     def look_every_s(self, definition: bytes, phase_index: PhaseIndex) -> int | None:
         """The phase's setting."""
@@ -50,15 +45,14 @@ class DirectPerformer:
 
     async def condition(self, work: Work, timeout_s: float) -> Condition:
         """Run the phase's `when`."""
+        workflow = self._workflow(work.definition_hash)
         try:
-            async with asyncio.timeout(timeout_s):
-                workflow = self._workflow(work.definition_hash)
-                given = await python_worker.condition(workflow, request_of(work), _source(work))
-                return decode_filtered(*encode_filtered(given), [index for index, _ in work.results])
+            given = await _within(
+                timeout_s, python_worker.condition(workflow, request_of(work), _source(work))
+            )
+            return decode_filtered(*encode_filtered(given), [index for index, _ in work.results])
         except DefinitionError as error:
             raise HandlerError(error.reason, error.detail) from error
-        except TimeoutError as error:
-            raise HandlerError(Reason.HANDLER_TIMED_OUT) from error
 
     async def first_accepted(
         self, work: Work, place: int, events: Sequence[SeenEvent], timeout_s: float
@@ -82,6 +76,14 @@ class DirectPerformer:
         if definition not in self.workflows:
             raise HandlerError(Reason.UNKNOWN_WORKFLOW)
         return self.workflows[definition]
+
+
+async def _within(timeout_s: float, code: Awaitable[T]) -> T:
+    try:
+        async with asyncio.timeout(timeout_s):
+            return await code
+    except TimeoutError as error:
+        raise HandlerError(Reason.HANDLER_TIMED_OUT) from error
 
 
 def _source(work: Work) -> ChainSource | None:

@@ -1,13 +1,16 @@
-"""The settings of nodes that get chain, bus and keys from their caller, and read no file."""
+"""Settings and stake tables for nodes that get chain, bus and keys from their caller, and read no file."""
 
 import os
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 
 from agent.config import AgentConfig
+from agent.signer.signer import OperatorKeys
 from aggregator.config import AggregatorConfig
+from hourglass.certificate.ecdsa_table import EcdsaOperator
+from hourglass.certificate.operator_table import Operator
 from hourglass.chain.memory.delivery_rules import DELIVERIES
 from hourglass.chain.memory.task_rules import MAILBOX
-from hourglass.workflow.identifiers import Address, ChainId, OperatorSetId
+from hourglass.workflow.identifiers import Address, ChainId, OperatorSetId, StakeWeight
 
 UNUSED = os.devnull
 
@@ -44,3 +47,17 @@ def aggregator_settings(chain: Mapping[str, object], **more: object) -> Aggregat
     """An aggregator's, without an API unless `more` has one."""
     own = {"chain": chain, "bus": {}, "key": {"file": UNUSED}, "api": None}
     return AggregatorConfig.model_validate(own | more)
+
+
+def members_of(
+    which: OperatorSetId, stakes: Sequence[int], keys: Sequence[OperatorKeys]
+) -> list[Operator] | list[EcdsaOperator]:
+    """The rows of the operators with stake in the set."""
+    staked = [(own, (StakeWeight(stake),)) for own, stake in zip(keys, stakes, strict=True) if stake]
+    if any(which in own.ecdsa for own, _ in staked):
+        return [EcdsaOperator(own.account.address, own.ecdsa[which].address, weigh) for own, weigh in staked]
+    publics = [own.bls[which].public_key for own, _ in staked]
+    return [
+        Operator(own.account.address, public.g1, public.g2, weigh)
+        for (own, weigh), public in zip(staked, publics, strict=True)
+    ]

@@ -51,7 +51,8 @@ from hourglass.testing.consumers import Act, consumers_of
 from hourglass.testing.contract_answers import Plays, contracts_of
 from hourglass.testing.handlers import logged
 from hourglass.testing.memory_nodes import POLL_S, end_nodes, start_agent, start_aggregator
-from hourglass.testing.node_files import members_of, new_account, operator_keys
+from hourglass.testing.memory_settings import members_of
+from hourglass.testing.node_files import new_account, operator_keys
 from hourglass.workflow import abi_signatures
 from hourglass.workflow.authored_phase import Phase
 from hourglass.workflow.authoring import Workflow

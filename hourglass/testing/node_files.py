@@ -11,13 +11,11 @@ import yaml
 from agent.signer.signer import OperatorKeys
 from hourglass.bls.signatures import ENTROPY_BYTES, LocalBlsSigner, SecretKey, default_backend
 from hourglass.certificate.ecdsa import address_of
-from hourglass.certificate.ecdsa_table import EcdsaOperator
-from hourglass.certificate.operator_table import Operator
 from hourglass.chain.calls import Account
 from hourglass.keystores.bn254 import write_keystore
 from hourglass.secret_files import write_secret
 from hourglass.testing.deployment import Deployment, OperatorRegistration, SetName
-from hourglass.workflow.identifiers import WORD_BYTES, OperatorSetId, StakeWeight
+from hourglass.workflow.identifiers import WORD_BYTES, OperatorSetId
 
 LIGHT_SCRYPT_N = 2**4
 """Fast, and insecure."""
@@ -123,17 +121,3 @@ def operator_keys(
 def new_bls_key() -> LocalBlsSigner:
     """A new random key."""
     return LocalBlsSigner(SecretKey.from_entropy(secrets.token_bytes(ENTROPY_BYTES)), default_backend())
-
-
-def members_of(
-    which: OperatorSetId, stakes: Sequence[int], keys: Sequence[OperatorKeys]
-) -> list[Operator] | list[EcdsaOperator]:
-    """The rows of the operators with stake in the set."""
-    staked = [(own, (StakeWeight(stake),)) for own, stake in zip(keys, stakes, strict=True) if stake]
-    if any(which in own.ecdsa for own, _ in staked):
-        return [EcdsaOperator(own.account.address, own.ecdsa[which].address, weigh) for own, weigh in staked]
-    publics = [own.bls[which].public_key for own, _ in staked]
-    return [
-        Operator(own.account.address, public.g1, public.g2, weigh)
-        for (own, weigh), public in zip(staked, publics, strict=True)
-    ]

@@ -11,7 +11,7 @@ timer is set. So does a task that never waits.
 
 import asyncio
 import selectors
-from collections.abc import Awaitable, Callable, Coroutine, Generator, Mapping
+from collections.abc import Awaitable, Callable, Coroutine, Generator
 from contextvars import Context
 from itertools import count
 from math import ulp
@@ -120,27 +120,17 @@ def _fulfil(future: asyncio.Future[T], func: Callable[[Unpack[Ts]], T], args: tu
             future.set_result(outcome)
 
 
-class _NoSelector(selectors.BaseSelector):
+class _NoSelector(selectors.SelectSelector):
     """Watches only what the loop itself needs, and makes the loop jump instead of wait."""
 
     def __init__(self, loop: VirtualTimeLoop) -> None:
+        super().__init__()
         self._loop = loop
-        self._keys: dict[int, selectors.SelectorKey] = {}
-
-    def register(self, fileobj: Any, events: int, data: Any = None) -> selectors.SelectorKey:
-        number = fileobj if isinstance(fileobj, int) else fileobj.fileno()
-        return self._keys.setdefault(number, selectors.SelectorKey(fileobj, number, events, data))
-
-    def unregister(self, fileobj: Any) -> selectors.SelectorKey:
-        return self._keys.pop(fileobj if isinstance(fileobj, int) else fileobj.fileno())
 
     def select(self, timeout: float | None = None) -> list[tuple[selectors.SelectorKey, int]]:
         if timeout is None or timeout > 0:
             self._loop.jump(timeout)
         return []
-
-    def get_map(self) -> Mapping[Any, selectors.SelectorKey]:
-        return self._keys
 
 
 def run_simulated(main: Callable[[], Awaitable[T]], seed: int) -> T:

@@ -117,7 +117,7 @@ def test_two_aggregators_of_which_one_is_killed_again_and_again_hardly_ever_pay_
             simulate(Plan(4, 2, 60, frozenset({FaultKind.AGGREGATOR_KILLED}), fault_every_s=30.0), seed)
         )
     assert not tally.failed
-    assert tally.phases > 700
+    assert tally.completed > 700
     assert tally.duplicates <= 2, "one transaction for a thousand phases, with results that start one another"
 
 

@@ -39,8 +39,8 @@ from hourglass.cli.bench.console import steps
 from hourglass.cli.bench.long_chain import LongLedger
 from hourglass.cli.logs import set_up_logs
 from hourglass.testing.direct_performer import DirectPerformer
-from hourglass.testing.memory_settings import agent_settings, aggregator_settings, memory_chain
-from hourglass.testing.node_files import members_of, new_account, operator_keys
+from hourglass.testing.memory_settings import agent_settings, aggregator_settings, members_of, memory_chain
+from hourglass.testing.node_files import new_account, operator_keys
 from hourglass.testing.simulation.cached_pairings import CachingBackend
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.authoring import Workflow

@@ -2,44 +2,24 @@
 when it is mined, and two aggregators may submit the same one."""
 
 from collections.abc import Sequence
-from dataclasses import dataclass, field
 
 from hourglass.bls.curve import Backend, G1Point, G2Point, hash_to_g1
 
 MAX_REMEMBERED = 1_024
 
 
-@dataclass(slots=True)
 class CachingBackend:
-    """A `Backend` that caches the inner one's pairings."""
+    """A `Backend` that caches the inner one's pairings, and passes the rest on to it."""
 
-    inner: Backend
-    _paired: dict[tuple[tuple[G1Point, G2Point], ...], bool] = field(default_factory=dict)
-
-    @property
-    def name(self) -> str:
-        """Passed on to the inner backend."""
-        return self.inner.name
-
-    def g1_sum(self, points: Sequence[G1Point]) -> G1Point:
-        """Passed on to the inner backend."""
-        return self.inner.g1_sum(points)
-
-    def g2_sum(self, points: Sequence[G2Point]) -> G2Point:
-        """Passed on to the inner backend."""
-        return self.inner.g2_sum(points)
-
-    def g1_combine(self, points: Sequence[G1Point], scalars: Sequence[int]) -> G1Point:
-        """Passed on to the inner backend."""
-        return self.inner.g1_combine(points, scalars)
+    def __init__(self, inner: Backend) -> None:
+        self.inner, self.name = inner, inner.name
+        self.g1_sum, self.g1_combine = inner.g1_sum, inner.g1_combine
+        self.g2_sum, self.g2_combine = inner.g2_sum, inner.g2_combine
+        self._paired: dict[tuple[tuple[G1Point, G2Point], ...], bool] = {}
 
     def sign(self, digest: bytes, scalar: int) -> G1Point:
         """All operators are in this process, and sign the same digest: it is hashed once."""
         return self.inner.g1_combine([hash_to_g1(digest)], [scalar])
-
-    def g2_combine(self, points: Sequence[G2Point], scalars: Sequence[int]) -> G2Point:
-        """Passed on to the inner backend."""
-        return self.inner.g2_combine(points, scalars)
 
     def g2_in_subgroup(self, point: G2Point) -> bool:
         """Passed on to the inner backend."""

@@ -6,9 +6,10 @@ import threading
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from concurrent.futures import ProcessPoolExecutor
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, fields
 from functools import partial
 
+from hourglass.testing.simulation.invariants import Counts
 from hourglass.testing.simulation.plan import Plan
 from hourglass.testing.simulation.simulate import SeedResult, simulate
 
@@ -17,23 +18,12 @@ CHUNK = 4
 
 
 @dataclass(slots=True)
-class CampaignTotals:
+class CampaignTotals(Counts):
     """The totals of many seeds."""
 
     seeds: int = 0
     first: int | None = None
     """The first seed; the others follow it."""
-    phases: int = 0
-    ahead: int = 0
-    """Phases that were signed before the chain had started them, and completed so."""
-    in_vain: int = 0
-    """Phases that were signed ahead, and completed otherwise."""
-    messages: int = 0
-    transactions: int = 0
-    duplicates: int = 0
-    delivered: int = 0
-    scheduled: Counter[str] = field(default_factory=Counter)
-    """The outcomes of schedules' occurrences and events."""
     virtual_s: float = 0.0
     cpu_s: float = 0.0
     faults: Counter[str] = field(default_factory=Counter)
@@ -41,17 +31,12 @@ class CampaignTotals:
 
     def add(self, outcome: SeedResult) -> None:
         """Add a seed's result."""
-        counts = outcome.counts
         self.seeds += 1
         self.first = outcome.seed if self.first is None else self.first
-        self.phases += counts.completed
-        self.ahead += counts.ahead
-        self.in_vain += counts.in_vain
-        self.messages += counts.messages
-        self.transactions += counts.transactions
-        self.duplicates += counts.duplicates
-        self.delivered += counts.delivered
-        self.scheduled.update(counts.scheduled)
+        for one in fields(Counts):
+            if isinstance(count := getattr(outcome.counts, one.name), int):
+                setattr(self, one.name, getattr(self, one.name) + count)
+        self.scheduled.update(outcome.counts.scheduled)
         self.virtual_s += outcome.virtual_s
         self.cpu_s += outcome.cpu_s
         self.faults.update(fault.kind.name for fault in outcome.faults)
@@ -61,12 +46,12 @@ class CampaignTotals:
     @property
     def phases_per_cpu_s(self) -> float:
         """Phases per second of CPU."""
-        return self.phases / self.cpu_s if self.cpu_s else 0.0
+        return self.completed / self.cpu_s if self.cpu_s else 0.0
 
     @property
     def duplicates_per_thousand(self) -> float:
         """Submissions that came too late, per thousand phases."""
-        return 1_000 * self.duplicates / self.phases if self.phases else 0.0
+        return 1_000 * self.duplicates / self.completed if self.completed else 0.0
 
 
 def run_seeds(plan: Plan, seeds: Sequence[int], jobs: int = 0) -> Iterator[SeedResult]:
@@ -124,7 +109,7 @@ def replay_command(outcome: SeedResult) -> str:
     )
 
 
-def report(plan: Plan, tally: CampaignTotals, replay: Callable[[SeedResult], str] = replay_command) -> str:
+def report(plan: Plan, tally: CampaignTotals) -> str:
     """A Markdown page."""
     lines = [
         "# Simulation report",
@@ -135,7 +120,7 @@ def report(plan: Plan, tally: CampaignTotals, replay: Callable[[SeedResult], str
         "|---|---|",
         f"| seeds, from {tally.first or 0} on | {tally.seeds:,} |",
         f"| broken promises | {len(tally.failed):,} |",
-        f"| phases completed | {tally.phases:,} |",
+        f"| phases completed | {tally.completed:,} |",
         f"| of these signed before the chain had started them | {tally.ahead:,} |",
         f"| signed ahead in vain | {tally.in_vain:,} |",
         f"| messages of honest operators | {tally.messages:,} |",
@@ -153,7 +138,7 @@ def report(plan: Plan, tally: CampaignTotals, replay: Callable[[SeedResult], str
     ]
     for outcome in tally.failed:
         lines += ["", f"## Seed {outcome.seed}", "", *(f"- {one}" for one in outcome.violations)]
-        lines += ["", f"    {replay(outcome)}"]
+        lines += ["", f"    {replay_command(outcome)}"]
     return "\n".join(lines) + "\n"
 
 

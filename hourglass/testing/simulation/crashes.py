@@ -95,28 +95,12 @@ class NodeRun:
 class CrashableDelivery:
     """A received message."""
 
+    subject: str
+    data: bytes
+    redelivered: bool
+    traceparent: str | None
     _inner: MemoryDelivery
     _life: NodeRun
-
-    @property
-    def subject(self) -> str:
-        """The message's subject."""
-        return self._inner.subject
-
-    @property
-    def data(self) -> bytes:
-        """The message's content."""
-        return self._inner.data
-
-    @property
-    def redelivered(self) -> bool:
-        """Whether it was delivered before."""
-        return self._inner.redelivered
-
-    @property
-    def traceparent(self) -> str | None:
-        """The simulation has no traces."""
-        return self._inner.traceparent
 
     async def ack(self) -> None:
         """Passed on unless the node has died."""
@@ -194,8 +178,8 @@ class CrashableBus:
     async def _deliveries(
         self, inner: AsyncIterator[MemoryDelivery]
     ) -> AsyncGenerator[CrashableDelivery, None]:
-        async for delivery in inner:
-            yield CrashableDelivery(delivery, self.life)
+        async for one in inner:
+            yield CrashableDelivery(one.subject, one.data, one.redelivered, one.traceparent, one, self.life)
 
 
 @dataclass(slots=True)

@@ -32,12 +32,13 @@ RATED = 1
 
 async def strike(world: SimulatedNetwork, fault: InjectedFault) -> None:
     """Apply a fault, wait for its duration, and remove it."""
-    world.trace.note(asyncio.get_running_loop().time(), "fault", fault)
+    world.trace.note("fault", fault)
     node = world.nodes[fault.target % len(world.nodes)]
+    agent = world.agents[fault.target % len(world.agents)]
     hub, ledger = world.hub, world.ledger
     match fault.kind:
         case FaultKind.AGENT_KILLED:
-            world.agents[fault.target % len(world.agents)].kill(fault.lasts_s)
+            agent.kill(fault.lasts_s)
         case FaultKind.AGGREGATOR_KILLED:
             world.aggregators[fault.target % len(world.aggregators)].kill(fault.lasts_s)
         case FaultKind.ALL_KILLED:
@@ -86,23 +87,20 @@ async def strike(world: SimulatedNetwork, fault: InjectedFault) -> None:
             await asyncio.sleep(fault.lasts_s)
             hub.full = False
         case FaultKind.JOURNAL_RESTORED:
-            victim = world.agents[fault.target % len(world.agents)]
-            victim.kill(fault.lasts_s)
-            victim.disk.restore(asyncio.get_running_loop().time() - TRUSTED_S)
+            agent.kill(fault.lasts_s)
+            agent.disk.restore(asyncio.get_running_loop().time() - TRUSTED_S)
         case FaultKind.JOURNAL_LOST:
-            victim = world.agents[fault.target % len(world.agents)]
-            victim.kill(fault.lasts_s)
-            victim.disk.restore(float("-inf"))
+            agent.kill(fault.lasts_s)
+            agent.disk.restore(float("-inf"))
         case FaultKind.ALL_REPLACED:
             for one in world.nodes:
                 one.kill(min(fault.lasts_s, POWER_BACK_S))
                 one.disk.restore(float("-inf"))
             await _waver(world, POWER_BACK_S + fault.lasts_s)
         case FaultKind.JOURNAL_DISK_FULL:
-            disk = world.agents[fault.target % len(world.agents)].disk
-            disk.full = True
+            agent.disk.full = True
             await asyncio.sleep(fault.lasts_s)
-            disk.full = False
+            agent.disk.full = False
         case FaultKind.ENDPOINT_FAILS:
             node.wire.fails = fault.force
             await asyncio.sleep(fault.lasts_s)

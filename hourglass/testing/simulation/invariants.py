@@ -26,23 +26,13 @@ from hourglass.workflow.ahead import FIRST_ROUND_AHEAD
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.events import PhaseCompleted
 from hourglass.workflow.execution import ExecutionState, ExecutionStatus
-from hourglass.workflow.identifiers import (
-    Address,
-    BasisPoints,
-    BlockNumber,
-    ExecutionId,
-    PhaseIndex,
-    Round,
-    Tick,
-)
+from hourglass.workflow.identifiers import Address, BasisPoints, BlockNumber, ExecutionId, PhaseIndex
 from hourglass.workflow.series import Series
 from hourglass.workflow.streams import Latest
 from hourglass.workflow.trigger_encoding import decode as decode_condition
 from hourglass.workflow.trigger_rules import awaited_deliveries
 from messages.types import Attestation, Observation
 from messages.wire import decode
-
-MAX_DUTIES = 4_096
 
 
 @dataclass(slots=True)
@@ -248,19 +238,12 @@ class InvariantChecker:
             self.broken(f"{where} completed with a table that was never published.")
             return
         home = self.ledger.home
+        attempt = phase_slot(home.chain_id, home.state_machine, started)
         if done.round >= FIRST_ROUND_AHEAD:
             self.counts.ahead += 1
-        elif phase_slot(home.chain_id, home.state_machine, started) in self.signed_ahead:
+        elif attempt in self.signed_ahead:
             self.counts.in_vain += 1
-        slot = Slot(
-            home.chain_id,
-            home.state_machine,
-            done.execution_id,
-            done.phase_index,
-            done.attempt,
-            Tick(0),
-            Round(done.round),
-        )
+        slot = attempt.in_round(done.round)
         about = message_hash(slot, started.operator_set, started.inputs_hash, done.result)
         digest = table.digest(about)
         phase = workflow.definition.phases[done.phase_index]

@@ -7,14 +7,11 @@ from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from enum import Enum
 from random import Random
+from typing import TypeVar
 
+from agent.checks import digest_of
 from hourglass.bus.port import Bus
-from hourglass.certificate.digests import (
-    SignedObservation,
-    inputs_hash,
-    proposal_digest,
-    series_proposal_digest,
-)
+from hourglass.certificate.digests import SignedObservation, inputs_hash
 from hourglass.certificate.phase_certificates import PhaseCertificate
 from hourglass.certificate.ticks import CertifiedTick
 from hourglass.chain.calls import Account, Batch, Call, CallContract, SubmitPhaseResult
@@ -27,6 +24,8 @@ from hourglass.workflow.identifiers import WORD_BYTES, Address, InputsHash, Roun
 from messages.subjects import subject_of
 from messages.types import PhaseRequest, Proposal, ReportRequest, SeriesProposal, TickCertificate
 from messages.wire import Message, decode, encode
+
+AnyProposal = TypeVar("AnyProposal", Proposal, SeriesProposal)
 
 
 class AggregatorLie(Enum):
@@ -153,12 +152,12 @@ class LyingAggregator:
                 return [replace(message, certified=_altered(message.certified))]
             case AggregatorLie.ALTERED_TICK, SeriesProposal() if message.certified:
                 altered = (*message.certified[:-1], _altered(message.certified[-1]))
-                return [self._signed_series(replace(message, certified=altered))]
+                return [self._signed(replace(message, certified=altered))]
             case _, Proposal():
                 return list(self._proposals(lie, message))
             case AggregatorLie.LEFT_OUT, SeriesProposal() if message.certified:
                 kept = tuple(one for one in message.certified if self.random.random() < 0.5)
-                return [self._signed_series(replace(message, certified=kept))]
+                return [self._signed(replace(message, certified=kept))]
             case _:
                 return [message]
 
@@ -194,21 +193,8 @@ class LyingAggregator:
         del less[self.random.randrange(len(less))]
         return self._signed(replace(proposal, observations=tuple(less)))
 
-    def _signed(self, proposal: Proposal) -> Proposal:
-        digest = proposal_digest(
-            proposal.slot, proposal.operator_set, proposal.inputs_hash, proposal.observations
-        )
-        return replace(proposal, signature=self.account.sign(digest))
-
-    def _signed_series(self, proposal: SeriesProposal) -> SeriesProposal:
-        digest = series_proposal_digest(
-            proposal.slot,
-            proposal.operator_set,
-            proposal.inputs_hash,
-            proposal.ticks,
-            [(one.tick, one.round, one.value) for one in proposal.certified],
-        )
-        return replace(proposal, signature=self.account.sign(digest))
+    def _signed(self, proposal: AnyProposal) -> AnyProposal:
+        return replace(proposal, signature=self.account.sign(digest_of(proposal)))
 
 
 def _falsely_certified(message: PhaseRequest, certified: tuple[PhaseCertificate, ...]) -> PhaseRequest:

@@ -77,13 +77,22 @@ class LyingOperator:
         late = [self._later.popleft() for _ in range(len(self._later))]
         lie = self.random.choice(LIES)
         self.tell(lie.name)
-        match decode(data):
-            case Attestation() as said:
-                self._past.append(said)
-                return late + self._attest(lie, said, subject, data)
-            case Observation() as said:
-                return late + self._observe(lie, said, subject, data)
-            case Refusal() as said:
+        said = decode(data)
+        if isinstance(said, Attestation):
+            self._past.append(said)
+        match lie, said:
+            case OperatorLie.SILENCE, Attestation() | Observation():
+                return late
+            case OperatorLie.LATE, Attestation() | Observation():
+                self._later.append((subject, data))
+                return late
+            case OperatorLie.GARBAGE, Attestation() | Observation():
+                return [*late, (subject, self.random.randbytes(40))]
+            case _, Attestation() as attestation:
+                return late + self._attest(lie, attestation, subject, data)
+            case _, Observation() as observation:
+                return late + self._observe(lie, observation, subject, data)
+            case _, Refusal():
                 return [*late, (subject, data)]
             case _:
                 return late
@@ -91,11 +100,6 @@ class LyingOperator:
     def _attest(self, lie: OperatorLie, said: Attestation, subject: str, data: bytes) -> Spoken:
         honest = [(subject, data)]
         match lie:
-            case OperatorLie.SILENCE:
-                return []
-            case OperatorLie.LATE:
-                self._later.append((subject, data))
-                return []
             case OperatorLie.WRONG_RESULT:
                 return _spoken(self._signed(said, wrong(said.result)))
             case OperatorLie.TWO_RESULTS:
@@ -119,26 +123,15 @@ class LyingOperator:
                 claimed = self.random.choice((said.result, wrong(said.result)))
                 return _spoken(replace(said, operator=self.random.choice(self.victims), result=claimed))
             case OperatorLie.FLOOD:
-                return [
-                    one
-                    for number in range(FLOOD)
-                    for one in _spoken(self._signed(said, abi.encode(["uint256"], [number])))
-                ]
+                return _spoken(*(self._signed(said, abi.encode(["uint256"], [one])) for one in range(FLOOD)))
             case OperatorLie.OVERSIZED:
                 return [(subject, bytes(MAX_MESSAGE_BYTES))]
-            case OperatorLie.GARBAGE:
-                return [(subject, self.random.randbytes(40))]
             case _:
                 return honest
 
     def _observe(self, lie: OperatorLie, said: Observation, subject: str, data: bytes) -> Spoken:
         honest = [(subject, data)]
         match lie:
-            case OperatorLie.SILENCE:
-                return []
-            case OperatorLie.LATE:
-                self._later.append((subject, data))
-                return []
             case OperatorLie.WILD | OperatorLie.WRONG_RESULT:
                 return _spoken(self._observed(said, self.random.choice((0, 2**255, 10**30))))
             case OperatorLie.TWO_OBSERVATIONS | OperatorLie.TWO_RESULTS:
@@ -151,9 +144,7 @@ class LyingOperator:
                 victim = replace(said.observation, operator=self.random.choice(self.victims))
                 return _spoken(replace(said, observation=victim))
             case OperatorLie.FLOOD:
-                return [one for number in range(FLOOD) for one in _spoken(self._observed(said, number))]
-            case OperatorLie.GARBAGE:
-                return [(subject, self.random.randbytes(40))]
+                return _spoken(*(self._observed(said, number) for number in range(FLOOD)))
             case _:
                 return honest
 
@@ -202,5 +193,5 @@ def slot_bytes(slot: Slot) -> bytes:
     return repr((slot.execution_id, slot.phase_index, slot.attempt, slot.tick, slot.round)).encode()
 
 
-def _spoken(message: Message) -> Spoken:
-    return [(str(subject_of(message)), encode(message))]
+def _spoken(*messages: Message) -> Spoken:
+    return [(str(subject_of(one)), encode(one)) for one in messages]

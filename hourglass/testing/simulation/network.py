@@ -1,7 +1,7 @@
 """The simulated network: chain, bus and nodes."""
 
 import asyncio
-from collections.abc import Sequence
+from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import cache, partial
@@ -21,8 +21,6 @@ from hourglass.bls.signatures import LocalBlsSigner, SecretKey, default_backend
 from hourglass.bus.memory import MemoryBus, MemoryHub
 from hourglass.certificate.digests import workflow_id
 from hourglass.certificate.ecdsa import address_of
-from hourglass.certificate.ecdsa_table import EcdsaOperator
-from hourglass.certificate.operator_table import Operator
 from hourglass.chain.calls import (
     Account,
     Call,
@@ -39,8 +37,7 @@ from hourglass.chain.memory.reports import MemoryReports
 from hourglass.chain.memory.rules import MachineSettings
 from hourglass.chain.memory.schedules import MemorySchedules
 from hourglass.errors import ChainError
-from hourglass.testing.direct_performer import DirectPerformer
-from hourglass.testing.memory_settings import agent_settings, aggregator_settings, memory_chain
+from hourglass.testing.memory_settings import agent_settings, aggregator_settings, members_of, memory_chain
 from hourglass.testing.simulation.cached_pairings import CachingBackend
 from hourglass.testing.simulation.consumers import Consumers, naming
 from hourglass.testing.simulation.crashes import (
@@ -84,7 +81,6 @@ from hourglass.workflow.identifiers import (
     ChainTime,
     ExecutionId,
     OperatorSetId,
-    StakeWeight,
     WorkflowId,
 )
 
@@ -155,7 +151,8 @@ class SimulatedNetwork:
         weights = stakes(plan, seed)
         lying = liars(plan, seed, weights)
         keys = tuple(_keys(index) for index in range(plan.operators))
-        _publish_tables(ledger, keys, weights)
+        for which in operator_sets():
+            ledger.publish_table(which, members_of(which, weights, keys))
         disks = {own.account.address: Disk() for own in keys}
         honest = {
             own.account.address: disks[own.account.address] for i, own in enumerate(keys) if i not in lying
@@ -203,14 +200,10 @@ class SimulatedNetwork:
         """What right clocks say, in seconds since 1970."""
         return self.began + asyncio.get_running_loop().time()
 
-    def clock_of(self, node: SimulatedNode) -> float:
-        """What this node's clock says."""
-        return self.now + node.clock_ahead_s
-
     def looked(self, what: str) -> None:
         """Run all checks, as the chain has changed."""
         head = self.ledger.head
-        self.trace.note(asyncio.get_running_loop().time(), what, head.number, head.hash)
+        self.trace.note(what, head.number, head.hash)
         self.witness.look()
         self.check_bounds()
 
@@ -220,7 +213,7 @@ class SimulatedNetwork:
         which = self.workflows[(self.seed + number) % len(self.workflows)]
         payload = f"execution {number}".encode()
         while True:
-            self._send(ExecuteWorkflow(which, payload))
+            self.ledger.send(ExecuteWorkflow(which, payload), ADMIN)
             for _ in range(5):
                 await asyncio.sleep(BLOCK_S)
                 found = self._found(payload)
@@ -230,9 +223,6 @@ class SimulatedNetwork:
     def _found(self, payload: bytes) -> ExecutionId | None:
         executions = self.ledger.newest.state.executions
         return next((which for which, one in executions.items() if one.payload == payload), None)
-
-    def _send(self, call: ExecuteWorkflow) -> None:
-        self.ledger.send(call, ADMIN)
 
     def take_nonce(self, index: int) -> None:
         """Use a nonce of an aggregator's account, as another program would."""
@@ -274,11 +264,9 @@ class SimulatedNetwork:
         async def live(node: SimulatedNode, life: NodeRun) -> None:
             inner = MemoryBus(self.hub, link=node.link)
             bus = CrashableBus(inner, life, self._honestly(node, judged=True) if liar is None else liar.says)
-            chain = CrashableChain.over(self.ledger, node.wire, life, own_clock=partial(self.clock_of, node))
+            chain = self._chain(node, life)
             signer = Signer(CrashableJournal(disk, life), keys)
-            performer = SlowPerformer(
-                DirectPerformer({one.definition_hash: one.workflow for one in every_work()}), node
-            )
+            performer = SlowPerformer({one.definition_hash: one.workflow for one in every_work()}, node)
             config = _agent_config(self.second is not None)
             handlers = Handlers(performer, config.handler_timeout_s)
             connections = Connections(chain, bus, signer, handlers, MemoryMailbox(chain))
@@ -293,7 +281,7 @@ class SimulatedNetwork:
         )
 
     def _lied(self, name: str, lie: str) -> None:
-        self.trace.note(asyncio.get_running_loop().time(), name, "lies", lie)
+        self.trace.note(name, "lies", lie)
 
     def _aggregator(self, index: int, submitter: Account, lies: bool) -> SimulatedNode:
         name = f"aggregator {index}"
@@ -309,9 +297,7 @@ class SimulatedNetwork:
         async def live(node: SimulatedNode, life: NodeRun) -> None:
             inner = MemoryBus(self.hub, link=node.link)
             bus = CrashableBus(inner, life, self._honestly(node, judged=False) if liar is None else liar.says)
-            submits = None if liar is None else liar.submits
-            clock = partial(self.clock_of, node)
-            chain = CrashableChain.over(self.ledger, node.wire, life, submits, clock)
+            chain = self._chain(node, life, None if liar is None else liar.submits)
             async with asyncio.TaskGroup() as group:
                 if liar is not None:
                     group.create_task(liar.fish(CrashableBus(inner, life)))
@@ -336,6 +322,14 @@ class SimulatedNetwork:
 
         return self._node(name, live, Disk())
 
+    def _chain(
+        self, node: SimulatedNode, life: NodeRun, submits: Callable[[Call], Call] | None = None
+    ) -> CrashableChain:
+        def clock() -> float:
+            return self.now + node.clock_ahead_s
+
+        return CrashableChain(self.ledger, wire=node.wire, life=life, own_clock=clock, submits=submits)
+
     def _node(self, name: str, live: Live, disk: Disk) -> SimulatedNode:
         return SimulatedNode(
             name,
@@ -349,7 +343,7 @@ class SimulatedNetwork:
 
     def _honestly(self, node: SimulatedNode, judged: bool) -> OutgoingMessages:
         def says(subject: str, data: bytes) -> list[tuple[str, bytes]]:
-            self.trace.note(asyncio.get_running_loop().time(), node.name, subject, data)
+            self.trace.note(node.name, subject, data)
             if judged:
                 self.witness.heard(data)
             return [(subject, data)]
@@ -370,24 +364,6 @@ def _keys(index: int) -> OperatorKeys:
     on_bn254, on_ecdsa = operator_sets()
     return OperatorKeys(
         account(f"operator {index}"), {on_bn254: bls_key(index)}, {on_ecdsa: account(f"ecdsa {index}")}
-    )
-
-
-def _publish_tables(ledger: Ledger, keys: Sequence[OperatorKeys], weights: Sequence[int]) -> None:
-    on_bn254, on_ecdsa = operator_sets()
-    rows = [(own, (StakeWeight(weight),)) for own, weight in zip(keys, weights, strict=True)]
-    ledger.publish_table(
-        on_bn254,
-        [
-            Operator(
-                own.account.address, own.bls[on_bn254].public_key.g1, own.bls[on_bn254].public_key.g2, weigh
-            )
-            for own, weigh in rows
-        ],
-    )
-    ledger.publish_table(
-        on_ecdsa,
-        [EcdsaOperator(own.account.address, own.ecdsa[on_ecdsa].address, weigh) for own, weigh in rows],
     )
 
 

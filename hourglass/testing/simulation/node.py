@@ -11,7 +11,6 @@ from typing import Any
 from hourglass.bus.memory import Link
 from hourglass.chain.calls import Call, SigningAccount
 from hourglass.chain.memory.chain import MemoryChain
-from hourglass.chain.memory.ledger import Ledger
 from hourglass.chain.transactions.plan import TransactionPlan
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
@@ -28,14 +27,13 @@ class Trace:
 
     keep: bool = False
     lines: list[str] = field(default_factory=list)
-    count: int = 0
     _hash: Any = field(default_factory=sha256)
 
-    def note(self, at_s: float, what: str, *details: object) -> None:
-        """Record an event."""
+    def note(self, what: str, *details: object) -> None:
+        """Record an event, with the event loop's time."""
+        at_s = asyncio.get_running_loop().time()
         line = f"{at_s:.6f} {what} {' '.join(_shown(one) for one in details)}"
         self._hash.update(line.encode() + b"\n")
-        self.count += 1
         if self.keep:
             self.lines.append(line)
 
@@ -95,7 +93,6 @@ class SimulatedNode:
     """How far its clock is ahead of the others'; negative: behind."""
     inner: Any = None
     """The production node once it was ready; after a crash, that of the previous run."""
-    starts: int = 0
     deaths: int = 0
     _life: NodeRun | None = None
     _task: asyncio.Task[None] | None = None
@@ -112,11 +109,10 @@ class SimulatedNode:
         if self.alive or self._stopped:
             return
         loop = asyncio.get_running_loop()
-        self.starts += 1
         if self.disk.restored:
             # docs/guarantees.md assumes that a node which starts without its journal has an up-to-date endpoint.
             self.wire.lag = 0
-        self.trace.note(loop.time(), "started", self.name)
+        self.trace.note("started", self.name)
         life = NodeRun(self._died)
         self._life = life
         self._task = loop.create_task(self.live(self, life))
@@ -157,7 +153,7 @@ class SimulatedNode:
     def _died(self) -> None:
         loop = asyncio.get_running_loop()
         self.deaths += 1
-        self.trace.note(loop.time(), "died", self.name)
+        self.trace.note("died", self.name)
         if self._task is not None:
             self._task.cancel()
         loop.call_later(max(RESTART_S, self._down_until - loop.time()), self.start)
@@ -180,41 +176,28 @@ SLOW = 0.25
 """The share of slow requests. The others are answered at once, to keep the simulation fast."""
 
 
-@dataclass(slots=True)
+@dataclass(slots=True, kw_only=True)
 class CrashableChain(MemoryChain):
-    """A `MemoryChain` of a node that can crash, with a faulty endpoint."""
+    """A `MemoryChain` for one run of a node that can crash, with a faulty endpoint."""
 
-    wire: EndpointFaults = field(default_factory=lambda: EndpointFaults(Random(0)))
-    life: NodeRun | None = None
+    wire: EndpointFaults
+    life: NodeRun
+    own_clock: Callable[[], float]
     submits: Callable[[Call], Call] | None = None
     """The transactions that a lying node sends instead."""
-    own_clock: Callable[[], float] | None = None
-    """The node's; None: as the ledger's."""
 
-    @classmethod
-    def over(
-        cls,
-        ledger: Ledger,
-        wire: EndpointFaults,
-        life: NodeRun,
-        submits: Callable[[Call], Call] | None = None,
-        own_clock: Callable[[], float] | None = None,
-    ) -> "CrashableChain":
-        """A connection for one run of the node."""
-        chain = cls(ledger, wire=wire, life=life, submits=submits, own_clock=own_clock)
-        chain.before = chain.ask
-        return chain
+    def __post_init__(self) -> None:
+        self.before = self.ask
 
     def clock(self) -> float:
         """The node's own."""
-        return MemoryChain.clock(self) if self.own_clock is None else self.own_clock()
+        return self.own_clock()
 
     async def ask(self, method: str) -> None:
         """Called before each request."""
-        wire, life = self.wire, self.life
+        wire = self.wire
         self.lag = wire.lag
-        if life is not None:
-            await life.reach(CrashPoint.BEFORE_SEND if method == "send" else CrashPoint.READ)
+        await self.life.reach(CrashPoint.BEFORE_SEND if method == "send" else CrashPoint.READ)
         if wire.stalls:
             await asyncio.sleep(REQUEST_TIMEOUT_S)
             raise ChainError(Reason.CHAIN_UNREACHABLE, "There was no answer in time.")
@@ -228,6 +211,5 @@ class CrashableChain(MemoryChain):
         # Slotted dataclasses have no zero-argument super().
         really = call if self.submits is None else self.submits(call)
         tx_hash = await MemoryChain.send(self, really, plan, account)
-        if self.life is not None:
-            await self.life.reach(CrashPoint.AFTER_SEND)
+        await self.life.reach(CrashPoint.AFTER_SEND)
         return tx_hash

@@ -57,16 +57,9 @@ class SecondChain:
     witness: InvariantChecker
     fails: float = DOWN
     acted: dict[Effect, bytes] = field(default_factory=dict)
-
-    @property
-    def chain_id(self) -> ChainId:
-        """Its own."""
-        return ELSEWHERE
-
-    @property
-    def address(self) -> Address:
-        """The contract's own address."""
-        return DELIVERIES_THERE
+    chain_id: ChainId = ELSEWHERE
+    address: Address = DELIVERIES_THERE
+    """The contract's own address."""
 
     def mend(self) -> None:
         """It answers again."""

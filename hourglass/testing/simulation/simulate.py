@@ -1,6 +1,7 @@
 """Runs one simulation: faults first, then a calm time, then the final checks."""
 
 import asyncio
+import logging
 from collections.abc import Awaitable, Callable, Collection, Iterator, MutableMapping
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -195,36 +196,22 @@ async def _execute_at(world: SimulatedNetwork, at_s: float) -> None:
 
 async def until_ended(world: SimulatedNetwork, chosen: Collection[ExecutionId] | None = None) -> None:
     """Wait for the end of these executions, or of all, at most until their limit."""
-    try:
-        async with asyncio.timeout(LIMIT_S):
-            while any(chosen is None or one in chosen for one in world.running()):
-                await asyncio.sleep(1.0)
-    except TimeoutError:
-        return
+    await _wait_while(lambda: any(chosen is None or one in chosen for one in world.running()), LIMIT_S)
 
 
 async def until_served(world: SimulatedNetwork, services: Services) -> None:
     """Wait until schedules have nothing due and owe nothing, at most until the limit."""
-    try:
-        async with asyncio.timeout(SERVED_S):
-            while (
-                world.ledger.head.timestamp < services.ends_at
-                or world.running()
-                or world.witness.schedules.unserved()
-            ):
-                await asyncio.sleep(1.0)
-    except TimeoutError:
-        return
+
+    def is_busy() -> object:
+        is_early = world.ledger.head.timestamp < services.ends_at
+        return is_early or world.running() or world.witness.schedules.unserved()
+
+    await _wait_while(is_busy, SERVED_S)
 
 
 async def until_delivered(world: SimulatedNetwork) -> None:
     """Wait until consumers have acted on all results, at most until the limit."""
-    try:
-        async with asyncio.timeout(DELIVERED_S):
-            while world.witness.undelivered():
-                await asyncio.sleep(1.0)
-    except TimeoutError:
-        return
+    await _wait_while(world.witness.undelivered, DELIVERED_S)
 
 
 async def until_reported(world: SimulatedNetwork, second: SecondChain) -> None:
@@ -232,13 +219,19 @@ async def until_reported(world: SimulatedNetwork, second: SecondChain) -> None:
 
     Operators that have lost their journals sign no report about what began before, until a new stake table comes.
     """
+    if not await _wait_while(second.missing, DELIVERED_S) and not world.plan.faults & FORGETFUL:
+        world.witness.broken(f"The second chain never acted on {', '.join(second.missing())}.")
+
+
+async def _wait_while(is_pending: Callable[[], object], limit_s: float) -> bool:
+    """False if the limit was reached."""
     try:
-        async with asyncio.timeout(DELIVERED_S):
-            while second.missing():
+        async with asyncio.timeout(limit_s):
+            while is_pending():
                 await asyncio.sleep(1.0)
     except TimeoutError:
-        if not world.plan.faults & FORGETFUL:
-            world.witness.broken(f"The second chain never acted on {', '.join(second.missing())}.")
+        return False
+    return True
 
 
 NEVER = (
@@ -264,14 +257,9 @@ def _listening(world: SimulatedNetwork) -> Iterator[None]:
         raise structlog.DropEvent
 
     before = structlog.get_config()
-    structlog.configure(processors=[structlog.processors.format_exc_info, hear], wrapper_class=_errors_only())
+    errors_only = structlog.make_filtering_bound_logger(logging.ERROR)
+    structlog.configure(processors=[structlog.processors.format_exc_info, hear], wrapper_class=errors_only)
     try:
         yield
     finally:
         structlog.configure(**before)
-
-
-def _errors_only() -> type[Any]:
-    import logging
-
-    return structlog.make_filtering_bound_logger(logging.ERROR)

@@ -1,17 +1,14 @@
 """Runs handlers in the simulation's event loop, slow or inconsistent if a fault says so."""
 
 import asyncio
-from collections.abc import Sequence
 from dataclasses import dataclass
 from hashlib import sha256
 
-from agent.performers.port import Reduction, Work
+from agent.performers.port import Work
 from hourglass.errors import HandlerError
 from hourglass.reasons import Reason
 from hourglass.testing.direct_performer import DirectPerformer
 from hourglass.testing.simulation.node import SimulatedNode
-from hourglass.workflow.chain_reads import SeenEvent
-from hourglass.workflow.identifiers import PhaseIndex
 from hourglass.workflow.phases import PLANS
 from hourglass.workflow.trigger_conditions import Condition
 
@@ -20,42 +17,27 @@ MOOD_BYTES = 8
 
 
 @dataclass(frozen=True, slots=True)
-class SlowPerformer:
-    """A `Performer` of a simulated node."""
+class SlowPerformer(DirectPerformer):
+    """A `Performer` of a simulated node. Reducers and filters of events run without delay: they only compute."""
 
-    inner: DirectPerformer
     node: SimulatedNode
 
     async def perform(self, work: Work, timeout_s: float) -> bytes:
         """Run the handler with the node's present delay."""
         await self._wait(timeout_s)
-        result = await self.inner.perform(work, timeout_s)
+        result = await DirectPerformer.perform(self, work, timeout_s)
         # Observations may differ anyway; results must be equal.
         return _another(result, work) if self.node.wavers and not PLANS[work.phase_type].observes else result
 
     async def watch(self, work: Work, timeout_s: float) -> list[bytes] | None:
         """Run the phase's function with the node's present delay."""
         await self._wait(timeout_s)
-        return await self.inner.watch(work, timeout_s)
-
-    def look_every_s(self, definition: bytes, phase_index: PhaseIndex) -> int | None:
-        """The phase's setting."""
-        return self.inner.look_every_s(definition, phase_index)
+        return await DirectPerformer.watch(self, work, timeout_s)
 
     async def condition(self, work: Work, timeout_s: float) -> Condition:
         """Run the phase's function with the node's present delay."""
         await self._wait(timeout_s)
-        return await self.inner.condition(work, timeout_s)
-
-    async def first_accepted(
-        self, work: Work, place: int, events: Sequence[SeenEvent], timeout_s: float
-    ) -> int | None:
-        """The inner performer's answer, without delay."""
-        return await self.inner.first_accepted(work, place, events, timeout_s)
-
-    async def reduce(self, reduction: Reduction, timeout_s: float) -> bytes:
-        """The inner performer's result, without delay, since it is only arithmetic."""
-        return await self.inner.reduce(reduction, timeout_s)
+        return await DirectPerformer.condition(self, work, timeout_s)
 
     async def _wait(self, timeout_s: float) -> None:
         if self.node.handler_s:

@@ -8,6 +8,7 @@ import asyncio
 from dataclasses import dataclass
 from functools import cache
 from hashlib import sha256
+from typing import Any
 
 from hourglass.certificate.digests import definition_hash
 from hourglass.testing.simulation.consumers import RECEIVER, REFUSER, TAKER
@@ -26,6 +27,9 @@ SPREAD = 50
 """Honest observations of one value differ at most by this."""
 BASE = 1_000
 BN254_SET, ECDSA_SET = 1, 2
+ON_BN254: dict[str, Any] = {"operator_set": BN254_SET, "threshold": "66.67%", "timeout": TIMEOUT_S}
+ON_ECDSA = ON_BN254 | {"operator_set": ECDSA_SET}
+"""The terms that all phases share."""
 
 
 def true_value(payload: bytes) -> int:
@@ -57,35 +61,19 @@ class CompiledWorkflow:
 def works() -> tuple[CompiledWorkflow, ...]:
     """All workflows, compiled once."""
     made = (_five_types(), _agree_then_act(), _two_curves(), _update_then_validate())
-    return tuple(
-        CompiledWorkflow(one, (compiled := one.compile()), definition_hash(compiled)) for one in made
-    )
+    return tuple(map(_compiled, made))
 
 
 @cache
 def service() -> CompiledWorkflow:
     """The workflow that schedules execute: a single phase, so that there can be many executions."""
-    workflow = Workflow("service")
-
-    @workflow.immediate(operator_set=BN254_SET, threshold="66.67%", timeout=TIMEOUT_S)
-    async def measure(ctx: Context) -> int:
-        return true_value(ctx.payload)
-
-    compiled = workflow.compile()
-    return CompiledWorkflow(workflow, compiled, definition_hash(compiled))
+    return _compiled(_with_one_phase(Workflow("service")))
 
 
 @cache
 def covered() -> CompiledWorkflow:
     """The workflow whose executions can be covered."""
-    workflow = Workflow("covered", timeout=2 * TIMEOUT_S)
-
-    @workflow.immediate(operator_set=BN254_SET, threshold="66.67%", timeout=TIMEOUT_S)
-    async def measure(ctx: Context) -> int:
-        return true_value(ctx.payload)
-
-    compiled = workflow.compile()
-    return CompiledWorkflow(workflow, compiled, definition_hash(compiled))
+    return _compiled(_with_one_phase(Workflow("covered", timeout=2 * TIMEOUT_S)))
 
 
 def every_work() -> tuple[CompiledWorkflow, ...]:
@@ -93,52 +81,43 @@ def every_work() -> tuple[CompiledWorkflow, ...]:
     return *works(), service(), covered()
 
 
-def _five_types() -> Workflow:
-    workflow = Workflow("five types")
+def _compiled(workflow: Workflow) -> CompiledWorkflow:
+    definition = workflow.compile()
+    return CompiledWorkflow(workflow, definition, definition_hash(definition))
 
-    @workflow.immediate(operator_set=BN254_SET, threshold="66.67%", timeout=TIMEOUT_S, attempts=2)
+
+def _with_one_phase(workflow: Workflow) -> Workflow:
+    @workflow.immediate(**ON_BN254)
     async def measure(ctx: Context) -> int:
         return true_value(ctx.payload)
 
-    @workflow.continuous(
-        operator_set=BN254_SET,
-        threshold="66.67%",
-        timeout=TIMEOUT_S,
-        interval=INTERVAL_S,
-        updates=TICKS,
-        attempts=2,
-        stored="hash",
-    )
+    return workflow
+
+
+def _five_types() -> Workflow:
+    workflow = Workflow("five types")
+
+    @workflow.immediate(attempts=2, **ON_BN254)
+    async def measure(ctx: Context) -> int:
+        return true_value(ctx.payload)
+
+    @workflow.continuous(interval=INTERVAL_S, updates=TICKS, attempts=2, stored="hash", **ON_BN254)
     async def follow(ctx: Context) -> int:
         return seen_by(ctx.operator, ctx.payload)
 
     @workflow.coordination(
-        after=[measure],
-        operator_set=BN254_SET,
-        threshold="66.67%",
-        timeout=TIMEOUT_S,
-        reduce=stake_weighted_median,
-        attempts=2,
-        deliver_to=TAKER,
+        after=[measure], reduce=stake_weighted_median, attempts=2, deliver_to=TAKER, **ON_BN254
     )
     async def agree(ctx: Context) -> int:
         return seen_by(ctx.operator, ctx.payload)
 
     @workflow.conditional(
-        after=[agree],
-        operator_set=BN254_SET,
-        threshold="66.67%",
-        timeout=TIMEOUT_S,
-        when=price_above(BASE - 1),
-        attempts=2,
-        deliver_to=REFUSER,
+        after=[agree], when=price_above(BASE - 1), attempts=2, deliver_to=REFUSER, **ON_BN254
     )
     async def act(ctx: Context) -> int:
         return ctx.result(agree) * 2
 
-    @workflow.aggregation(
-        after=[follow, act], operator_set=BN254_SET, threshold="66.67%", timeout=TIMEOUT_S, attempts=2
-    )
+    @workflow.aggregation(after=[follow, act], attempts=2, **ON_BN254)
     async def combine(ctx: Context) -> int:
         series: Series[int] = ctx.result(follow)
         return ctx.result(act) + series.count
@@ -149,23 +128,11 @@ def _five_types() -> Workflow:
 def _agree_then_act() -> Workflow:
     workflow = Workflow("agree then act")
 
-    @workflow.coordination(
-        operator_set=BN254_SET,
-        threshold="66.67%",
-        timeout=TIMEOUT_S,
-        reduce=stake_weighted_median,
-        attempts=2,
-    )
+    @workflow.coordination(reduce=stake_weighted_median, attempts=2, **ON_BN254)
     async def agree(ctx: Context) -> int:
         return seen_by(ctx.operator, ctx.payload)
 
-    @workflow.immediate(
-        after=[agree],
-        operator_set=BN254_SET,
-        threshold="66.67%",
-        timeout=TIMEOUT_S,
-        deliver_to=RECEIVER,
-    )
+    @workflow.immediate(after=[agree], deliver_to=RECEIVER, **ON_BN254)
     async def act(ctx: Context) -> int:
         return ctx.result(agree) * 2
 
@@ -175,15 +142,11 @@ def _agree_then_act() -> Workflow:
 def _two_curves() -> Workflow:
     workflow = Workflow("two curves")
 
-    @workflow.immediate(
-        operator_set=ECDSA_SET, threshold="66.67%", timeout=TIMEOUT_S, attempts=3, deliver_to=REFUSER
-    )
+    @workflow.immediate(attempts=3, deliver_to=REFUSER, **ON_ECDSA)
     async def first(ctx: Context) -> int:
         return true_value(ctx.payload)
 
-    @workflow.immediate(
-        after=[first], operator_set=BN254_SET, threshold="66.67%", timeout=TIMEOUT_S, attempts=3
-    )
+    @workflow.immediate(after=[first], attempts=3, **ON_BN254)
     async def second(ctx: Context) -> int:
         return ctx.result(first) + 1
 
@@ -193,20 +156,11 @@ def _two_curves() -> Workflow:
 def _update_then_validate() -> Workflow:
     workflow = Workflow("update then validate")
 
-    @workflow.immediate(
-        operator_set=BN254_SET, threshold="66.67%", timeout=TIMEOUT_S, attempts=2, deliver_to=TAKER
-    )
+    @workflow.immediate(attempts=2, deliver_to=TAKER, **ON_BN254)
     async def update(ctx: Context) -> int:
         return true_value(ctx.payload)
 
-    @workflow.conditional(
-        after=[update],
-        operator_set=BN254_SET,
-        threshold="66.67%",
-        timeout=TIMEOUT_S,
-        when=delivered(update),
-        attempts=3,
-    )
+    @workflow.conditional(after=[update], when=delivered(update), attempts=3, **ON_BN254)
     async def validate(ctx: Context) -> int:
         return ctx.result(update) + 1
 
