@@ -89,7 +89,7 @@ class Execution:
             raise TimeoutError(f"Execution {self} goes on after {timeout_s} s. {await self.why()}") from error
 
     async def _end(self) -> ExecutionView | None:
-        return _if_ended(await self._view())
+        return if_ended(await self._view())
 
     async def _result(self, definition: WorkflowDefinition, index: PhaseIndex) -> bytes | None:
         """None while it may still come."""
@@ -156,7 +156,7 @@ class Execution:
         return view
 
 
-def _if_ended(view: ExecutionView | None) -> ExecutionView | None:
+def if_ended(view: ExecutionView | None) -> ExecutionView | None:
     """None as long as it is unknown or runs."""
     return None if view is None or view.status is ExecutionStatus.RUNNING else view
 
@@ -165,7 +165,7 @@ async def until_ended(connection: Connection, execution_id: ExecutionId) -> Exec
     """Wait for an execution's end, also while the endpoint is down."""
 
     async def read() -> ExecutionView | None:
-        return _if_ended(await connection.confirmed.execution(execution_id))
+        return if_ended(await connection.confirmed.execution(execution_id))
 
     return await connection.until(read)
 

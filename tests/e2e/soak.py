@@ -12,7 +12,8 @@ from pathlib import Path
 from hourglass.chain.calls import RegisterWorkflow
 from hourglass.chain.client import EvmChain
 from hourglass.chain.port import ExecutionView
-from hourglass.cli.bench.phase import WEIGHTS, WORKFLOW
+from hourglass.cli.bench.network import WEIGHTS
+from hourglass.cli.bench.phase import WORKFLOW
 from hourglass.cli.network import load_network
 from hourglass.cli.sending import quiet_payer
 from hourglass.cli.workflow.executing import start_execution

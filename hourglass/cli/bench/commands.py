@@ -1,7 +1,6 @@
 """Measures the CPU time of commands on a local network with one execution, beside that of an empty Python program."""
 
 import asyncio
-import json
 import os
 import statistics
 import subprocess
@@ -9,9 +8,10 @@ import sys
 from pathlib import Path
 from typing import Any
 
+from hourglass.cli.bench.network import network_serving
 from hourglass.cli.bench.phase import WORKFLOW
 from hourglass.cli.network import VARIABLE
-from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local, temporary_folder
+from hourglass.cli.workflow.executing import start_execution
 
 EMPTY = ("-c", "pass")
 HOURGLASS = ("-m", "hourglass.cli")
@@ -19,22 +19,13 @@ HOURGLASS = ("-m", "hourglass.cli")
 
 async def measure(runs: int) -> list[dict[str, Any]]:
     """A row per command. All take turns, so that they share whatever else this machine does."""
-    with temporary_folder() as folder:
-        file = Path(folder) / "echo.py"
-        file.write_text(WORKFLOW, "utf-8")
-        async with start_local(NetworkPlan((OperatorPlan("operator-1", 1, (f"{file}:echo",)),))) as network:
-            return await asyncio.to_thread(_in_turn, f"{file}:echo", network.network_file, runs)
+    async with network_serving({"echo": WORKFLOW}, operators=1) as (network, payer):
+        execution = await start_execution(payer, "bench-echo", b"1")
+        return await asyncio.to_thread(_in_turn, f"0x{execution.hex()}", network.network_file, runs)
 
 
-def _in_turn(workflow: str, network: Path, runs: int) -> list[dict[str, Any]]:
+def _in_turn(execution: str, network: Path, runs: int) -> list[dict[str, Any]]:
     environment = os.environ | {VARIABLE: str(network)}
-
-    def answer(*arguments: str) -> Any:
-        command = (sys.executable, *HOURGLASS, *arguments, "-o", "json")
-        return json.loads(subprocess.run(command, env=environment, capture_output=True, check=True).stdout)
-
-    answer("workflow", "register", workflow)
-    execution = answer("workflow", "execute", "bench-echo", "--input", "1")["execution"]
     commands = {
         "python -c pass": EMPTY,
         "hourglass --version": (*HOURGLASS, "--version"),

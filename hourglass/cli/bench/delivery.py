@@ -10,9 +10,9 @@ from hourglass.chain.deliveries.port import Delivered
 from hourglass.chain.past_events import AllEvents
 from hourglass.chain.port import Block
 from hourglass.cli.bench.deliveries import create_bare_consumer
-from hourglass.cli.bench.phase import WEIGHTS, echo_network
-from hourglass.cli.workflow.executing import start_execution
-from hourglass.testing.local_network import temporary_folder
+from hourglass.cli.bench.network import network_serving
+from hourglass.cli.bench.phase import WORKFLOW
+from hourglass.cli.workflow.executing import newest, start_execution
 from hourglass.workflow.definition import Consumer
 from hourglass.workflow.events import PhaseCompleted
 from hourglass.workflow.identifiers import ExecutionId, PhaseIndex
@@ -26,24 +26,21 @@ ONLY = PhaseIndex(0)
 
 async def measure(block_times_s: list[int], runs: int) -> list[dict[str, Any]]:
     """Two rows for each time between blocks, in seconds and in blocks; 0: each transaction has a block at once."""
-    with temporary_folder() as folder:
-        async with echo_network(folder, len(WEIGHTS)) as (network, payer):
-            deliveries = await require_deliveries(payer.chain, payer.network.chain)
-            workflow = await payer.chain.latest_workflow(payer.address, "bench-echo")
-            assert workflow is not None
-            bare = Consumer(await create_bare_consumer(network.anvil))
-            await payer.sender.send(naming(deliveries.address, workflow.workflow_id, ONLY, bare))
-            rows = []
-            for block_s in block_times_s:
-                if block_s:
-                    await network.anvil.set_automine(False)
-                    await network.anvil.request("evm_setIntervalMining", block_s)
-                ways = []
-                for number in range(WARM_UP + runs):
-                    execution = await start_execution(payer, "bench-echo", b"%d" % number)
-                    ways.append(await _way(deliveries, execution))
-                rows += _rows(block_s, ways[WARM_UP:])
-            return rows
+    async with network_serving({"echo": WORKFLOW}) as (network, payer):
+        deliveries = await require_deliveries(payer.chain, payer.network.chain)
+        workflow = await newest(payer.chain, payer.address, "bench-echo")
+        bare = Consumer(await create_bare_consumer(network.anvil))
+        await payer.sender.send(naming(deliveries.address, workflow.workflow_id, ONLY, bare))
+        rows = []
+        for block_s in block_times_s:
+            if block_s:
+                await network.anvil.mine_every(block_s)
+            ways = []
+            for number in range(WARM_UP + runs):
+                execution = await start_execution(payer, "bench-echo", b"%d" % number)
+                ways.append(await _way(deliveries, execution))
+            rows += _rows(block_s, ways[WARM_UP:])
+        return rows
 
 
 async def _way(deliveries: EvmDeliveries, execution: ExecutionId) -> tuple[float, int]:

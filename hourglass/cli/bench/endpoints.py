@@ -16,24 +16,14 @@ from typing import Any
 import yaml
 
 from hourglass.bus.nats import NatsBus
-from hourglass.chain.calls import RegisterWorkflow
-from hourglass.chain.client import EvmChain
 from hourglass.cli.bench.endpoint_proxy import EndpointProxy, endpoint_proxy
+from hourglass.cli.bench.network import network_serving, until_over
 from hourglass.cli.bench.phase import WARM_UP
 from hourglass.cli.logs import set_up_logs
-from hourglass.cli.network import load_network
-from hourglass.cli.sending import quiet_payer
+from hourglass.cli.sending import Payer
 from hourglass.cli.workflow.executing import start_execution
-from hourglass.testing.local_network import (
-    LocalNetwork,
-    NetworkPlan,
-    OperatorPlan,
-    start_local,
-    temporary_folder,
-)
-from hourglass.workflow.execution import ExecutionStatus
-from hourglass.workflow.identifiers import Address, ExecutionId
-from hourglass.workflow_files import load_workflow
+from hourglass.testing.local_network import LocalNetwork
+from hourglass.workflow.identifiers import Address
 from messages.subjects import PHASES
 from messages.types import PhaseRequest
 from messages.wire import decode
@@ -85,12 +75,9 @@ class _Bus:
 async def measure(seconds: int, runs: int) -> list[dict[str, Any]]:
     """A row for the requests of an idle aggregator, and one for how soon it asks for a phase."""
     set_up_logs(logging.ERROR)
-    with temporary_folder() as folder:
-        file = folder / "slow.py"
-        file.write_text(WORKFLOW, "utf-8")
-        async with _network(f"{file}:slow") as (network, proxies):
-            delays = await _delays(network, f"{file}:slow", runs)
-            requests = await _idle(network, proxies, seconds)
+    async with _network() as (network, payer, proxies):
+        delays = await _delays(network, payer, runs)
+        requests = await _idle(network, proxies, seconds)
     return [
         _row(f"requests an hour, idle, with a block every {BLOCK_S} s", requests),
         _row("from the block with PhaseStarted to the first request on the bus, median (ms)", delays),
@@ -108,7 +95,7 @@ def _row(what: str, measured: tuple[float, float]) -> dict[str, Any]:
 
 
 @asynccontextmanager
-async def _network(spec: str) -> AsyncIterator[tuple[LocalNetwork, list[EndpointProxy]]]:
+async def _network() -> AsyncIterator[tuple[LocalNetwork, Payer, list[EndpointProxy]]]:
     """One operator and two aggregators, of which the second has subscribed."""
     proxies: list[EndpointProxy] = []
     async with AsyncExitStack() as stack:
@@ -121,8 +108,8 @@ async def _network(spec: str) -> AsyncIterator[tuple[LocalNetwork, list[Endpoint
             for node, url in zip(network.aggregators, urls, strict=True):
                 _change(network, node.name, {"rpc_url": url, "poll_interval_s": POLL_S})
 
-        plan = NetworkPlan((OperatorPlan("operator-1", 100, (spec,)),), aggregators=2)
-        yield await stack.enter_async_context(start_local(plan, prepare=part)), proxies
+        async with network_serving({"slow": WORKFLOW}, 1, part, aggregators=2) as (network, payer):
+            yield network, payer, proxies
 
 
 def _change(network: LocalNetwork, node: str, chain: Mapping[str, Any]) -> None:
@@ -144,15 +131,13 @@ async def _idle(network: LocalNetwork, proxies: list[EndpointProxy], seconds: in
     return polling, subscribed
 
 
-async def _delays(network: LocalNetwork, spec: str, runs: int) -> tuple[float, float]:
+async def _delays(network: LocalNetwork, payer: Payer, runs: int) -> tuple[float, float]:
     """Medians, in ms. Blocks come when they are told to, so that it is known when."""
-    config, anvil, found = load_network(network.network_file), network.anvil, _Bus()
+    config, chain, anvil, found = payer.network, payer.chain, network.anvil, _Bus()
     assert config.bus is not None
     who = [node.account.address for node in network.aggregators]
     delays: list[list[float]] = []
-    async with quiet_payer(config) as payer, NatsBus.connect(config.bus) as bus:
-        chain, sender = payer.chain, payer.sender
-        await sender.send(RegisterWorkflow(load_workflow(spec).compile()))
+    async with NatsBus.connect(config.bus) as bus:
         await anvil.request("evm_setIntervalMining", 0)
         listening = asyncio.create_task(found.listen(bus))
         try:
@@ -166,7 +151,9 @@ async def _delays(network: LocalNetwork, spec: str, runs: int) -> tuple[float, f
                 await anvil.mine()
                 await anvil.set_automine(True)
                 delays.append([1_000 * (await found.until_asked(payload, one) - began) for one in who])
-                await _until_ended(chain, await starting)
+                execution = await starting
+                async with asyncio.timeout(PHASE_S):
+                    await until_over(chain, execution, 0.05)
                 # Anywhere between two polls.
                 await asyncio.sleep(random.uniform(0, POLL_S))
         finally:
@@ -174,16 +161,6 @@ async def _delays(network: LocalNetwork, spec: str, runs: int) -> tuple[float, f
             await asyncio.gather(listening, return_exceptions=True)
     polling, subscribed = (statistics.median(one) for one in zip(*delays[WARM_UP:], strict=True))
     return polling, subscribed
-
-
-async def _until_ended(chain: EvmChain, execution_id: ExecutionId) -> None:
-    """Raises TimeoutError."""
-    async with asyncio.timeout(PHASE_S):
-        while True:
-            view = await chain.execution(execution_id)
-            if view is not None and view.status is not ExecutionStatus.RUNNING:
-                return
-            await asyncio.sleep(0.05)
 
 
 def _now() -> float:

@@ -13,14 +13,14 @@ from aggregator.sources.phases import PhaseSource
 from hourglass.certificate.ecdsa import SIGNATURE_BYTES
 from hourglass.certificate.ecdsa_table import EcdsaOperator, EcdsaOperatorTable
 from hourglass.reasons import Reason
-from hourglass.workflow.definition import MAX_PHASES, PhaseDefinition, WorkflowDefinition
+from hourglass.testing.chain_under_test import TIMEOUT_S, phase
+from hourglass.workflow.definition import MAX_PHASES, WorkflowDefinition
 from hourglass.workflow.events import PhaseCompleted, PhaseStarted, WorkflowExecutionStarted
 from hourglass.workflow.identifiers import (
     ADDRESS_BYTES,
     WORD_BYTES,
     Address,
     Attempt,
-    BasisPoints,
     ChainTime,
     ExecutionId,
     InputsHash,
@@ -31,12 +31,10 @@ from hourglass.workflow.identifiers import (
     StakeWeight,
     WorkflowId,
 )
-from hourglass.workflow.phases import PhaseType
 from messages.types import Attestation, Refusal
 
 REFUSE = 10
 """One operator in so many refuses."""
-TIMEOUT_S = 600
 PAYLOAD = b"payload"
 
 
@@ -52,14 +50,14 @@ def remember_largest(node: AggregatorNode, operators: int) -> ExecutionId:
     definition, table = _definition(), _table(operators)
     source.definitions.know(workflow, definition)
     source.history.add(head.number, WorkflowExecutionStarted(execution, workflow, me, PAYLOAD))
-    for number, phase in enumerate(definition.phases):
+    for number, defined in enumerate(definition.phases):
         about = execution, PhaseIndex(number), Attempt(1)
         ends, inputs = ChainTime(head.timestamp + TIMEOUT_S), InputsHash(bytes(WORD_BYTES))
         started = PhaseStarted(*about, table.operator_set, table.reference_timestamp, ends, inputs)
         source.history.add(head.number, started)
         source.history.add(head.number, PhaseCompleted(*about, Round(0), PAYLOAD, 9, 10, me))
         slot = source.home.slot(started)
-        terms = AttemptTerms(me, slot, started, head.timestamp, phase, PAYLOAD, (), None, table, (me,))
+        terms = AttemptTerms(me, slot, started, head.timestamp, defined, PAYLOAD, (), None, table, (me,))
         driver = Driver(PhaseSession(terms), node.edges, StepTimes())
         _answer(driver, table)
         if number % 2:
@@ -71,23 +69,8 @@ def remember_largest(node: AggregatorNode, operators: int) -> ExecutionId:
 
 
 def _definition() -> WorkflowDefinition:
-    return WorkflowDefinition(
-        "largest",
-        tuple(
-            PhaseDefinition(
-                name=f"phase {number}",
-                phase_type=PhaseType.IMMEDIATE,
-                timeout_s=TIMEOUT_S,
-                dependencies=tuple(map(PhaseIndex, range(number))),
-                trigger_condition=b"",
-                operator_set_id=1,
-                metadata=b"",
-                required_stake=0,
-                consensus_threshold=BasisPoints(6_667),
-            )
-            for number in range(MAX_PHASES)
-        ),
-    )
+    phases = (phase(f"phase {number}", *range(number), metadata=b"") for number in range(MAX_PHASES))
+    return WorkflowDefinition("largest", tuple(phases))
 
 
 def _table(operators: int) -> EcdsaOperatorTable:

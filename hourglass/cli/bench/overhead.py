@@ -8,7 +8,7 @@ import asyncio
 import os
 import statistics
 from collections.abc import AsyncIterator, Sequence
-from contextlib import AsyncExitStack, asynccontextmanager
+from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
@@ -16,10 +16,11 @@ from typing import Any
 import aiohttp
 from aiohttp import web
 
-from hourglass.cli.bench.phase import WARM_UP, echo_network, journey
+from hourglass.cli.bench.network import network_serving
+from hourglass.cli.bench.phase import WARM_UP, WORKFLOW, journey
 from hourglass.cli.sending import Payer
 from hourglass.cli.workflow.executing import start_execution
-from hourglass.testing.local_network import LocalNetwork, temporary_folder
+from hourglass.testing.local_network import LocalNetwork
 
 SCRAPE_S = 15.0
 """A usual interval; Prometheus' default is a minute."""
@@ -48,20 +49,22 @@ class _Side:
 
 async def measure(operators: int, runs: int) -> list[dict[str, Any]]:
     """A row for the latency of a phase and one for the CPU time that it takes: unwatched, watched, and their ratio."""
-    with temporary_folder() as folder:
-        async with AsyncExitStack() as stack:
-            collector = await stack.enter_async_context(_collector())
-            sides = [
-                await stack.enter_async_context(_side(folder, operators, url)) for url in (None, collector)
-            ]
-            scraping = asyncio.create_task(_scrape(sides[1].network))
-            stack.callback(scraping.cancel)
+    async with (
+        _collector() as collector,
+        network_serving({"echo": WORKFLOW}, operators) as unwatched,
+        network_serving({"echo": WORKFLOW}, operators, _serve_metrics, collector=collector) as watched,
+    ):
+        sides = [_Side(*unwatched), _Side(*watched)]
+        scraping = asyncio.create_task(_scrape(sides[1].network))
+        try:
             await _take_turns(sides, WARM_UP)
             before = [side.cpu_ms() for side in sides]
             for side in sides:
                 side.latencies_ms.clear()
             await _take_turns(sides, runs)
-            used = [(side.cpu_ms() - start) / runs for side, start in zip(sides, before, strict=True)]
+        finally:
+            scraping.cancel()
+        used = [(side.cpu_ms() - start) / runs for side, start in zip(sides, before, strict=True)]
     latencies = [statistics.median(side.latencies_ms) for side in sides]
     return [
         _row("from PhaseStarted to mined, median", latencies),
@@ -84,13 +87,6 @@ async def _take_turns(sides: Sequence[_Side], rounds: int) -> None:
     for number in range(rounds):
         for side in sides if number % 2 else reversed(sides):
             await side.run(b"%d" % number)
-
-
-@asynccontextmanager
-async def _side(folder: Path, operators: int, collector: str | None) -> AsyncIterator[_Side]:
-    prepare = None if collector is None else _serve_metrics
-    async with echo_network(folder, operators, collector, prepare) as (network, payer):
-        yield _Side(network, payer)
 
 
 async def _serve_metrics(network: LocalNetwork) -> None:

@@ -2,30 +2,14 @@
 
 import asyncio
 import statistics
-from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import asynccontextmanager
-from pathlib import Path
 from typing import Any
 
-from hourglass.chain.calls import RegisterWorkflow
-from hourglass.cli.network import load_network
+from hourglass.cli.bench.network import network_serving
 from hourglass.cli.network_config import NetworkConfig
-from hourglass.cli.sending import Payer, quiet_payer
 from hourglass.cli.status import ask_aggregators
 from hourglass.cli.workflow.executing import start_execution
-from hourglass.testing.local_network import (
-    LocalNetwork,
-    NetworkPlan,
-    OperatorPlan,
-    start_local,
-    temporary_folder,
-)
 from hourglass.workflow.identifiers import ExecutionId
-from hourglass.workflow_files import load_workflow
 
-Prepare = Callable[[LocalNetwork], Awaitable[None]]
-
-WEIGHTS = (400, 250, 150, 120, 80)
 WORKFLOW = """\
 from hourglass import Context, Workflow
 
@@ -64,30 +48,12 @@ async def measure(operators: int, runs: int) -> list[dict[str, Any]]:
 
 
 async def _journeys(operators: int, runs: int) -> list[dict[str, float]]:
-    with temporary_folder() as folder:
-        async with echo_network(folder, operators) as (_, payer):
-            journeys = []
-            for number in range(runs + WARM_UP):
-                execution = await start_execution(payer, "bench-echo", b"%d" % number)
-                journeys.append(await journey(payer.network, execution))
-            return journeys[WARM_UP:]
-
-
-@asynccontextmanager
-async def echo_network(
-    folder: Path, operators: int, collector: str | None = None, prepare: Prepare | None = None
-) -> AsyncIterator[tuple[LocalNetwork, Payer]]:
-    """A local network that serves the workflow, and the account that has registered it."""
-    file = folder / "echo.py"
-    file.write_text(WORKFLOW, "utf-8")
-    spec = f"{file}:echo"
-    plans = tuple(OperatorPlan(f"operator-{n + 1}", WEIGHTS[n], (spec,)) for n in range(operators))
-    async with (
-        start_local(NetworkPlan(plans, collector=collector), prepare=prepare) as network,
-        quiet_payer(load_network(network.network_file)) as payer,
-    ):
-        await payer.sender.send(RegisterWorkflow(load_workflow(spec).compile()))
-        yield network, payer
+    async with network_serving({"echo": WORKFLOW}, operators) as (_, payer):
+        journeys = []
+        for number in range(runs + WARM_UP):
+            execution = await start_execution(payer, "bench-echo", b"%d" % number)
+            journeys.append(await journey(payer.network, execution))
+        return journeys[WARM_UP:]
 
 
 async def journey(config: NetworkConfig, execution: ExecutionId) -> dict[str, float]:

@@ -11,15 +11,13 @@ from contextlib import aclosing, asynccontextmanager
 from dataclasses import dataclass
 from typing import Any
 
-from hourglass.chain.calls import RegisterWorkflow
 from hourglass.chain.codec import load_contract
 from hourglass.chain.stream_feed import updating
 from hourglass.cli.bench import stream_memory
+from hourglass.cli.bench.network import network_serving
 from hourglass.cli.bench.overhead import cpu_ms
-from hourglass.cli.bench.phase import WEIGHTS
 from hourglass.cli.deploy.other_chains import verifier_of
-from hourglass.cli.network import load_network
-from hourglass.cli.sending import Payer, quiet_payer
+from hourglass.cli.sending import Payer
 from hourglass.cli.workflow.executing import newest, start_execution
 from hourglass.client.connection import Connection
 from hourglass.client.execution import until_ended
@@ -27,16 +25,9 @@ from hourglass.client.streaming import proofs
 from hourglass.keccak import keccak
 from hourglass.records.sources import Sources
 from hourglass.testing.anvil import Anvil
-from hourglass.testing.local_network import (
-    LocalNetwork,
-    NetworkPlan,
-    OperatorPlan,
-    start_local,
-    temporary_folder,
-)
+from hourglass.testing.local_network import LocalNetwork
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.identifiers import Address, PhaseIndex
-from hourglass.workflow_files import load_workflow
 
 WORKFLOW = """\
 from hourglass import Context, Workflow, stake_weighted_median
@@ -89,17 +80,8 @@ def memory_rows(ticks: int) -> list[dict[str, Any]]:
 @asynccontextmanager
 async def _running(name: str, block_s: int) -> AsyncIterator["_Bench"]:
     """A network on which this workflow of `WORKFLOW` is registered."""
-    with temporary_folder() as folder:
-        file = folder / "ticker.py"
-        file.write_text(WORKFLOW, "utf-8")
-        spec = f"{file}:{name}"
-        plans = tuple(OperatorPlan(f"operator-{n + 1}", weight, (spec,)) for n, weight in enumerate(WEIGHTS))
-        async with (
-            start_local(NetworkPlan(plans, block_s=block_s or None)) as network,
-            quiet_payer(load_network(network.network_file)) as payer,
-        ):
-            await payer.sender.send(RegisterWorkflow(load_workflow(spec).compile()))
-            yield _Bench(network, payer, await newest(payer.chain, payer.address, f"bench-{name}"))
+    async with network_serving({name: WORKFLOW}, block_s=block_s or None) as (network, payer):
+        yield _Bench(network, payer, await newest(payer.chain, payer.address, f"bench-{name}"))
 
 
 async def _set_clock(anvil: Anvil, block_s: int) -> None:
