@@ -25,11 +25,10 @@ from hourglass.errors import ConfigError
 from hourglass.found_files import require_own
 from hourglass.reasons import Reason
 from hourglass.testing.development_chain import ANSWER_S, DevelopmentChain
-from hourglass.testing.process_group import group_of_this_process
+from hourglass.testing.process_group import end_process, group_of_this_process
 
 DEFAULT_CHAIN_ID = 31_337
 START_TIMEOUT_S = 60.0
-STOP_TIMEOUT_S = 5.0
 LISTENING = "Listening on "
 KEY_HEX_LENGTH = 66
 LAST_LINES = 20
@@ -124,13 +123,13 @@ class _Process:
         try:
             address, accounts = await _until_listening(handle.stdout)
         except BaseException:
-            await _end(handle)
+            await end_process(handle)
             raise
         return cls(arguments, handle, address, accounts, asyncio.create_task(_drain(handle.stdout)))
 
     async def end(self) -> None:
         self.drain.cancel()
-        await _end(self.handle)
+        await end_process(self.handle)
 
 
 async def _until_listening(output: asyncio.StreamReader) -> tuple[str, tuple[Account, ...]]:
@@ -154,18 +153,6 @@ async def _drain(output: asyncio.StreamReader) -> None:
     """Drop anvil's log, since a full pipe would stop it."""
     while await output.read(2**16):
         pass
-
-
-async def _end(process: asyncio.subprocess.Process) -> None:
-    if process.returncode is None:
-        with suppress(ProcessLookupError):
-            process.terminate()
-        try:
-            async with asyncio.timeout(STOP_TIMEOUT_S):
-                await process.wait()
-        except TimeoutError:
-            process.kill()
-            await process.wait()
 
 
 def find_anvil() -> str:

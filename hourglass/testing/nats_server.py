@@ -22,13 +22,12 @@ import yaml
 
 from hourglass.errors import ConfigError
 from hourglass.reasons import Reason
-from hourglass.testing.process_group import group_of_this_process
+from hourglass.testing.process_group import end_process, group_of_this_process
 from hourglass.workflow.identifiers import Address, OperatorSetId
 from messages.node_permissions import agent_access, aggregator_access, observer_access
 from messages.subjects import agent_consumer, aggregator_consumer
 
 START_TIMEOUT_S = 60.0
-STOP_TIMEOUT_S = 5.0
 PROBE_S = 0.01
 LOWEST_PORT, HIGHEST_PORT = 20_000, 32_000
 """The range of ports, below those that Linux (from 32,768) and others (from 49,152) assign automatically."""
@@ -131,14 +130,8 @@ class NatsServer:
 
     async def stop(self) -> None:
         """SIGTERM, then SIGKILL after a time limit."""
-        if self.process is None or self.process.returncode is not None:
-            return
-        self.process.terminate()
-        try:
-            async with asyncio.timeout(STOP_TIMEOUT_S):
-                await self.process.wait()
-        except TimeoutError:
-            await self.kill()
+        if self.process is not None:
+            await end_process(self.process)
 
     async def kill(self) -> None:
         """SIGKILL."""

@@ -7,13 +7,16 @@ a copy of the pipe's end until it is in the group and runs its own program.
 A terminal's Ctrl-C does not reach the group, so that this process can end its children in order.
 """
 
+import asyncio
 import atexit
 import os
 import threading
+from contextlib import suppress
 from dataclasses import dataclass
 
 SHELL = "/bin/sh"
 UNTIL_CLOSED = "read -r _; kill -KILL 0"
+STOP_TIMEOUT_S = 5.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,6 +61,19 @@ def group_of_this_process() -> int:
         if not _GROUPS:
             _GROUPS.append(_Group.start())
         return _GROUPS[-1].id
+
+
+async def end_process(process: asyncio.subprocess.Process) -> None:
+    """SIGTERM, then SIGKILL after a time limit."""
+    if process.returncode is None:
+        with suppress(ProcessLookupError):
+            process.terminate()
+        try:
+            async with asyncio.timeout(STOP_TIMEOUT_S):
+                await process.wait()
+        except TimeoutError:
+            process.kill()
+            await process.wait()
 
 
 def _end() -> None:
