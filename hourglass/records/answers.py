@@ -14,6 +14,19 @@ FROM_SHARED_PROCESS = frozenset(
     {Reason.HANDLER_TIMED_OUT, Reason.PERFORMER_CRASHED, Reason.PERFORMER_UNREACHABLE}
 )
 """Another workflow's handler may have caused these: several share a process."""
+CAME_TOO_LATE = frozenset({Reason.PHASE_NOT_OPEN.code, Reason.DEADLINE_PASSED.code})
+"""Said once by an agent that was away, when it is back."""
+OF_THE_BUS = frozenset(
+    reason.code
+    for reason in (
+        Reason.BUS_CERTIFICATE_EXPIRED,
+        Reason.BUS_DENIED,
+        Reason.BUS_FULL,
+        Reason.BUS_UNREACHABLE,
+        Reason.BUS_UNTRUSTED,
+    )
+)
+"""Why a node can't use the bus."""
 
 
 class Source(Enum):
@@ -70,6 +83,11 @@ class Answer:
     def is_given(self) -> bool:
         """Did it observe or sign anything?"""
         return self.observed is not None or bool(self.signed)
+
+    @property
+    def is_conflicting(self) -> bool:
+        """Did it sign two results in one round?"""
+        return len(self.signed) > len({one.round for one in self.signed})
 
 
 @dataclass(frozen=True, slots=True)

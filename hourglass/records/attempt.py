@@ -123,6 +123,11 @@ class PhaseAttempt:
         return self.deadline if self.certified is None else self.certified.at
 
     @property
+    def certified_digest(self) -> Digest | None:
+        """What the signers of its result have signed; None without a result."""
+        return None if self.certified is None else self.digest(self.certified.round, self.certified.result)
+
+    @property
     def is_certified_ahead(self) -> bool:
         """Did operators sign its result before the chain had started it?"""
         return self.certified is not None and self.certified.round >= FIRST_ROUND_AHEAD

@@ -32,7 +32,7 @@ def proven_attestations(attempt: PhaseAttempt, said: Record, entropy: Entropy) -
 
     `entropy`: no signer may foresee it. It changes nothing about the result.
     """
-    table, certified = attempt.table, attempt.certified
+    table = attempt.table
     entries: dict[Digest, list[tuple[Attestation, Signature]]] = defaultdict(list)
     for one in said:
         if not isinstance(one, Attestation) or one.operator_set != table.operator_set:
@@ -48,7 +48,7 @@ def proven_attestations(attempt: PhaseAttempt, said: Record, entropy: Entropy) -
     valid: dict[Attestation, Digest] = {}
     verified: Counter[tuple[Address, Tick]] = Counter()
     # The certified result first, so that no flood of others hides it; the rest in an order that no sender controls.
-    first = None if certified is None else attempt.digest(certified.round, certified.result)
+    first = attempt.certified_digest
     for digest in sorted(entries, key=lambda one: (one != first, one)):
         signed = [pair for pair in entries[digest] if verified[_whose(pair[0])] < MAX_ANSWERS]
         pairs = [(one.operator, signature) for one, signature in signed]

@@ -9,25 +9,13 @@ from pathlib import Path
 
 from hourglass.errors import ConfigError
 from hourglass.reasons import Reason, reason_by_code, says_more
-from hourglass.records.answers import Answers, Problem, Source, with_problems
+from hourglass.records.answers import OF_THE_BUS, Answers, Problem, Source, with_problems
 from hourglass.records.attempt import PhaseAttempt
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex
 
 NODE_LOGS = ("*/log.jsonl", "run/*/*/log.jsonl")
 """Where `hourglass dev` and DevKit keep nodes' logs, from the network's file."""
-CUT_OFF = frozenset(
-    reason.code
-    for reason in (
-        Reason.BUS_CERTIFICATE_EXPIRED,
-        Reason.BUS_DENIED,
-        Reason.BUS_FULL,
-        Reason.BUS_UNREACHABLE,
-        Reason.BUS_UNTRUSTED,
-        Reason.CHAIN_UNREACHABLE,
-        Reason.ENDPOINT_REFUSED,
-        Reason.RATE_LIMITED,
-    )
-)
+CUT_OFF = OF_THE_BUS | {Reason.CHAIN_UNREACHABLE.code, Reason.ENDPOINT_REFUSED.code, Reason.RATE_LIMITED.code}
 """What keeps a node from receiving requests, or from answering."""
 EXECUTION = re.compile(rb'"execution": *"(?:0x)?([0-9a-fA-F]{64})"')
 CUT_OFF_LINE = re.compile(rb'"reason": *"(?:%s)"' % "|".join(sorted(CUT_OFF)).encode())

@@ -11,8 +11,7 @@ from enum import Enum
 
 from hourglass.certificate.certification import Entropy
 from hourglass.certificate.slots import ObservationSlot
-from hourglass.reasons import Reason
-from hourglass.records.answers import Answer, Problem, SignedResult, Source
+from hourglass.records.answers import CAME_TOO_LATE, Answer, Problem, SignedResult, Source
 from hourglass.records.attempt import PhaseAttempt
 from hourglass.records.bus_answers import (
     SECOND_MS,
@@ -30,7 +29,6 @@ from messages.wire import Message, encode
 
 LIARS = 3
 """Operators with up to one part in this many of the stake may lie."""
-TOO_LATE = frozenset({Reason.PHASE_NOT_OPEN.code, Reason.DEADLINE_PASSED.code})
 
 
 class Standing(Enum):
@@ -181,9 +179,7 @@ def judge(
     }
     judging = _Judging(
         attempt,
-        None
-        if attempt.certified is None
-        else attempt.digest(attempt.certified.round, attempt.certified.result),
+        attempt.certified_digest,
         answers,
         [who for who, one in answers.items() if one.is_given],
         None if question is None else said[question] / SECOND_MS,
@@ -260,14 +256,13 @@ class _Judging:
         """What this member did."""
         answer = self.answers.get(who, Answer())
         standing = self._standing(who, answer)
-        is_refused = standing is Standing.REFUSED and answer.problem is not None
         return Participation(
             self.attempt.slot,
             self.attempt.table.operator_set,
             who,
             self.attempt.stake([who]),
             standing,
-            answer.problem.code if is_refused and answer.problem is not None else "",
+            answer.problem.code if standing is Standing.REFUSED and answer.problem is not None else "",
             self._latency(standing, answer),
             sum(who in signers for signers in self.tick_signers.values()),
             len(self.tick_signers),
@@ -276,7 +271,7 @@ class _Judging:
     def _standing(self, who: Address, answer: Answer) -> Standing:
         certified, signed = self.attempt.certified, answer.signed
         if certified is None:
-            if len(signed) > len({one.round for one in signed}):
+            if answer.is_conflicting:
                 return Standing.WRONG
             times = [*map(_time, signed), *([] if answer.observed_at is None else [answer.observed_at])]
             if times:
@@ -302,7 +297,7 @@ class _Judging:
         if answer.problem is not None:
             # Before the end, the same refusal means that the operator's chain endpoint lags.
             end = self.attempt.deadline if certified is None else certified.at
-            is_late = answer.problem.code in TOO_LATE and not _is_by(answer.problem.at or 0.0, end)
+            is_late = answer.problem.code in CAME_TOO_LATE and not _is_by(answer.problem.at or 0.0, end)
             return Standing.LATE if is_late else Standing.REFUSED
         return Standing.SILENT if self.witnesses else Standing.ABSENT
 

@@ -9,7 +9,15 @@ from dataclasses import dataclass, replace
 
 from hourglass.certificate.stake_tally import missing_stake
 from hourglass.reasons import Reason, reason_by_code
-from hourglass.records.answers import Answer, Answers, Problem, SignedResult, Source
+from hourglass.records.answers import (
+    CAME_TOO_LATE,
+    OF_THE_BUS,
+    Answer,
+    Answers,
+    Problem,
+    SignedResult,
+    Source,
+)
 from hourglass.records.attempt import PhaseAttempt
 from hourglass.workflow.ahead import FIRST_ROUND_AHEAD, round_name
 from hourglass.workflow.execution import PhaseStatus
@@ -21,8 +29,6 @@ SIGNED_TOO_MUCH = frozenset({Reason.CONFLICTING.code, Reason.FLOODING.code})
 """Problems of operators whose signature counts all the same."""
 ABOUT_SIGNATURE = SIGNED_TOO_MUCH | {Reason.OUTVOTED.code, Reason.INVALID_SIGNATURE.code}
 """What an aggregator says of a signature; any other problem is from before it was given."""
-CAME_TOO_LATE = frozenset({Reason.PHASE_NOT_OPEN.code, Reason.DEADLINE_PASSED.code})
-"""Said once by an agent that was away, when it is back."""
 HARMLESS = frozenset(
     reason.code
     for reason in (
@@ -36,17 +42,7 @@ HARMLESS = frozenset(
     )
 )
 """What aggregators report of themselves that kept nothing from happening."""
-OF_THE_BUS = frozenset(
-    reason.code
-    for reason in (
-        Reason.BUS_CERTIFICATE_EXPIRED,
-        Reason.BUS_DENIED,
-        Reason.BUS_FULL,
-        Reason.BUS_UNREACHABLE,
-        Reason.BUS_UNTRUSTED,
-    )
-)
-"""Aggregators' problems that are over once enough stake has signed."""
+
 AGAIN = "and execute the workflow again if its result is still wanted."
 AFTERWARDS = {
     Reason.CONDITION_UNMET: "Give the phase a longer timeout if its condition may hold later.",
@@ -185,7 +181,7 @@ def _problem(
     """Why this member's stake did not count; None if it did, or nothing is known."""
     answer = answers.by_operator.get(who, Answer())
     said, signed = answer.problem, answer.signed
-    if len(signed) > len({one.round for one in signed}):
+    if answer.is_conflicting:
         results = tuple(sorted(one.result for one in signed))
         return Problem(Reason.CONFLICTING.code, Source.SIGNATURE, results=results)
     if has_counted:
@@ -238,6 +234,7 @@ def _cause(
     if attempt.has_quorum(signed):
         # What was observed still has to be proposed over the bus.
         needs_bus = leading is None and not attempt.plan.ticks
+        # Problems of the bus are over once enough stake has signed.
         of_sending = [one.code for one in reported if needs_bus or one.code not in OF_THE_BUS]
         if of_sending:
             return of_sending[-1]
