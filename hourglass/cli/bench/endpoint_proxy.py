@@ -25,7 +25,7 @@ class EndpointProxy:
     url: str = ""
     """This proxy's HTTP URL."""
     asked: Counter[str] = field(default_factory=Counter)
-    """The number of requests by method."""
+    """The number of requests by method. Each in a batch counts."""
 
     @property
     def websocket_url(self) -> str:
@@ -65,7 +65,8 @@ class EndpointProxy:
         return client
 
     def _count(self, asked: str | bytes) -> None:
-        self.asked[json.loads(asked)["method"]] += 1
+        sent = json.loads(asked)
+        self.asked.update(one["method"] for one in (sent if isinstance(sent, list) else [sent]))
 
 
 @asynccontextmanager

@@ -56,6 +56,15 @@ def config(world: ChainUnderTest, **settings: Any) -> ChainConfig:
     return ChainConfig.model_validate(settings)
 
 
+async def test_the_proxy_passes_a_batch_on_and_counts_each_request_in_it(guarded: Guarded) -> None:
+    methods = ("eth_chainId", "eth_blockNumber", "eth_chainId")
+    batch = [{"jsonrpc": "2.0", "id": at, "method": one, "params": []} for at, one in enumerate(methods)]
+    async with guarded() as (_, proxy), proxy.session.post(proxy.url, json=batch, headers=WANTED) as answer:
+        assert answer.status == 200
+        assert len(await answer.json()) == len(batch)
+    assert proxy.asked == {"eth_chainId": 2, "eth_blockNumber": 1}
+
+
 async def test_each_endpoint_gets_its_headers_from_a_file_or_the_environment(
     guarded: Guarded, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
