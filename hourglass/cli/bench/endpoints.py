@@ -23,7 +23,8 @@ from hourglass.cli.logs import set_up_logs
 from hourglass.cli.sending import Payer
 from hourglass.cli.workflow.executing import start_execution
 from hourglass.testing.local_network import LocalNetwork
-from hourglass.workflow.identifiers import Address
+from hourglass.workflow.aggregator_order import submission_order
+from hourglass.workflow.identifiers import Address, PhaseIndex
 from messages.subjects import PHASES
 from messages.types import PhaseRequest
 from messages.wire import decode
@@ -47,7 +48,7 @@ POLL_S = 1.0
 """The default interval."""
 HOUR_S = 3_600
 PHASE_S = 60.0
-"""The limit for both aggregators to ask for a phase, and for its end."""
+"""The limit for an aggregator to ask for a phase, and for its end."""
 
 
 @dataclass(slots=True)
@@ -132,17 +133,19 @@ async def _idle(network: LocalNetwork, proxies: list[EndpointProxy], seconds: in
 
 
 async def _delays(network: LocalNetwork, payer: Payer, runs: int) -> tuple[float, float]:
-    """Medians, in ms. Blocks come when they are told to, so that it is known when."""
+    """Medians, in ms. Blocks come when they are told to, so that it is known when.
+
+    Only the aggregator whose turn comes first asks at once. So executions go on until each has had enough phases.
+    """
     config, chain, anvil, found = payer.network, payer.chain, network.anvil, _Bus()
     assert config.bus is not None
-    who = [node.account.address for node in network.aggregators]
-    delays: list[list[float]] = []
+    delays: dict[Address, list[float]] = {node.account.address: [] for node in network.aggregators}
     async with NatsBus.connect(config.bus) as bus:
         await anvil.request("evm_setIntervalMining", 0)
         listening = asyncio.create_task(found.listen(bus))
         try:
-            for number in range(runs + WARM_UP):
-                payload = b"%d" % number
+            while min(map(len, delays.values())) < runs + WARM_UP:
+                payload = b"%d" % sum(map(len, delays.values()))
                 await anvil.set_automine(False)
                 starting = asyncio.create_task(start_execution(payer, "bench-slow", payload))
                 while await chain.next_nonce(payer.address) == await chain.mined_nonce(payer.address):
@@ -150,8 +153,9 @@ async def _delays(network: LocalNetwork, payer: Payer, runs: int) -> tuple[float
                 began = _now()
                 await anvil.mine()
                 await anvil.set_automine(True)
-                delays.append([1_000 * (await found.until_asked(payload, one) - began) for one in who])
                 execution = await starting
+                first, _ = submission_order(list(delays), execution, PhaseIndex(0))
+                delays[first].append(1_000 * (await found.until_asked(payload, first) - began))
                 async with asyncio.timeout(PHASE_S):
                     await until_over(chain, execution, 0.05)
                 # Anywhere between two polls.
@@ -159,7 +163,7 @@ async def _delays(network: LocalNetwork, payer: Payer, runs: int) -> tuple[float
         finally:
             listening.cancel()
             await asyncio.gather(listening, return_exceptions=True)
-    polling, subscribed = (statistics.median(one) for one in zip(*delays[WARM_UP:], strict=True))
+    polling, subscribed = (statistics.median(one[WARM_UP:]) for one in delays.values())
     return polling, subscribed
 
 

@@ -1,0 +1,15 @@
+"""`hourglass bench endpoints`: both aggregators are measured, though each phase is left to one of them."""
+
+import pytest
+
+from hourglass.cli.bench import endpoints
+
+
+async def test_both_aggregators_are_measured(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(endpoints, "WARM_UP", 0)
+    monkeypatch.setattr(endpoints, "BLOCK_S", 1)
+    monkeypatch.setattr(endpoints, "set_up_logs", lambda _: None)
+    requests, delays = await endpoints.measure(seconds=4, runs=1)
+    for row in (requests, delays):
+        assert row["polling"] > 0
+        assert row["subscribed"] > 0
