@@ -5,6 +5,7 @@ import threading
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
+from traceback import walk_stack
 from types import FrameType
 
 from hourglass.testing.network import memory_network
@@ -15,7 +16,8 @@ ROOT = Path(__file__).parents[2]
 OURS = ("agent", "aggregator", "messages", "hourglass")
 STAND_INS = ("hourglass/testing", "hourglass/chain/memory", "hourglass/bus/memory.py")
 """For the chain and the bus, which are not on the way."""
-MOST = 80
+CONTRACTS = str(ROOT / "hourglass/chain/memory")
+MOST = 81
 
 steps = Workflow("steps")
 
@@ -27,11 +29,11 @@ async def echo(ctx: Context) -> bytes:
 
 @contextmanager
 def files_visited() -> Iterator[set[str]]:
-    """The project's files whose functions are called meanwhile."""
+    """The files whose functions are called meanwhile, also in threads that start meanwhile."""
     visited: set[str] = set()
 
     def called(frame: FrameType, event: str, _: object) -> None:
-        if event == "call":
+        if event == "call" and frame.f_code.co_filename not in visited and not is_the_contracts(frame):
             visited.add(frame.f_code.co_filename)
 
     threading.setprofile(called)
@@ -41,16 +43,22 @@ def files_visited() -> Iterator[set[str]]:
     finally:
         sys.setprofile(None)
         threading.setprofile(None)
-        files = {Path(one) for one in visited if not one.startswith("<")}
-        visited.clear()
-        visited.update(str(one.relative_to(ROOT)) for one in files if one.is_relative_to(ROOT))
+
+
+def is_the_contracts(frame: FrameType) -> bool:
+    """The chain in memory checks certificates by our own code. On a real chain Solidity does that."""
+    return any(one.f_code.co_filename.startswith(CONTRACTS) for one, _ in walk_stack(frame))
 
 
 async def test_one_immediate_phase_visits_few_files() -> None:
-    async with memory_network(steps) as network:
-        await network.ended(await network.execute(b"once, so that all is loaded and known"))
-        with files_visited() as visited:
+    with files_visited() as visited:
+        async with memory_network(steps) as network:
+            await network.ended(await network.execute(b"once, so that all is loaded and known"))
+            visited.clear()
             await network.ended(await network.execute(b"twice"))
-    way = sorted(one for one in visited if one.startswith(OURS) and not one.startswith(STAND_INS))
-    sys.stdout.write("\n".join([*way, f"{len(way)} files\n"]))
-    assert 10 < len(way) <= MOST
+            files = [one.removeprefix(f"{ROOT}/") for one in tuple(visited)]
+    way = sorted(one for one in files if one.startswith(OURS) and not one.startswith(STAND_INS))
+    lines = sum(len((ROOT / one).read_text().splitlines()) for one in way)
+    sys.stdout.write("\n".join([*way, f"{len(way)} files of {lines} lines\n"]))
+    assert "agent/signer/port.py" in way, "what is signed in a thread is on the way, too"
+    assert len(way) <= MOST
