@@ -12,8 +12,6 @@ from hourglass.certificate.certification import AnyTable, key_in
 from hourglass.certificate.digests import (
     SignedObservation,
     inputs_hash,
-    proposal_digest,
-    series_proposal_digest,
 )
 from hourglass.certificate.ecdsa import is_authentic, recover_signer
 from hourglass.certificate.operator_table import CurveType
@@ -21,7 +19,7 @@ from hourglass.certificate.slots import OBSERVED_AHEAD, ContractKind, Observatio
 from hourglass.certificate.stake_tally import quorum_reached
 from hourglass.chain.port import PhaseView
 from hourglass.reasons import Reason
-from hourglass.workflow.aggregator_order import proposer, round_at
+from hourglass.workflow.aggregator_order import ROUND_LOOK_AHEAD, proposer, round_at
 from hourglass.workflow.ahead import FIRST_ROUND_AHEAD, can_go_ahead, round_name
 from hourglass.workflow.definition import PhaseDefinition
 from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
@@ -29,20 +27,15 @@ from hourglass.workflow.identifiers import (
     Address,
     ChainId,
     ChainTime,
-    Digest,
     OperatorSetId,
-    StakeWeight,
     Tick,
 )
 from hourglass.workflow.phases import PLANS
 from hourglass.workflow.series import TickSchedule, tick_schedule_of
 from hourglass.workflow.tick_clock import TOLERANCE_S
-from messages.types import PhaseRequest, Proposal, SeriesProposal, TickCertificate
+from messages.types import PhaseRequest, Proposal, SeriesProposal, TickCertificate, digest_of
 
 AggregatorMessage = PhaseRequest | Proposal | TickCertificate | SeriesProposal
-
-ROUND_LOOK_AHEAD = 1
-"""Rounds follow the clock; a proposer whose clock runs ahead by less than a round is still believed."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -264,15 +257,6 @@ def check_proposer(proposal: Proposal | SeriesProposal, view: PhaseView) -> Obje
     )
 
 
-def digest_of(proposal: Proposal | SeriesProposal) -> Digest:
-    """What its aggregator signs."""
-    about = proposal.slot, proposal.operator_set, proposal.inputs_hash
-    if isinstance(proposal, Proposal):
-        return proposal_digest(*about, proposal.observations)
-    certified = [(one.tick, one.round, one.value) for one in proposal.certified]
-    return series_proposal_digest(*about, proposal.ticks, certified)
-
-
 def _check_observations(proposal: Proposal, table: AnyTable) -> Objection | None:
     seen: set[Address] = set()
     for observation in proposal.observations:
@@ -306,12 +290,7 @@ def _observed_in(slot: Slot) -> ObservationSlot:
 
 def _check_observation_quorum(proposal: Proposal, evidence: Evidence) -> Objection | None:
     table = evidence.table
-    indices = (table.index_of(observation.operator) for observation in proposal.observations)
-    members = [table.operators[index] for index in indices if index is not None]
-    observed = tuple(
-        StakeWeight(sum(member.weights[column] for member in members))
-        for column in range(len(table.total_weights))
-    )
+    observed = table.weight_of(observation.operator for observation in proposal.observations)
     return unless(
         quorum_reached(observed, table.total_weights, evidence.view.consensus_threshold),
         Reason.NOT_ENOUGH_OBSERVATIONS,

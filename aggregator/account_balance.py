@@ -9,7 +9,7 @@ from typing import TypeVar
 from prometheus_client.metrics_core import Metric as Family
 
 from aggregator.metrics import BALANCE, CREDITED, FOR_STRANGERS, GAS, SPENT, WEI_PER_ETHER
-from aggregator.session_driver import GasCosts
+from aggregator.non_signer_proofs import GasCosts
 from hourglass.chain.calls import FeeQuote
 from hourglass.chain.endpoints.shared_reads import RecentRead
 from hourglass.chain.port import Chain

@@ -41,7 +41,7 @@ class Approvals:
         conditions = () if phase is None else approvals_of(phase)
         if started is None or not conditions:
             raise ConfigError(Reason.NOT_WAITING, f"Phase {index} waits for no approval.")
-        signer = recover_signer(approval_digest(self.source.home.slot(started)), approval)
+        signer = recover_signer(approval_digest(self.source.slot(started)), approval)
         if signer is None or not any(signer in one.signers for one in conditions):
             detail = f"The signature is no listed approver's for attempt {started.attempt}."
             raise ConfigError(Reason.UNAUTHORIZED, detail)

@@ -29,11 +29,12 @@ from aggregator.console.routes import Console
 from aggregator.equivocations import Accusations
 from aggregator.feed import Feed
 from aggregator.metrics import COMMON, AggregatorMetrics
+from aggregator.non_signer_proofs import GasCosts, NonSignerProofs
 from aggregator.report import NodeReport
 from aggregator.report_signatures import ReportSignatures
 from aggregator.reports_by_hand import ReportsByHand
 from aggregator.sending_order import Causes, Initiators, SendingOrder
-from aggregator.session_driver import Edges, GasCosts
+from aggregator.session_driver import Edges
 from aggregator.sources.phases import PhaseSource
 from aggregator.sources.tasks import TaskResultSender, TaskSource
 from aggregator.streams import Streams
@@ -169,8 +170,7 @@ def _wired(
         default_backend(),
         accusations.keep,
         metrics,
-        costs=costs,
-        stored=chain.stored_non_signers,
+        proofs=NonSignerProofs(costs, chain.stored_non_signers),
         clock=chain.clock,
         streams=streams,
     )
@@ -193,7 +193,7 @@ def _wired(
     if mailbox is not None and config.tasks is not None:
         avss = frozenset(map(Address.parse, config.tasks.avss))
         tasks = TaskSource(chain, mailbox, turns, avss)
-        its = replace(edges, send=TaskResultSender(mailbox, order.at_once).send, stored=None)
+        its = replace(edges, send=TaskResultSender(mailbox, order.at_once).send)
         node.tasks = PhaseWork(name=tasks.name, source=tasks, edges=its, **shared)
         node.works.append(node.tasks)
         answers.sessions[ContractKind.TASK] = node.tasks

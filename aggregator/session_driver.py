@@ -9,7 +9,7 @@ inbox, so the session itself never waits.
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable, Collection, Coroutine, Hashable, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Hashable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -29,7 +29,6 @@ from aggregator.attempt.events import (
     Event,
     NoteProblem,
     ObservationReceived,
-    ProofCostRead,
     ProposalSigned,
     PublishRequest,
     ReadProofCost,
@@ -43,7 +42,6 @@ from aggregator.attempt.events import (
     WakeAfter,
     Woken,
 )
-from aggregator.attempt.known_non_signers import ProvenOperators
 from aggregator.attempt.notes import SessionNotes
 from aggregator.attempt.session import PhaseSession
 from aggregator.attempt.terms import AttemptTerms
@@ -51,18 +49,17 @@ from aggregator.attempt.timings import AnswerTimes, Step, StepTimes
 from aggregator.change_signal import ChangeSignal
 from aggregator.equivocations import Accusations
 from aggregator.metrics import AggregatorMetrics
+from aggregator.non_signer_proofs import GasCosts, NonSignerProofs
 from aggregator.streams import Streams
-from aggregator.tracing import AggregatorSpans, AttemptSpans
+from aggregator.tracing import AggregatorSpans, AttemptSpans, Published
 from hourglass.bls.curve import Backend
 from hourglass.bus.port import Bus
 from hourglass.certificate.certificates import Certificate
 from hourglass.certificate.certification import AnyCertificate, BadSignatures
-from hourglass.certificate.digests import proposal_digest, series_proposal_digest
 from hourglass.certificate.evidence import Equivocation
 from hourglass.certificate.slots import ContractKind
 from hourglass.chain.calls import (
     Call,
-    FeeQuote,
     Receipt,
     SigningAccount,
     SubmitPhaseResult,
@@ -70,15 +67,14 @@ from hourglass.chain.calls import (
 )
 from hourglass.chain.contract_errors import DECIDED
 from hourglass.chain.endpoints.shared_reads import RecentRead
-from hourglass.chain.transactions.measured_gas import non_signer_gas
 from hourglass.errors import BusError, ChainError, DecodeError, RefusedError, RevertedError, SignerError
 from hourglass.logger import RepeatedLines
 from hourglass.reasons import HOLDS_UP_NODE, Reason
 from hourglass.shared_checks import SharedChecks
-from hourglass.workflow.identifiers import Address, ChainTime, OperatorSetId, ReferenceTimestamp
+from hourglass.workflow.identifiers import Address, ChainTime
 from hourglass.workflow.tick_clock import TickClock
 from messages.subjects import subject_of
-from messages.types import PhaseRequest, Proposal, SeriesProposal, TickCertificate
+from messages.types import Proposal, SeriesProposal, digest_of
 from messages.wire import encode
 
 MAX_WAITING_BYTES = 1024 * 1024
@@ -90,19 +86,14 @@ ANSWER_BYTES = 512
 OVERRULED = DECIDED | {Reason.PHASE_NOT_OPEN}
 """Why the contract takes no more of what its events have open."""
 
-ANSWERS = (ObservationReceived, AttestationReceived, RefusalReceived)
-"""What anybody on the bus may send any number of."""
-
 Answer = ObservationReceived | AttestationReceived | RefusalReceived
+"""What anybody on the bus may send any number of."""
 SEEN_THROUGH = (Submit, Accuse)
 """Effects that are finished even if the session closes meanwhile."""
 
 log = structlog.get_logger(__name__)
 
 SendCall = Callable[[Call], Awaitable[Receipt]]
-GasCosts = tuple[FeeQuote, int]
-"""What gas costs now, and how much of it a new storage slot takes."""
-StoredNonSigners = Callable[[OperatorSetId, ReferenceTimestamp, Collection[int]], Awaitable[frozenset[int]]]
 
 
 @dataclass(frozen=True, slots=True)
@@ -119,11 +110,7 @@ class Edges:
     changes: ChangeSignal = field(default_factory=ChangeSignal)
     checks: SharedChecks = field(default_factory=SharedChecks)
     spans: AggregatorSpans = field(default_factory=AggregatorSpans)
-    costs: RecentRead[GasCosts] | None = None
-    """None: nobody asks the chain."""
-    proven: ProvenOperators = field(default_factory=ProvenOperators)
-    stored: StoredNonSigners | None = None
-    """Asks the verifier whom it has stored; None: every operator that did not sign is proven each time."""
+    proofs: NonSignerProofs = field(default_factory=NonSignerProofs)
     repeated: RepeatedLines = field(default_factory=RepeatedLines)
     """What holds up the whole node, counted for all sessions together."""
     clock: Callable[[], float] = float
@@ -161,9 +148,7 @@ class Driver:
     _waiting: dict[Address | None, int] = field(default_factory=dict)
     """Bytes of each operator's answers in the inbox, by the name in the messages. None: of all others together."""
     _timer: asyncio.TimerHandle | None = None
-    _on_their_way: set[PhaseRequest | Proposal | SeriesProposal | TickCertificate] = field(
-        default_factory=set
-    )
+    _on_their_way: set[Published] = field(default_factory=set)
     """Messages that the bus has not taken yet."""
 
     def __post_init__(self) -> None:
@@ -199,7 +184,7 @@ class Driver:
     def put(self, event: Event) -> None:
         """Hand over one fact. An answer is dropped, and counted, if its operator has too many in the inbox."""
         # Outcomes of the session's own effects are few, and nobody repeats them: they always have room.
-        if not isinstance(event, ANSWERS) or self._has_room(event):
+        if not isinstance(event, Answer) or self._has_room(event):
             self._inbox.append(event)
             self._tell()
 
@@ -251,7 +236,7 @@ class Driver:
                         task.add_done_callback(tasks.discard)
             self.closed_at = loop.time()
             if self.session.decision is not None:
-                self.edges.proven.note_absent(self.session.terms, self.session.decision)
+                self.edges.proofs.note_absent(self.session.terms, self.session.decision)
             if self._timer is not None:
                 self._timer.cancel()
             for task in tasks:
@@ -262,7 +247,7 @@ class Driver:
         had_quorum = Step.QUORUM in self.steps.at
         for event in events:
             self.steps.note(event, now)
-            if isinstance(event, ANSWERS):
+            if isinstance(event, Answer):
                 self.answers.heard(event, now)
         effects = self.session.receive_all(events, now)
         for effect in effects:
@@ -306,12 +291,8 @@ class Driver:
                 self._log(operator, reason, detail)
             case PublishRequest(message):
                 return self._publish(message)
-            case TellValue(decision):
-                return (
-                    None
-                    if self.edges.streams is None
-                    else self.edges.streams.publish(self.session.terms, decision)
-                )
+            case TellValue(decision) if self.edges.streams is not None:
+                return self.edges.streams.publish(self.session.terms, decision)
             case SignProposal() | SignSeries():
                 return self._propose(effect)
             case Certify():
@@ -324,7 +305,7 @@ class Driver:
                 return asyncio.to_thread(self._accuse, evidence)
         return None
 
-    async def _publish(self, message: PhaseRequest | Proposal | SeriesProposal | TickCertificate) -> None:
+    async def _publish(self, message: Published) -> None:
         """Asked again while the bus is slow, the same question waits once."""
         if message in self._on_their_way:
             return
@@ -346,41 +327,16 @@ class Driver:
 
     def _sign(self, effect: SignProposal | SignSeries) -> Proposal | SeriesProposal:
         """Blocks until the key has answered, so it has a thread."""
-        return (
-            self._sign_series(effect) if isinstance(effect, SignSeries) else self._sign_observations(effect)
-        )
-
-    def _sign_observations(self, effect: SignProposal) -> Proposal:
         terms = self.session.terms
-        digest = proposal_digest(effect.slot, terms.operator_set, terms.inputs_hash, effect.observations)
-        return Proposal(
-            slot=effect.slot,
-            operator_set=terms.operator_set,
-            inputs_hash=terms.inputs_hash,
-            observations=effect.observations,
-            aggregator=terms.me,
-            signature=self.edges.account.sign(digest),
-            certified=terms.certified,
-        )
-
-    def _sign_series(self, effect: SignSeries) -> SeriesProposal:
-        terms = self.session.terms
-        digest = series_proposal_digest(
-            effect.slot,
-            terms.operator_set,
-            terms.inputs_hash,
-            effect.ticks,
-            [(one.tick, one.round, one.value) for one in effect.certified],
-        )
-        return SeriesProposal(
-            slot=effect.slot,
-            operator_set=terms.operator_set,
-            inputs_hash=terms.inputs_hash,
-            ticks=effect.ticks,
-            certified=effect.certified,
-            aggregator=terms.me,
-            signature=self.edges.account.sign(digest),
-        )
+        about = effect.slot, terms.operator_set, terms.inputs_hash
+        unsigned: Proposal | SeriesProposal
+        if isinstance(effect, SignSeries):
+            unsigned = SeriesProposal(*about, effect.ticks, effect.certified, terms.me, signature=b"")
+        else:
+            unsigned = Proposal(
+                *about, effect.observations, terms.me, signature=b"", certified=terms.certified
+            )
+        return replace(unsigned, signature=self.edges.account.sign(digest_of(unsigned)))
 
     async def _certify(self, effect: Certify) -> None:
         self.put(await self.spans.certifying(effect.slot, partial(self._make_certificate, effect)))
@@ -394,48 +350,41 @@ class Driver:
         return CertificateHolds(effect.slot, effect.digest, made, tuple(effect.signatures))
 
     async def _submit(self, effect: Submit) -> None:
-        call = _submission(self.session.terms, await self._shortened(effect))
+        terms = self.session.terms
+        slot, certificate = terms.slot, effect.certificate
+        call: Call
+        if slot.kind is ContractKind.TASK:
+            # The mailbox has its own way to leave proofs out: `TaskResultSender`.
+            call = SubmitTaskResult(slot.state_machine, slot.execution_id, effect.result, certificate)
+        else:
+            call = SubmitPhaseResult(
+                slot.execution_id,
+                slot.phase_index,
+                effect.round,
+                effect.result,
+                await self.edges.proofs.shortened(terms, certificate),
+                effect.is_contested,
+                like=_like(terms, certificate),
+            )
         with suppress(ChainError):  # the session has heard of it
             await self.send(call)
 
-    async def _shortened(self, submit: Submit) -> Submit:
-        """Without proofs of operators that the verifier has stored: they cost gas for nothing."""
-        terms, certificate = self.session.terms, submit.certificate
-        if self.edges.stored is None or not isinstance(certificate, Certificate):
-            return submit
-        known = self.edges.proven
-        proven = certificate.absent & {terms.table.index_of(who) for who in known.in_table(terms)}
-        if asked := proven - known.stored(terms):
-            with suppress(ChainError):
-                which = terms.operator_set, certificate.reference_timestamp
-                known.confirm(terms, await self.edges.stored(*which, asked))
-        stored = proven & known.stored(terms)
-        if not stored:
-            return submit
-        return replace(submit, certificate=certificate.without_proofs_of(stored))
-
     def _take_proof_cost(self) -> Coroutine[Any, Any, None] | None:
         """At once if it was read lately."""
-        costs = self.edges.costs
+        costs = self.edges.proofs.costs
         if costs is None:
             return None
         if (known := costs.known) is None:
             return self._read_proof_cost(costs)
-        self._put_proof_cost(*known)
+        self.put(self.edges.proofs.cost(self.session.terms, *known))
         return None
 
     async def _read_proof_cost(self, costs: RecentRead[GasCosts]) -> None:
         """If the chain does not say, the session goes on without."""
         try:
-            self._put_proof_cost(*await costs.read())
+            self.put(self.edges.proofs.cost(self.session.terms, *await costs.read()))
         except ChainError as error:
             self._log(operator=None, reason=error.reason, detail=error.detail)
-
-    def _put_proof_cost(self, quote: FeeQuote, slot_gas: int) -> None:
-        price_wei = quote.base_fee_wei + quote.priority_fee_wei
-        self.put(
-            ProofCostRead(price_wei, non_signer_gas(slot_gas), self.edges.proven.in_table(self.session.terms))
-        )
 
     def _accuse(self, evidence: Equivocation) -> None:
         """Blocks for a pairing or two, and a file."""
@@ -454,7 +403,7 @@ class Driver:
             is_foretold = isinstance(error, RevertedError) and error.is_foretold
             if error.reason in OVERRULED and not is_foretold and self.overruled_at is None:
                 self.overruled_at = asyncio.get_running_loop().time()
-            self.edges.proven.doubt(self.session.terms)
+            self.edges.proofs.doubt(self.session.terms)
             self.put(SubmissionFailed(error.reason, error.detail))
             raise
         self.overruled_at = None
@@ -496,22 +445,3 @@ def _like(terms: AttemptTerms, certificate: AnyCertificate) -> Hashable:
     if terms.like is None or not isinstance(certificate, Certificate):
         return None
     return terms.like, certificate.absent
-
-
-def _submission(terms: AttemptTerms, effect: Submit) -> Call:
-    slot = terms.slot
-    match slot.kind:
-        case ContractKind.PHASE:
-            return SubmitPhaseResult(
-                slot.execution_id,
-                slot.phase_index,
-                effect.round,
-                effect.result,
-                effect.certificate,
-                effect.is_contested,
-                like=_like(terms, effect.certificate),
-            )
-        case ContractKind.TASK:
-            return SubmitTaskResult(slot.state_machine, slot.execution_id, effect.result, effect.certificate)
-        case ContractKind.REPORT:
-            raise ValueError("no session works a report: see aggregator/report_signatures.py")

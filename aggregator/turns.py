@@ -15,6 +15,7 @@ import structlog
 
 from hourglass.certificate.slots import ObservationSlot
 from hourglass.errors import ChainError
+from hourglass.reasons import Reason
 from hourglass.workflow.aggregator_order import aggregators_before
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex
 from messages.subjects import VERB_OF
@@ -30,6 +31,8 @@ REPEATS_PER_S = 10
 DAY_S = 86_400.0
 FIRST_DELAY_S = 2.0
 """After the first failure for a reason of our own: fees, the budget, the endpoint."""
+CAPPED_S = 60.0
+"""Until a transaction is tried again that costs more than strangers may: thousands can wait for that."""
 LAST_TRY_S = 600.0
 """Before the last transaction that may fail: an endpoint that lags still simulates by an earlier state."""
 LONGER_LOOK = 4
@@ -129,6 +132,11 @@ def pause_s(failures: int, first_s: float, longest_s: float) -> float:
     return float(min(first_s * 2 ** min(max(failures - 1, 0), 64), longest_s))
 
 
+def least_pause_s(reason: Reason) -> float:
+    """The shortest pause after a transaction has failed for this reason."""
+    return CAPPED_S if reason is Reason.STRANGERS_CAPPED else 0.0
+
+
 class WorkState(Enum):
     """How far something has come that is due."""
 
@@ -196,10 +204,10 @@ class Progress:
         self.error = error
         self.next_try = now + max(least_s, pause_s(self.delays, FIRST_DELAY_S, self.waits.longest_delay_s))
 
-    def end(self, stand: WorkState, error: str) -> None:
+    def end(self, state: WorkState, error: str) -> None:
         """It is tried no more."""
         self.tries += 1
-        self.state, self.error = stand, error
+        self.state, self.error = state, error
 
 
 @dataclass(slots=True)

@@ -2,13 +2,14 @@
 
 from dataclasses import dataclass
 
-from hourglass.certificate.digests import SignedObservation
+from hourglass.certificate.digests import SignedObservation, proposal_digest, series_proposal_digest
 from hourglass.certificate.phase_certificates import PhaseCertificate
 from hourglass.certificate.slots import ObservationSlot, Slot
 from hourglass.certificate.ticks import CertifiedTick
 from hourglass.workflow.identifiers import (
     Address,
     ChainId,
+    Digest,
     ExecutionId,
     InputsHash,
     OperatorSetId,
@@ -105,6 +106,15 @@ class SeriesProposal:
     aggregator: Address
     signature: bytes
     """The aggregator's signature over the series proposal's digest."""
+
+
+def digest_of(proposal: Proposal | SeriesProposal) -> Digest:
+    """What its aggregator signs."""
+    about = proposal.slot, proposal.operator_set, proposal.inputs_hash
+    if isinstance(proposal, Proposal):
+        return proposal_digest(*about, proposal.observations)
+    certified = [(one.tick, one.round, one.value) for one in proposal.certified]
+    return series_proposal_digest(*about, proposal.ticks, certified)
 
 
 @dataclass(frozen=True, slots=True)

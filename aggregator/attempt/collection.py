@@ -29,7 +29,7 @@ from aggregator.attempt.events import (
     SignProposal,
     SignSeries,
 )
-from aggregator.attempt.pacing import LOOK_AHEAD, Grace, OwnRounds, Patience, Rounds
+from aggregator.attempt.pacing import Grace, OwnRounds, Patience, Rounds
 from aggregator.attempt.terms import AttemptTerms
 from aggregator.turns import Pace
 from hourglass.certificate.certification import Signature, read_signature
@@ -41,6 +41,7 @@ from hourglass.certificate.slots import OBSERVED_AHEAD, ContractKind, Observatio
 from hourglass.certificate.stake_tally import FULL, Tally, TallyOutcome, quorum_reached, without_spoilers
 from hourglass.errors import PointError
 from hourglass.reasons import UNABLE_AHEAD, Reason, reason_by_code, says_more
+from hourglass.workflow.aggregator_order import ROUND_LOOK_AHEAD
 from hourglass.workflow.ahead import FIRST_ROUND_AHEAD
 from hourglass.workflow.identifiers import (
     Address,
@@ -254,7 +255,7 @@ class Collection:
     def _round_counts(self, round: Round, now: float, clock: float) -> bool:
         if self.agreement is Agreement.HANDLER:
             return round == (FIRST_ROUND_AHEAD if self.terms.is_ahead else 0)
-        return round <= self._round(now, clock) + LOOK_AHEAD
+        return round <= self._round(now, clock) + ROUND_LOOK_AHEAD
 
     @property
     def is_hopeless(self) -> bool:
@@ -436,7 +437,7 @@ class Collection:
         current = self._round(now, clock)
         round = self._turns.claim(current, self._is_used)
         if round is None and self._steps_in(current, now):
-            round = self._turns.claim(Round(current + LOOK_AHEAD), self._is_used)
+            round = self._turns.claim(Round(current + ROUND_LOOK_AHEAD), self._is_used)
         if round is None:
             return ()
         if series is not None:

@@ -159,10 +159,6 @@ class Patience:
         return max(usual_s, min(busy_s, max(RAREST * first_s, self.length_s / LEAST_REQUESTS)))
 
 
-LOOK_AHEAD = 1
-"""Agents answer proposals of the next round at the most; so an attestation of a later one is nobody's."""
-
-
 @dataclass(frozen=True, slots=True)
 class Rounds:
     """When the rounds of a slot began, and how long what they belong to lasts."""

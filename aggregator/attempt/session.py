@@ -43,7 +43,7 @@ from aggregator.attempt.events import (
 from aggregator.attempt.pacing import Rounds
 from aggregator.attempt.terms import AttemptTerms
 from aggregator.attempt.ticks import TickAnswers, Ticking, answers_in
-from aggregator.turns import DAY_S, Pace, pause_s
+from aggregator.turns import DAY_S, Pace, least_pause_s, pause_s
 from hourglass.certificate.operator_table import CurveType
 from hourglass.certificate.slots import ContractKind, tick_of
 from hourglass.reasons import Reason
@@ -67,9 +67,6 @@ UNFIT = frozenset(
 )
 """Why a submission fails whose certificate is valid, but costs too much or has too few signers for a task's hook."""
 
-CAPPED_S = 60.0
-"""Until a submission is tried again that costs more than strangers may: thousands can wait for that."""
-
 
 @dataclass(slots=True)
 class PhaseSession:
@@ -92,8 +89,8 @@ class PhaseSession:
     """Was it said what became of it when its deadline passed?"""
     _wake_at: float | None = None
     _reverted: int = 0
-    _was_submitted: bool = False
     """Transactions that were mined and reverted although a simulation took them: each of them was paid for."""
+    _was_submitted: bool = False
 
     def __post_init__(self) -> None:
         if self.terms.plan.ticks:
@@ -249,7 +246,7 @@ class PhaseSession:
 
     def _on_submission_failed(self, reason: Reason, detail: str, now: float) -> Effects:
         self._reverted += reason is Reason.TRANSACTION_REVERTED
-        self._try_again_later(now, CAPPED_S if reason is Reason.STRANGERS_CAPPED else 0.0)
+        self._try_again_later(now, least_pause_s(reason))
         whole = self.collections.get(WHOLE)
         better = () if whole is None or reason not in UNFIT else whole.reinforce() or self._ask_absent(whole)
         return (NoteProblem(None, reason, detail), *better)

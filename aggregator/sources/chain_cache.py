@@ -1,4 +1,4 @@
-"""Facts of the chain that only pages need: read on demand, and cached."""
+"""Facts of the chain that nobody may wait long for: read on demand, and cached."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Set
@@ -60,7 +60,7 @@ class ChainCache(Generic[Key, Value]):
         try:
             found = await self.read(key)
         except ChainError:
-            pass  # The next page asks again.
+            pass  # The next caller asks again.
         finally:
             is_wanted = self._asked.get(key) is asyncio.current_task()
             if is_wanted:

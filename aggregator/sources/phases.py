@@ -6,10 +6,10 @@ from typing import Any
 
 from aggregator.attempt.terms import AttemptTerms
 from aggregator.sources.chain_cache import ChainCache
-from aggregator.sources.port import OpenWork, ServedContract
+from aggregator.sources.port import OpenWork
 from aggregator.turns import Turns
 from hourglass.certificate.digests import inputs_hash
-from hourglass.certificate.slots import ObservationSlot
+from hourglass.certificate.slots import ObservationSlot, phase_slot
 from hourglass.chain.past_events import Earlier
 from hourglass.chain.phase_inputs import dependency_results, open_attempt
 from hourglass.chain.port import Block, Chain, LoggedEvent
@@ -25,6 +25,7 @@ from hourglass.workflow.identifiers import (
     ChainTime,
     ExecutionId,
     PhaseIndex,
+    Tick,
     WorkflowId,
 )
 from hourglass.workflow.phases import PLANS
@@ -50,9 +51,9 @@ class PhaseSource:
         default_factory=lambda: History(most_ended=MAX_ENDED, most_bytes=MAX_ENDED_BYTES)
     )
     times: ChainCache[BlockNumber, ChainTime] = field(init=False)
-    """When blocks were made: for whoever looks at the history; no decision asks for them."""
+    """The blocks' times: the console shows them, and a new phase needs no request for its start."""
     definitions: ChainCache[WorkflowId, WorkflowDefinition] = field(init=False)
-    """What workflows are defined as, for the same."""
+    """The workflows' definitions, for console and approvals."""
     opened: Callable[[ExecutionId], None] = lambda _: None
     """Told of each execution of which a phase is about to be worked."""
     is_own_start: Callable[[ExecutionId], Awaitable[bool]] | None = None
@@ -72,10 +73,9 @@ class PhaseSource:
         """What logs call it."""
         return "workflows"
 
-    @property
-    def home(self) -> ServedContract:
-        """The state machine that is served."""
-        return ServedContract(self.chain.chain_id, self.chain.state_machine)
+    def slot(self, started: PhaseStarted) -> ObservationSlot:
+        """The slot in which operators observe and sign for this phase attempt as a whole."""
+        return phase_slot(self.chain.chain_id, self.chain.state_machine, started)
 
     async def begin(self, first: BlockNumber) -> None:
         """What is worked already is not let go until its start has been read again."""
@@ -110,13 +110,12 @@ class PhaseSource:
         self._confirmed = set()
 
     def new_block(self, block: Block) -> None:
-        """When it was made, for whoever looks at the history."""
+        """Note its time."""
         self.times.know(block.number, block.timestamp)
 
     def open_work(self, chain_time: ChainTime) -> Iterable[OpenWork]:
         """Every phase attempt that the chain has open, past its deadline too: it is the contract that closes it."""
-        home = self.home
-        return (OpenWork(home.slot(started), started) for started in self.history.open_attempts)
+        return (OpenWork(self.slot(started), started) for started in self.history.open_attempts)
 
     def is_pending(self, slot: ObservationSlot) -> bool:
         """Does the phase wait for others, in an execution that runs?"""
@@ -255,4 +254,15 @@ class PhaseSource:
 
     def why_no_session(self, slot: ObservationSlot) -> Reason:
         """Why no session takes an answer for this slot."""
-        return self.home.why_no_session(slot, self.history)
+        if slot.chain_id != self.chain.chain_id:
+            return Reason.WRONG_CHAIN
+        if slot.state_machine != self.chain.state_machine:
+            return Reason.WRONG_CONTRACT
+        execution = self.history.executions.get(slot.execution_id)
+        if execution is None:
+            is_unread = slot.execution_id in self.history.unread
+            return Reason.PHASE_NOT_OPEN if is_unread else Reason.UNKNOWN_EXECUTION
+        started = execution.phase(slot.phase_index).started
+        if started is not None and self.slot(started) != slot.at_tick(Tick(0)):
+            return Reason.WRONG_ATTEMPT
+        return Reason.PHASE_NOT_OPEN

@@ -204,7 +204,7 @@ class AheadOfChain:
         self.open(
             AttemptTerms(
                 me=self.source.turns.me,
-                slot=self.source.home.slot(started),
+                slot=self.source.slot(started),
                 started=started,
                 started_at=view.started_at,
                 phase=phase,

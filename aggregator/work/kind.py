@@ -14,7 +14,7 @@ from typing import Any, ClassVar, Generic, Protocol, TypeVar
 
 import structlog
 
-from aggregator.turns import Progress, Turns
+from aggregator.turns import Progress, Turns, least_pause_s
 from hourglass.chain.past_events import Earlier
 from hourglass.chain.watcher import HeadAdvanced
 from hourglass.errors import ChainError, RevertedError
@@ -26,8 +26,6 @@ LEAST_WAIT_S, LONGEST_WAIT_S = 0.001, 60.0
 START_AGAIN_S = 5.0
 LOOK_AGAIN_S = 1.0
 """After something was done that is still due, and does not say when it wants to be tried again."""
-CAPPED_S = 60.0
-"""Until a transaction is tried again that costs more than strangers may: thousands can wait for that."""
 
 log = structlog.get_logger(__name__)
 
@@ -199,11 +197,10 @@ class Work(ABC, Generic[D]):
     def delay(self, one: D, error: ChainError) -> None:
         """It could not be done. What a contract refuses is tried ever more seldom: each time may cost gas."""
         before, detail = one.progress.error, f"{error.reason.summary} {error.detail}".rstrip()
-        least_s = CAPPED_S if error.reason is Reason.STRANGERS_CAPPED else 0.0
         if isinstance(error, RevertedError):
             one.progress.refused(self.now, detail, is_paid=error.was_mined)
         else:
-            one.progress.delayed(self.now, detail, least_s)
+            one.progress.delayed(self.now, detail, least_pause_s(error.reason))
         if detail != before:
             self.tell(one, "is done later", error.reason, error.detail)
 

@@ -6,7 +6,7 @@ did when the slot was decided. There is no journal and no key, and nothing is si
 
 from dataclasses import dataclass, replace
 
-from agent.checks import AggregatorMessage, Evidence, Identity, Objection, digest_of
+from agent.checks import AggregatorMessage, Evidence, Identity, Objection
 from agent.condition import Met
 from agent.duty import Answer, Duty
 from agent.handlers import CodeRun, Handlers
@@ -32,7 +32,7 @@ from hourglass.workflow.identifiers import (
     Tick,
 )
 from hourglass.workflow.series import tick_schedule_of
-from messages.types import Attestation, Observation, PhaseRequest, Proposal, SeriesProposal
+from messages.types import Attestation, Observation, PhaseRequest, Proposal, SeriesProposal, digest_of
 
 SECOND_MS = 1_000
 ANY_BLOCK = BlockNumber(0)

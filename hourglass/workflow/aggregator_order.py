@@ -9,6 +9,9 @@ WHOLE = Tick(0)
 MIN_PATIENCE_S = 3
 MAX_PATIENCE_S = 15
 PATIENCE_SHARE = 20
+ROUND_LOOK_AHEAD = 1
+"""Rounds follow the clock, and a proposer's may run ahead: agents sign proposals up to this many rounds early. So an
+attestation of a later round is false."""
 
 
 def submission_order(

@@ -56,7 +56,7 @@ def remember_largest(node: AggregatorNode, operators: int) -> ExecutionId:
         started = PhaseStarted(*about, table.operator_set, table.reference_timestamp, ends, inputs)
         source.history.add(head.number, started)
         source.history.add(head.number, PhaseCompleted(*about, Round(0), PAYLOAD, 9, 10, me))
-        slot = source.home.slot(started)
+        slot = source.slot(started)
         terms = AttemptTerms(me, slot, started, head.timestamp, defined, PAYLOAD, (), None, table, (me,))
         driver = Driver(PhaseSession(terms), node.edges, StepTimes())
         _answer(driver, table)

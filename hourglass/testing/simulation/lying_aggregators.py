@@ -9,7 +9,6 @@ from enum import Enum
 from random import Random
 from typing import TypeVar
 
-from agent.checks import digest_of
 from hourglass.bus.port import Bus
 from hourglass.certificate.digests import SignedObservation, inputs_hash
 from hourglass.certificate.phase_certificates import PhaseCertificate
@@ -22,7 +21,7 @@ from hourglass.testing.simulation.lying_operators import Spoken, wrong
 from hourglass.workflow import abi
 from hourglass.workflow.identifiers import WORD_BYTES, Address, InputsHash, Round
 from messages.subjects import subject_of
-from messages.types import PhaseRequest, Proposal, ReportRequest, SeriesProposal, TickCertificate
+from messages.types import PhaseRequest, Proposal, ReportRequest, SeriesProposal, TickCertificate, digest_of
 from messages.wire import Message, decode, encode
 
 AnyProposal = TypeVar("AnyProposal", Proposal, SeriesProposal)

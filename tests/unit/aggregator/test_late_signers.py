@@ -23,12 +23,12 @@ from aggregator.attempt.events import (
     WakeAfter,
     Woken,
 )
-from aggregator.attempt.known_non_signers import MAX_TABLES, ProvenOperators
 from aggregator.attempt.pacing import Rounds
 from aggregator.attempt.session import PhaseSession
 from aggregator.attempt.terms import AttemptTerms
 from aggregator.attempt.timings import StepTimes
-from aggregator.session_driver import Driver, Edges, GasCosts
+from aggregator.non_signer_proofs import MAX_TABLES, GasCosts, NonSignerProofs
+from aggregator.session_driver import Driver, Edges
 from aggregator.turns import Pace
 from hourglass.certificate.certification import AnyTable
 from hourglass.chain.calls import FeeQuote
@@ -293,23 +293,23 @@ def decided_by(*signers: int) -> Decision:
 
 
 def test_who_was_missing_in_a_certificate_is_proven_under_its_table_alone() -> None:
-    known, today = ProvenOperators(), terms()
+    known, today = NonSignerProofs(), terms()
     timestamp = ReferenceTimestamp(today.started.reference_timestamp + 1)
     tomorrow = replace(today, started=replace(today.started, reference_timestamp=timestamp))
     known.note_absent(today, decided_by(0, 1, 2, 4))
     known.note_absent(today, decided_by(0, 1, 2, 3))
-    assert known.in_table(today) == {samples.OPERATORS[3], samples.OPERATORS[4]}
-    assert known.in_table(tomorrow) == frozenset()
+    assert known.proven(today) == {samples.OPERATORS[3], samples.OPERATORS[4]}
+    assert known.proven(tomorrow) == frozenset()
 
 
 def test_what_is_known_of_old_tables_is_forgotten() -> None:
-    known, first = ProvenOperators(), terms()
+    known, first = NonSignerProofs(), terms()
     for later in range(MAX_TABLES + 1):
         timestamp = ReferenceTimestamp(first.started.reference_timestamp + later)
         known.note_absent(
             replace(first, started=replace(first.started, reference_timestamp=timestamp)), decided_by(0, 1, 2)
         )
-    assert known.in_table(first) == frozenset()
+    assert known.proven(first) == frozenset()
     assert len(known._proven) == MAX_TABLES
 
 
@@ -323,9 +323,9 @@ def asking(fees: Callable[[], Awaitable[FeeQuote]], slot_gas: int = 22_100) -> D
         return await fees(), slot_gas
 
     nothing: Any = None
-    known = ProvenOperators()
+    known = NonSignerProofs(RecentRead(costs, 10.0))
     known.note_absent(terms(), decided_by(0, 1, 2, 3))
-    edges = Edges(nothing, nothing, nothing, samples.BACKEND, costs=RecentRead(costs, 10.0), proven=known)
+    edges = Edges(nothing, nothing, nothing, samples.BACKEND, proofs=known)
     return Driver(PhaseSession(terms()), edges, StepTimes())
 
 

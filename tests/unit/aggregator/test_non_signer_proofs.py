@@ -6,10 +6,10 @@ from typing import Any
 import samples
 
 from aggregator.attempt.events import AttestationReceived, Opened
-from aggregator.attempt.known_non_signers import ProvenOperators
 from aggregator.attempt.session import PhaseSession
 from aggregator.attempt.terms import AttemptTerms
 from aggregator.attempt.timings import StepTimes
+from aggregator.non_signer_proofs import NonSignerProofs
 from aggregator.session_driver import Driver, Edges
 from aggregator.turns import Pace
 from hourglass.certificate.certification import verify_any
@@ -54,9 +54,7 @@ class SilentBus:
         pass
 
 
-async def unproven_after(
-    verifier: Verifier, known: ProvenOperators, refusal: ChainError | None = None
-) -> set[int]:
+async def unproven_after(known: NonSignerProofs, refusal: ChainError | None = None) -> set[int]:
     """Work one phase; the operators that its certificate names without a proof."""
     sent: list[SubmitPhaseResult] = []
     nothing: Any = None
@@ -70,7 +68,7 @@ async def unproven_after(
             raise refusal
         return Receipt(TxHash(bytes(32)), BlockNumber(1), True, 0, 0, ())
 
-    edges = Edges(bus, send, nothing, samples.BACKEND, proven=known, stored=verifier.among)
+    edges = Edges(bus, send, nothing, samples.BACKEND, proofs=known)
     driver = Driver(PhaseSession(TERMS, Pace(grace_s=0.0)), edges, StepTimes())
     driver.put(Opened())
     for number in SIGNERS:
@@ -84,33 +82,37 @@ async def unproven_after(
 
 
 async def test_only_whom_the_verifier_has_stored_is_left_unproven_and_it_is_asked_once() -> None:
-    verifier, known = Verifier(3, 4), ProvenOperators()
-    assert await unproven_after(verifier, known) == set(), "nobody was proven before"
-    assert await unproven_after(verifier, known) == ABSENT
-    assert await unproven_after(verifier, known) == ABSENT
+    verifier = Verifier(3, 4)
+    known = NonSignerProofs(ask_verifier=verifier.among)
+    assert await unproven_after(known) == set(), "nobody was proven before"
+    assert await unproven_after(known) == ABSENT
+    assert await unproven_after(known) == ABSENT
     assert verifier.asked == [ABSENT]
 
 
 async def test_whom_it_has_not_stored_yet_is_proven_and_asked_about_again() -> None:
-    verifier, known = Verifier(3), ProvenOperators()
-    await unproven_after(verifier, known)
-    assert await unproven_after(verifier, known) == {3}
+    verifier = Verifier(3)
+    known = NonSignerProofs(ask_verifier=verifier.among)
+    await unproven_after(known)
+    assert await unproven_after(known) == {3}
     verifier.stored.add(4)
-    assert await unproven_after(verifier, known) == ABSENT
+    assert await unproven_after(known) == ABSENT
     assert verifier.asked == [ABSENT, {4}]
 
 
 async def test_after_a_refusal_it_is_asked_again_since_a_reorg_may_have_taken_everything_back() -> None:
-    verifier, known = Verifier(3, 4), ProvenOperators()
-    await unproven_after(verifier, known)
+    verifier = Verifier(3, 4)
+    known = NonSignerProofs(ask_verifier=verifier.among)
+    await unproven_after(known)
     refused = ChainError(Reason.CERTIFICATE_REJECTED)
-    assert await unproven_after(verifier, known, refused) == ABSENT
+    assert await unproven_after(known, refused) == ABSENT
     verifier.stored.clear()
-    assert await unproven_after(verifier, known) == set()
+    assert await unproven_after(known) == set()
 
 
 async def test_a_chain_that_does_not_answer_costs_the_proofs_and_nothing_else() -> None:
-    verifier, known = Verifier(3, 4), ProvenOperators()
-    await unproven_after(verifier, known)
+    verifier = Verifier(3, 4)
+    known = NonSignerProofs(ask_verifier=verifier.among)
+    await unproven_after(known)
     verifier.is_reachable = False
-    assert await unproven_after(verifier, known) == set()
+    assert await unproven_after(known) == set()
