@@ -6,7 +6,7 @@ from typing import Protocol
 
 from prometheus_client.metrics_core import Metric as Family
 
-from agent.self_check.standing import SigningState
+from agent.self_check.membership import SetMembership
 from hourglass.monitoring.metrics import CommonMetrics, Metric, MetricType, reasons_counted
 from hourglass.reasons import Reason
 from messages.types import (
@@ -90,8 +90,8 @@ class MetricSources(Protocol):
         ...
 
     @property
-    def standing(self) -> SigningState:
-        """In its operator sets."""
+    def membership(self) -> SetMembership:
+        """Whether it counts in its operator sets."""
         ...
 
 
@@ -123,5 +123,5 @@ class AgentMetrics:
         yield from self._steps.collect()
         yield DUTIES.one(len(node.duties))
         yield UNDER_WAY.one(node.under_way)
-        sets = node.standing.sets.items()
+        sets = node.membership.sets.items()
         yield COUNTED.counted({(str(which),): float(against is None) for which, against in sets})

@@ -25,9 +25,8 @@ from agent.journal.trusted_time import stay_alive, vouch
 from agent.metrics import COMMON
 from agent.node_io import Connections, NodeIO
 from agent.reports import ReportSigner
+from agent.self_check.membership import SetMembership
 from agent.self_check.other_agents import OtherAgents
-from agent.self_check.standing import SigningState
-from agent.self_check.unheard_phases import MissedPhases
 from agent.status import AgentStatus
 from hourglass.bus.connect_retries import until_streams
 from hourglass.bus.port import Delivery, Notes
@@ -88,10 +87,10 @@ async def run(
     if stopping is not None:
         node.stopping = stopping
     journal = ReadinessCheck("journal", node.ask_journal, Reason.JOURNAL_UNAVAILABLE)
-    access = agent_access(me.operator, _sets_of(config))
+    access = agent_access(me.operator, sets_of(config))
     surroundings = NodeDependencies(chain, bus, access)
     counts = ReadinessCheck("operator sets", node.ask_sets, Reason.TABLE_UNAVAILABLE)
-    signs = ReadinessCheck("phases", node.standing.ask_phases, Reason.BUSY)
+    signs = ReadinessCheck("phases", node.io.missed.ask, Reason.BUSY)
     alone = ReadinessCheck("bus key", node.other_agents.ask, Reason.BUSY)
     readiness = Readiness(node.obstacle, (*surroundings.checks, journal, alone, counts, signs))
     exposition = Exposition(COMMON, config, surroundings, readiness, partial(node.io.metrics.families, node))
@@ -99,7 +98,7 @@ async def run(
     async with (
         tracing(config.tracing, "agent", str(me.operator)) as node.io.spans.tracer,
         serving(node, exposition, config.api) as node.port,
-        telling_alerts(config.alerts, exposition, told_as, node.standing.cause_of),
+        telling_alerts(config.alerts, exposition, told_as, node.membership.cause_of),
     ):
         await until_streams(bus, STREAMS)
         met_another = await node.other_agents.until_alone(partial(node.listeners, config))
@@ -120,7 +119,7 @@ class AgentNode:
     duties: OrderedDict[ObservationSlot, Duty] = field(default_factory=OrderedDict)
     io: NodeIO = field(init=False)
     reports: ReportSigner = field(init=False)
-    missed: MissedPhases = field(init=False)
+    membership: SetMembership = field(default_factory=SetMembership)
     other_agents: OtherAgents = field(default_factory=OtherAgents)
     stopping: asyncio.Event = field(default_factory=asyncio.Event)
     port: int | None = None
@@ -141,11 +140,10 @@ class AgentNode:
     def __post_init__(self) -> None:
         self.io = NodeIO(self.me, self.connections, self._look_later)
         self.reports = ReportSigner(self.me, self.io, self.connections.chain)
-        self.missed = MissedPhases(self.connections.chain, self.standing)
 
     async def take_requests(self, config: AgentConfig, ready: Callable[["AgentNode"], None] | None) -> None:
         """Until told to stop."""
-        sets = _sets_of(config)
+        sets = sets_of(config)
         async with (
             self.connections.bus.subscribe(*self._consumer(config)) as deliveries,
             asyncio.TaskGroup() as group,
@@ -168,7 +166,7 @@ class AgentNode:
         return await self.connections.bus.listeners(*self._consumer(config))
 
     def _consumer(self, config: AgentConfig) -> tuple[str, str, tuple[str, ...], Notes]:
-        durable, subjects = agent_consumer(self.me.operator), requests_filter(_sets_of(config))
+        durable, subjects = agent_consumer(self.me.operator), requests_filter(sets_of(config))
         return PHASES.name, durable, subjects, self.connections.handlers.files.notes
 
     async def _receive_all(self, deliveries: AsyncIterator[Delivery]) -> None:
@@ -201,7 +199,7 @@ class AgentNode:
             if isinstance(message, AggregatorMessage):
                 self.io.metrics.heard(message)
                 self.io.spans.heard(message, delivery.traceparent)
-                self.missed.heard(message.slot)
+                self.io.missed.heard(message.slot)
                 await self._answer(message)
             elif isinstance(message, ReportRequest):
                 self.io.metrics.heard(message)
@@ -294,18 +292,13 @@ class AgentNode:
             "under_way": self.under_way,
             "refused": {reason.code: count for reason, count in self.refused.items()},
             "changed_files": list(self.connections.handlers.files.changed),
-            "operator_sets": self.standing.told(),
+            "operator_sets": self.membership.told(),
         }
 
     @property
     def refused(self) -> Mapping[Reason, int]:
         """How often it did not do what it was asked, by reason."""
         return self.io.refusals.counts
-
-    @property
-    def standing(self) -> SigningState:
-        """Whether it counts in its operator sets, and signs."""
-        return self.io.standing
 
     def obstacle(self) -> Reason | None:
         """What keeps it from its work, as far as it knows itself."""
@@ -325,8 +318,8 @@ class AgentNode:
 
     async def ask_sets(self) -> None:
         """Raises HourglassError if it counts in none of its operator sets."""
-        self.standing.judge_sets(await self.with_keys())
-        await self.standing.ask_sets()
+        self.membership.judge(await self.with_keys())
+        await self.membership.ask()
 
     async def ask_journal(self) -> None:
         """Raises SignerError if the signer did not take the latest note."""
@@ -334,5 +327,6 @@ class AgentNode:
             raise self.journal_failure
 
 
-def _sets_of(config: AgentConfig) -> tuple[OperatorSetId, ...]:
+def sets_of(config: AgentConfig) -> tuple[OperatorSetId, ...]:
+    """The operator sets that the settings name."""
     return tuple(OperatorSetId(Address.parse(one.avs), one.number) for one in config.operator_sets)

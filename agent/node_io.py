@@ -20,7 +20,7 @@ from agent.next_tick import next_tick
 from agent.other_chains import OtherChains, WatchedChains
 from agent.read_point import read_point_of
 from agent.refusal_log import RefusalLog
-from agent.self_check.standing import SigningState
+from agent.self_check.missed_phases import MissedPhases
 from agent.signer.port import OperatorSigner, SignedBefore, UnsignedAttestation, UnsignedObservation
 from agent.signer.queue import SigningQueue
 from agent.slot_reader import SlotReader
@@ -99,7 +99,7 @@ class NodeIO:
     reader: SlotReader = field(init=False)
     metrics: AgentMetrics = field(default_factory=AgentMetrics)
     refusals: RefusalLog = field(default_factory=RefusalLog)
-    standing: SigningState = field(default_factory=SigningState)
+    missed: MissedPhases = field(init=False)
     spans: AgentSpans = field(init=False)
     _publishing: set[bytes] = field(default_factory=set)
     """Answers that the bus has not taken yet, encoded."""
@@ -116,6 +116,7 @@ class NodeIO:
 
     def __post_init__(self) -> None:
         self.reader = SlotReader(self.connections.chain, self.connections.mailbox)
+        self.missed = MissedPhases(self.connections.chain)
         self.spans = AgentSpans(self.me.operator)
         self._searched = Searched(self.connections.others)
         self._starting_events = StartingEvents(self.reader.chain, self.me.confirmations)
@@ -275,7 +276,7 @@ class NodeIO:
             finally:
                 self._publishing.discard(data)
         self.metrics.answered(answer)
-        self.standing.answered(answer)
+        self.missed.answered(answer)
 
     def report(self, slot: ObservationSlot, objection: Objection) -> None:
         """Count it, and tell the log."""

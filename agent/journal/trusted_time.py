@@ -1,4 +1,4 @@
-"""Keeps the journal's word good: compared with the chain's clock at the start, and noted as in use from then on."""
+"""Whether a journal can be trusted after a break: it notes the chain's time while in use, and is judged by that."""
 
 import asyncio
 import time
@@ -20,6 +20,17 @@ RETRY_S = 0.1
 RETRY_CEILING_S = 5.0
 
 log = structlog.get_logger(__name__)
+
+
+def watermark_at_start(alive: ChainTime | None, now: ChainTime, trusted_s: int) -> ChainTime | None:
+    """The new watermark of a journal that was last in use at `alive`; None if it can be trusted as it is.
+
+    It may be an older copy, or replace one that was lost, if it was not in use for more than `trusted_s`, or never.
+    """
+    if alive is not None and now - alive <= trusted_s:
+        return None
+    # What began this very second, a process that is gone may have signed.
+    return ChainTime(now + 1)
 
 
 async def vouch(chain: Chain, signer: OperatorSigner, trusted_s: int) -> None:

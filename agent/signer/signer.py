@@ -14,6 +14,7 @@ from dataclasses import dataclass, field
 import structlog
 
 from agent.journal.port import SlotJournal
+from agent.journal.trusted_time import watermark_at_start
 from agent.signer.port import SignedBefore, UnsignedAttestation, UnsignedObservation
 from hourglass.bls.signatures import BlsSigner, LocalBlsSigner
 from hourglass.certificate.digests import (
@@ -104,16 +105,14 @@ class Signer:
         return SignedBefore(self.journal.observation(slot), self.journal.attestations(slot))
 
     def vouch(self, now: ChainTime, trusted_s: int) -> bool:
-        """At the start, at chain time `now`: may this journal be an older copy, or stand in for one that was lost?
+        """At the start, at chain time `now`: raise the watermark if the journal can't be trusted; True says so.
 
-        It may if it was not in use for more than `trusted_s` until now, or never. Then attempts that have begun are
-        signed no more, except where it says what was signed; True says so. Raises SignerError(JOURNAL_UNAVAILABLE).
+        Attempts that have begun are then signed no more, except where it says what was signed. Raises
+        SignerError(JOURNAL_UNAVAILABLE).
         """
-        alive = self.journal.alive
-        doubtful = alive is None or now - alive > trusted_s
-        # What began this very second, a process that is gone may have signed.
-        self.journal.record_time(now, ChainTime(now + 1 if doubtful else 0))
-        return doubtful
+        watermark = watermark_at_start(self.journal.alive, now, trusted_s)
+        self.journal.record_time(now, watermark or ChainTime(0))
+        return watermark is not None
 
     def stay_alive(self, now: ChainTime) -> None:
         """The journal is in use, at chain time `now`. Raises SignerError(JOURNAL_UNAVAILABLE)."""

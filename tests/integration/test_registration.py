@@ -6,8 +6,7 @@ from typing import Any
 from structlog.testing import capture_logs
 
 from agent.checks import Identity
-from agent.self_check.standing import SigningState
-from agent.self_check.watch import look_at_tables
+from agent.self_check.membership import SetMembership
 from hourglass.certificate.certification import key_in
 from hourglass.certificate.operator_table import CurveType
 from hourglass.chain.client import EvmChain
@@ -23,12 +22,12 @@ async def told(
     assert isinstance(world.chain, EvmChain)
     keys = {(which, CurveType.BN254): key}
     me = Identity(operator, world.chain.chain_id, world.chain.state_machine, public_keys=keys)
-    standing = SigningState()
+    membership = SetMembership()
     with capture_logs() as logs:
-        await look_at_tables(world.chain, me, [which], standing)
-        await look_at_tables(world.chain, me, [which], standing)
+        await membership.look(world.chain, me, [which])
+        await membership.look(world.chain, me, [which])
     try:
-        await standing.ask_sets()
+        await membership.ask()
     except HourglassError as error:
         assert [one["reason"] for one in logs] == [error.reason.code]
     else:

@@ -97,9 +97,9 @@ MUTANTS = (
     Mutant(
         "a restarted agent trusts any journal",
         "however long the agent was away",
-        SIGNER,
-        "        doubtful = alive is None or now - alive > trusted_s",
-        "        doubtful = False",
+        "agent/journal/trusted_time.py",
+        "    if alive is not None and now - alive <= trusted_s:",
+        "    if True:",
     ),
     Mutant(
         "all operators count the same",

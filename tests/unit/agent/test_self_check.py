@@ -7,8 +7,8 @@ import pytest
 import samples
 
 from agent.checks import Objection
-from agent.self_check.standing import SigningState
-from agent.self_check.unheard_phases import MissedPhases
+from agent.self_check.membership import SetMembership
+from agent.self_check.missed_phases import MissedPhases
 from hourglass.chain.memory.logs import raw_log
 from hourglass.chain.port import LoggedEvent
 from hourglass.errors import HourglassError
@@ -37,23 +37,23 @@ def signature(number: int) -> Any:
     return replace(made, slot=made.slot._replace(execution_id=execution(number)))
 
 
-async def why_not(standing: SigningState) -> Reason | None:
+async def why_not(check: SetMembership | MissedPhases) -> Reason | None:
     try:
-        await standing.ask_sets()
-        await standing.ask_phases()
+        await check.ask()
     except HourglassError as error:
         return error.reason
     return None
 
 
 async def test_who_has_nothing_to_do_is_ready() -> None:
-    assert await why_not(SigningState()) is None
-    assert await why_not(SigningState({samples.SET: None})) is None
+    assert await why_not(SetMembership()) is None
+    assert await why_not(MissedPhases(Logged())) is None
+    assert await why_not(SetMembership({samples.SET: None})) is None
 
 
 async def test_who_counts_in_no_set_is_not_ready_and_who_counts_in_one_is() -> None:
-    assert await why_not(SigningState({samples.SET: NOBODY, OTHER_SET: NOBODY})) is Reason.NOT_A_MEMBER
-    partly = SigningState({samples.SET: None, OTHER_SET: NOBODY})
+    assert await why_not(SetMembership({samples.SET: NOBODY, OTHER_SET: NOBODY})) is Reason.NOT_A_MEMBER
+    partly = SetMembership({samples.SET: None, OTHER_SET: NOBODY})
     assert await why_not(partly) is None
     assert partly.told() == {str(samples.SET): "counts", str(OTHER_SET): "not_a_member"}
     cause = partly.cause_of("operator_set", str(OTHER_SET))
@@ -62,26 +62,26 @@ async def test_who_counts_in_no_set_is_not_ready_and_who_counts_in_one_is() -> N
 
 
 async def test_who_refuses_three_phases_in_a_row_is_not_ready_until_it_signs() -> None:
-    standing = SigningState()
-    standing.answered(signature(1))
+    missed = MissedPhases(Logged())
+    missed.answered(signature(1))
     for number in (2, 3, 2, 3):
-        standing.answered(refusal(number, Reason.KEY_UNREGISTERED))
-    assert await why_not(standing) is None, "two phases that were asked for twice"
-    standing.answered(refusal(4, Reason.HANDLER_FAILED))
-    assert await why_not(standing) is Reason.HANDLER_FAILED
-    standing.answered(signature(5))
-    standing.answered(refusal(2, Reason.KEY_UNREGISTERED))
-    assert await why_not(standing) is None
+        missed.answered(refusal(number, Reason.KEY_UNREGISTERED))
+    assert await why_not(missed) is None, "two phases that were asked for twice"
+    missed.answered(refusal(4, Reason.HANDLER_FAILED))
+    assert await why_not(missed) is Reason.HANDLER_FAILED
+    missed.answered(signature(5))
+    missed.answered(refusal(2, Reason.KEY_UNREGISTERED))
+    assert await why_not(missed) is None
 
 
 @pytest.mark.parametrize(
     "reason", [Reason.CONDITION_UNMET, Reason.PHASE_NOT_OPEN, Reason.BELOW_WATERMARK, Reason.WRONG_PROPOSER]
 )
 async def test_what_the_operator_need_not_mend_does_not_count(reason: Reason) -> None:
-    standing = SigningState()
+    missed = MissedPhases(Logged())
     for number in range(9):
-        standing.answered(refusal(number, reason))
-    assert await why_not(standing) is None
+        missed.answered(refusal(number, reason))
+    assert await why_not(missed) is None
 
 
 class Logged:
@@ -113,8 +113,7 @@ def phase(number: int, operator_set: OperatorSetId = samples.SET) -> tuple[Phase
 
 async def test_phases_that_others_complete_and_that_never_came_are_missed() -> None:
     chain: Any = Logged()
-    standing = SigningState()
-    missed = MissedPhases(chain, standing)
+    missed = MissedPhases(chain)
     await missed.look([samples.SET])
     for number in range(1, 4):
         chain.happened += phase(number)
@@ -124,10 +123,10 @@ async def test_phases_that_others_complete_and_that_never_came_are_missed() -> N
         chain.happened += phase(number + 10)[:1]
     for _ in range(2):
         await missed.look([samples.SET])
-    assert await why_not(standing) is None, "heard of, of another set, or completed by nobody"
+    assert await why_not(missed) is None, "heard of, of another set, or completed by nobody"
     for number in range(20, 23):
         chain.happened += phase(number)
     await missed.look([samples.SET])
-    assert await why_not(standing) is None, "a request may be on its way"
+    assert await why_not(missed) is None, "a request may be on its way"
     await missed.look([samples.SET])
-    assert await why_not(standing) is Reason.NOT_RECEIVED
+    assert await why_not(missed) is Reason.NOT_RECEIVED

@@ -1,7 +1,10 @@
-"""Finds phases that others have completed and of which this agent never heard: a bus that lets nothing through to it
-looks just like a quiet day.
+"""Does this agent sign? It is not ready once it has missed several phases in a row.
 
-A phase that nobody completed says nothing about this operator: perhaps no aggregator asked.
+A phase is missed if it was refused for a reason that its operator, the author or the network has to mend. What nobody
+has to mend does not count: an unmet condition, or a phase that was over when the agent came back.
+
+A phase is also missed if others have completed it and its request never came: a bus that lets nothing through looks
+just like a quiet day. A phase that nobody completed says nothing about this operator: perhaps no aggregator asked.
 """
 
 from collections import OrderedDict
@@ -9,12 +12,12 @@ from collections.abc import Collection
 from dataclasses import dataclass, field
 from functools import partial
 
-from agent.self_check.standing import SigningState
 from hourglass.certificate.slots import ObservationSlot, Slot
 from hourglass.chain.codec import load_contract
 from hourglass.chain.endpoints.block_ranges import in_ranges
 from hourglass.chain.port import Chain, ChainLog
-from hourglass.reasons import Reason
+from hourglass.errors import HourglassError
+from hourglass.reasons import NO_NEWS, Fault, Reason, reason_by_code
 from hourglass.workflow.identifiers import (
     WORD_BYTES,
     Attempt,
@@ -24,11 +27,19 @@ from hourglass.workflow.identifiers import (
     PhaseIndex,
     Tick,
 )
+from messages.types import Attestation, Observation, Refusal
 
+IN_A_ROW = 3
+"""Phases or ticks without a signature: one alone may be an accident."""
+MAX_ANSWERED = 1_024
+"""More than are open at once, as a rule: an open phase is asked for again, and must not seem new."""
 MAX_REMEMBERED = 8_192
 """Phase attempts: those between two looks, at more than 100 a second."""
 MAX_BLOCKS = 10_000
 """What an agent reads at most after its endpoint was away: it is about the latest phases."""
+
+COUNTS = frozenset({Fault.OPERATOR, Fault.AUTHOR, Fault.WORLD})
+PASSES_BY_ITSELF = NO_NEWS | {Reason.BELOW_WATERMARK}
 
 MACHINE = load_contract("WorkflowStateMachine")
 STARTED = frozenset(map(MACHINE.topic, ("PhaseStarted", "ConditionalTriggerSet")))
@@ -39,10 +50,11 @@ PhaseAttempt = tuple[ExecutionId, PhaseIndex, Attempt]
 
 @dataclass(slots=True)
 class MissedPhases:
-    """Compares what was completed on-chain with what one agent has heard of, from its first look on."""
+    """One agent's latest phases: by its answers, and by what was completed on-chain since its first look."""
 
     chain: Chain
-    standing: SigningState
+    _unsigned: OrderedDict[ObservationSlot, Reason | None] = field(default_factory=OrderedDict)
+    """Why each was not signed; None: it was. In the order in which they first had an answer."""
     _heard: OrderedDict[PhaseAttempt, None] = field(default_factory=OrderedDict)
     _started: OrderedDict[PhaseAttempt, None] = field(default_factory=OrderedDict)
     """In its sets, not heard of and not completed."""
@@ -53,6 +65,37 @@ class MissedPhases:
     def heard(self, slot: ObservationSlot | Slot) -> None:
         """A message about it has come."""
         _remember(self._heard, (slot.execution_id, slot.phase_index, slot.attempt))
+
+    def answered(self, answer: Observation | Attestation | Refusal) -> None:
+        """It has given this answer to the bus."""
+        match answer:
+            case Attestation():
+                self._note(answer.slot.observation_slot, None)
+            case Observation():
+                # It works again, but whether it signs depends on others, too.
+                if self._unsigned.get(answer.slot) is not None:
+                    del self._unsigned[answer.slot]
+            case Refusal():
+                reason = reason_by_code(answer.reason_code)
+                if reason is not None and _counts(reason):
+                    self._missed(answer.slot, reason)
+
+    def _missed(self, slot: ObservationSlot, reason: Reason) -> None:
+        """It has not signed there, so far."""
+        if self._unsigned.get(slot, reason) is not None:
+            self._note(slot, reason)
+
+    def _note(self, slot: ObservationSlot, reason: Reason | None) -> None:
+        self._unsigned[slot] = reason
+        if len(self._unsigned) > MAX_ANSWERED:
+            self._unsigned.popitem(last=False)
+
+    async def ask(self) -> None:
+        """Raises HourglassError if it has signed none of its latest phases."""
+        latest = list(self._unsigned.values())[-IN_A_ROW:]
+        reasons = [one for one in latest if one is not None]
+        if len(reasons) == IN_A_ROW:
+            raise HourglassError(reasons[-1], f"It has signed none of its latest {IN_A_ROW} phases.")
 
     async def look(self, sets: Collection[OperatorSetId]) -> None:
         """Read what has happened since the last look, and note what was missed. Raises ChainError."""
@@ -73,8 +116,12 @@ class MissedPhases:
         for attempt in self._completed:
             if attempt not in self._heard:
                 slot = ObservationSlot(self.chain.chain_id, self.chain.state_machine, *attempt, Tick(0))
-                self.standing.missed(slot, Reason.NOT_RECEIVED)
+                self._missed(slot, Reason.NOT_RECEIVED)
         self._completed = tuple(completed)
+
+
+def _counts(reason: Reason) -> bool:
+    return reason is Reason.NOT_A_MEMBER or (reason.fault in COUNTS and reason not in PASSES_BY_ITSELF)
 
 
 def _attempt_of(log: ChainLog) -> PhaseAttempt:
