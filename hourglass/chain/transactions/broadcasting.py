@@ -9,8 +9,6 @@ from hourglass.chain.deliveries.port import DeliverResult
 from hourglass.chain.endpoints.provider_errors import least_tip_wei
 from hourglass.chain.loop_time import loop_time
 from hourglass.chain.port import Chain
-from hourglass.chain.reports.port import DeliverReport
-from hourglass.chain.schedules.port import StartOccurrence
 from hourglass.chain.transactions.nonces import (
     Abandoned,
     NonceAction,
@@ -20,14 +18,12 @@ from hourglass.chain.transactions.nonces import (
 )
 from hourglass.chain.transactions.plan import TransactionPlan
 from hourglass.chain.transactions.pricing import Cause, as_refunded, bumped, outbidding, plan, worst_cost
-from hourglass.chain.transactions.spending import WEI_PER_GWEI, Spending
+from hourglass.chain.transactions.spending import WEI_PER_GWEI, Spending, is_refunded
 from hourglass.errors import ChainError, RevertedError
 from hourglass.logger import Logger
 from hourglass.reasons import UNANSWERED, Reason
 from hourglass.workflow.identifiers import TxHash
 
-BESIDE_PERCENT = 50
-"""The share of the daily budget for deliveries and schedules: the rest is kept for certificates."""
 MAX_SKIPPED = 16
 """Nonces in a row that turn out to be taken, before a call is given up: more means that an endpoint talks nonsense."""
 
@@ -58,15 +54,11 @@ class Broadcaster:
 
     async def send_new(self, call: Call, gas: int, quote: FeeQuote, cause: Cause) -> TrackedNonce:
         """Send a call with the next nonce. Raises ChainError if it may not cost so much, or no endpoint takes it."""
-        percent = 100
-        if isinstance(call, DeliverResult | StartOccurrence) and not isinstance(call, DeliverReport):
-            quote, percent = as_refunded(quote), BESIDE_PERCENT
+        if is_refunded(call):
+            quote = as_refunded(quote)
         for _ in range(MAX_SKIPPED):
             offer = plan(self.nonces.next, gas, quote, self.spending.max_fee_wei)
-            cost = worst_cost(offer)
-            self.spending.require(quote, cost, self.nonces.reserved_wei(), percent)
-            reserved = self.nonces.reserved_wei(for_strangers=True)
-            self.spending.require_for(cause, cost, reserved, cause.percent)
+            self.spending.require_new(call, cause, quote, worst_cost(offer), self.nonces)
             tracked = self.nonces.open_next(call, cause, loop_time())
             try:
                 await self._send(tracked, call, offer)

@@ -1,7 +1,6 @@
-"""What a transaction offers, at first and again, and what all of them may cost in a day. Pure."""
+"""What a transaction offers for gas, at first and again. Pure."""
 
-from collections import deque
-from dataclasses import dataclass, field, replace
+from dataclasses import replace
 from enum import Enum
 
 from hourglass.chain.calls import FeeQuote
@@ -16,10 +15,6 @@ LEAST_BUMP_PERMILLE = 1_100
 """What nodes ask of a replacement, of both its fees."""
 LOWEST_REFUNDED_TIP_WEI, HIGHEST_REFUNDED_TIP_WEI = 10**8, 2 * 10**9
 """The tip that contracts refund follows the base fee within these bounds: contracts/src/libraries/GasPrices.sol."""
-DAY_S = 86_400.0
-MINUTE_S = 60.0
-MAX_NONCES = 1_024
-"""Transactions whose cost is remembered by itself: more than a reorg takes back."""
 
 
 class Cause(Enum):
@@ -31,12 +26,6 @@ class Cause(Enum):
     """Somebody else, who has paid for it."""
     STRANGER = "stranger"
     """Somebody else, for nothing."""
-
-    @property
-    def percent(self) -> int:
-        """The share of the strangers' daily limit. Half is kept for those who pay: until the fee vault has paid the gas
-        back, theirs counts, too."""
-        return 50 if self is Cause.STRANGER else 100
 
 
 def plan(nonce: int, gas_estimate: int, quote: FeeQuote, max_fee_wei: int) -> TransactionPlan:
@@ -104,41 +93,3 @@ def worst_cost(offer: TransactionPlan) -> int:
 def _raised(wei: int, permille: int) -> int:
     """Rounded up, and by one wei at least: nodes ask for more, not for as much."""
     return max(-(-wei * permille // 1_000), wei + 1)
-
-
-@dataclass(slots=True)
-class Budget:
-    """What an account's gas may cost in any 24 hours; None: anything. It is the process's own memory, no more."""
-
-    limit_wei: int | None = None
-    _latest: dict[int, tuple[float, int]] = field(default_factory=dict)
-    """When each nonce was mined, and for how many wei. After a reorg a nonce is mined again, and paid once."""
-    _earlier: deque[tuple[float, int]] = field(default_factory=deque)
-    """What earlier nonces have cost, by the minute."""
-    _total_wei: int = 0
-
-    def spend(self, nonce: int, wei: int, now: float) -> None:
-        """This nonce has been mined."""
-        if self.limit_wei is None:
-            return
-        self._total_wei += wei - self._latest.pop(nonce, (now, 0))[1]
-        self._latest[nonce] = now, wei
-        if len(self._latest) > MAX_NONCES:
-            at, cost = self._latest.pop(next(iter(self._latest)))
-            if self._earlier and at < self._earlier[-1][0] + MINUTE_S:
-                at, cost = self._earlier[-1][0], cost + self._earlier.pop()[1]
-            self._earlier.append((at, cost))
-
-    def allows(self, wei: int, reserved_wei: int, now: float, percent: int = 100) -> bool:
-        """May so much more be offered, while so much is under way? `percent`: of the limit that it may use up."""
-        if self.limit_wei is None:
-            return True
-        return self.used_wei(now) + reserved_wei + wei <= self.limit_wei * percent // 100
-
-    def used_wei(self, now: float) -> int:
-        """What was spent in the last 24 hours; 0 without a limit."""
-        while self._earlier and self._earlier[0][0] <= now - DAY_S - MINUTE_S:
-            self._total_wei -= self._earlier.popleft()[1]
-        while self._latest and (oldest := next(iter(self._latest.items())))[1][0] <= now - DAY_S:
-            self._total_wei -= self._latest.pop(oldest[0])[1]
-        return self._total_wei

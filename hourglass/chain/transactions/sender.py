@@ -10,7 +10,6 @@ send ─▶ simulate, price, next nonce ─▶ poll receipts ──────�
 import asyncio
 from collections.abc import Awaitable, Sequence
 from dataclasses import KW_ONLY, dataclass, field
-from functools import partial
 from operator import attrgetter
 from typing import Self, assert_never
 
@@ -19,7 +18,6 @@ from hourglass.chain.config import ChainConfig
 from hourglass.chain.endpoints.shared_reads import RecentRead
 from hourglass.chain.loop_time import loop_time
 from hourglass.chain.port import Chain
-from hourglass.chain.transactions.batcher import Batcher
 from hourglass.chain.transactions.batches import MOST_CALLS, brings, part_of
 from hourglass.chain.transactions.broadcasting import Broadcaster
 from hourglass.chain.transactions.monitoring import TransactionMonitor
@@ -31,8 +29,8 @@ from hourglass.chain.transactions.nonces import (
     TrackedNonce,
     happens_once,
 )
-from hourglass.chain.transactions.pricing import Budget, Cause
-from hourglass.chain.transactions.spending import Spending
+from hourglass.chain.transactions.pricing import Cause
+from hourglass.chain.transactions.spending import Budget, Spending
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
 
@@ -44,6 +42,15 @@ PRICE_S = 0.5
 Sending = TrackedNonce | ChainError | None
 """What came of sending a call: the nonce that may bring it about, or why there is none. None: what an earlier run left
 must end first."""
+
+
+@dataclass(slots=True, eq=False)
+class _Group:
+    """Results that arrive while something else is being sent, and go together after it. None waits for company."""
+
+    calls: list[Call] = field(default_factory=list)
+    task: asyncio.Task[list[Sending]] = field(init=False)
+    waiters: int = 0
 
 
 @dataclass(slots=True)
@@ -66,8 +73,8 @@ class TransactionSender:
     """Prices, signs and sends transactions, their replacements and cancellations."""
     _monitor: TransactionMonitor = field(init=False)
     """Reads receipts, and has done what is due."""
-    _batchers: dict[Cause, Batcher[Sending]] = field(init=False)
-    """Gather results for one transaction. What creators and strangers have caused shares none: each is paid for,
+    _next: dict[Cause, _Group] = field(default_factory=dict, init=False)
+    """The results for the next transaction. What creators and strangers have caused shares none: each is paid for,
     refused and cancelled alone."""
     _fees: RecentRead[FeeQuote] = field(init=False)
     _lock: asyncio.Lock = field(default_factory=asyncio.Lock, init=False)
@@ -76,10 +83,6 @@ class TransactionSender:
     def __post_init__(self) -> None:
         self._broadcaster = Broadcaster(self.chain, self.account, self.nonces, self.spending)
         self._monitor = TransactionMonitor(self._broadcaster, self._lock)
-        self._batchers = {
-            cause: Batcher(partial(self._send_together, cause=cause), self._lock, MOST_CALLS)
-            for cause in Cause
-        }
         self._fees = RecentRead(self.chain.fees, PRICE_S)
 
     @classmethod
@@ -127,7 +130,7 @@ class TransactionSender:
         while True:
             self.spending.require_room(cause)
             if isinstance(call, SubmitPhaseResult):
-                tracked = await self._batchers[cause].submit(call)
+                tracked = await self._send_in_group(call, cause)
             else:
                 async with self._lock:
                     (tracked,) = await self._send_together([call], cause)
@@ -177,6 +180,33 @@ class TransactionSender:
                 refusal = error
         refusal.was_mined = True
         raise refusal
+
+    async def _send_in_group(self, call: Call, cause: Cause) -> Sending:
+        """What comes of sending it with the next group. A group is given up with its last waiter."""
+        group = self._next.get(cause)
+        if group is None or len(group.calls) >= MOST_CALLS:
+            group = self._next[cause] = _Group()
+            group.task = asyncio.create_task(self._send_group(group, cause))
+        if call not in group.calls:
+            group.calls.append(call)
+        index = group.calls.index(call)
+        group.waiters += 1
+        try:
+            return (await asyncio.shield(group.task))[index]
+        finally:
+            group.waiters -= 1
+            if not group.waiters:
+                self._close(group, cause)
+                group.task.cancel()
+
+    async def _send_group(self, group: _Group, cause: Cause) -> list[Sending]:
+        async with self._lock:
+            self._close(group, cause)
+            return await self._send_together(group.calls, cause)
+
+    def _close(self, group: _Group, cause: Cause) -> None:
+        if self._next.get(cause) is group:
+            del self._next[cause]
 
     async def _send_together(self, calls: Sequence[Call], cause: Cause) -> list[Sending]:
         """What comes of sending each of these calls, in one transaction where they can share it. Raises ChainError if

@@ -1,19 +1,74 @@
-"""What an account may pay for its transactions, and what it has paid."""
+"""What an account may pay for its transactions, at once and in a day, and what it has paid."""
 
+from collections import deque
 from dataclasses import dataclass, field
 
-from hourglass.chain.calls import FeeQuote, Receipt
+from hourglass.chain.calls import Call, FeeQuote, Receipt
+from hourglass.chain.deliveries.port import DeliverResult
 from hourglass.chain.loop_time import loop_time
+from hourglass.chain.reports.port import DeliverReport
 from hourglass.chain.schedules.port import StartOccurrence
-from hourglass.chain.transactions.nonces import SentTransaction, TrackedNonce
-from hourglass.chain.transactions.pricing import Budget, Cause
+from hourglass.chain.transactions.nonces import NonceTracker, SentTransaction, TrackedNonce
+from hourglass.chain.transactions.pricing import Cause
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 
 WEI_PER_GWEI = 10**9
+REFUNDED_PERCENT = 50
+"""The share of the daily budget for deliveries and schedules: the rest is kept for certificates."""
+UNPAID_PERCENT = 50
+"""The share of the strangers' daily limit for those who pay nothing. The rest is kept for those who do: until the fee
+vault has paid the gas back, theirs counts, too."""
+DAY_S = 86_400.0
+MINUTE_S = 60.0
+MAX_NONCES = 1_024
+"""Transactions whose cost is remembered by itself: more than a reorg takes back."""
 CAPPED_S = 30.0
 """How long nothing more is simulated for strangers after they were refused: thousands may wait, and each look at one
 takes requests."""
+
+
+def is_refunded(call: Call) -> bool:
+    """Is it a delivery on this chain, or a schedule's start? Contracts may pay their gas back."""
+    return isinstance(call, DeliverResult | StartOccurrence) and not isinstance(call, DeliverReport)
+
+
+@dataclass(slots=True)
+class Budget:
+    """What an account's gas may cost in any 24 hours; None: anything. It is the process's own memory, no more."""
+
+    limit_wei: int | None = None
+    _latest: dict[int, tuple[float, int]] = field(default_factory=dict)
+    """When each nonce was mined, and for how many wei. After a reorg a nonce is mined again, and paid once."""
+    _earlier: deque[tuple[float, int]] = field(default_factory=deque)
+    """What earlier nonces have cost, by the minute."""
+    _total_wei: int = 0
+
+    def spend(self, nonce: int, wei: int, now: float) -> None:
+        """This nonce has been mined."""
+        if self.limit_wei is None:
+            return
+        self._total_wei += wei - self._latest.pop(nonce, (now, 0))[1]
+        self._latest[nonce] = now, wei
+        if len(self._latest) > MAX_NONCES:
+            at, cost = self._latest.pop(next(iter(self._latest)))
+            if self._earlier and at < self._earlier[-1][0] + MINUTE_S:
+                at, cost = self._earlier[-1][0], cost + self._earlier.pop()[1]
+            self._earlier.append((at, cost))
+
+    def allows(self, wei: int, reserved_wei: int, now: float, percent: int = 100) -> bool:
+        """May so much more be offered, while so much is under way? `percent`: of the limit that it may use up."""
+        if self.limit_wei is None:
+            return True
+        return self.used_wei(now) + reserved_wei + wei <= self.limit_wei * percent // 100
+
+    def used_wei(self, now: float) -> int:
+        """What was spent in the last 24 hours; 0 without a limit."""
+        while self._earlier and self._earlier[0][0] <= now - DAY_S - MINUTE_S:
+            self._total_wei -= self._earlier.popleft()[1]
+        while self._latest and (oldest := next(iter(self._latest.items())))[1][0] <= now - DAY_S:
+            self._total_wei -= self._latest.pop(oldest[0])[1]
+        return self._total_wei
 
 
 @dataclass(slots=True, kw_only=True)
@@ -49,6 +104,12 @@ class Spending:
         if self.budget.limit_wei is None:
             return None
         return self.budget.limit_wei - self.budget.used_wei(loop_time()) - reserved_wei
+
+    def require_new(self, call: Call, cause: Cause, quote: FeeQuote, wei: int, nonces: NonceTracker) -> None:
+        """Raises ChainError if a new transaction for this call may not cost so much."""
+        self.require(quote, wei, nonces.reserved_wei(), REFUNDED_PERCENT if is_refunded(call) else 100)
+        percent = UNPAID_PERCENT if cause is Cause.STRANGER else 100
+        self.require_for(cause, wei, nonces.reserved_wei(for_strangers=True), percent)
 
     def require(self, quote: FeeQuote, more_wei: int, reserved_wei: int, percent: int = 100) -> None:
         """Raises ChainError if no more may be spent, or not at this price. `percent`: of the budget."""

@@ -7,7 +7,7 @@ from aggregator.config import AggregatorConfig
 from hourglass.chain.calls import FeeQuote
 from hourglass.chain.config import ChainConfig
 from hourglass.chain.transactions.measured_gas import submission_gas
-from hourglass.chain.transactions.pricing import Cause
+from hourglass.chain.transactions.spending import UNPAID_PERCENT
 from hourglass.chain.transactions.storage_costs import guess_storage_prices
 from hourglass.cli.doctor.resources import NodeResources
 from hourglass.cli.doctor.results import CheckResult, CheckStatus, passes, warns
@@ -33,7 +33,7 @@ async def account_can_pay(examined: NodeResources) -> AsyncIterator[CheckResult]
 def strangers_result(quote: FeeQuote, gas: int, limit_ether: float | None) -> CheckResult | None:
     """None if the daily limit for strangers suffices for at least one result without a fee."""
     cost = gas * (quote.base_fee_wei + quote.priority_fee_wei)
-    if limit_ether is None or cost <= limit_ether * WEI_PER_ETHER * Cause.STRANGER.percent / 100:
+    if limit_ether is None or cost <= limit_ether * WEI_PER_ETHER * UNPAID_PERCENT / 100:
         return None
     seen = f"A result costs about {cost / WEI_PER_ETHER:.6f} ether, and strangers may cost {limit_ether:g} a day."
     return warns(seen, Reason.STRANGERS_CAPPED, "Raise `strangers_ether_per_day`.")

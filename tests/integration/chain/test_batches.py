@@ -10,9 +10,9 @@ from hourglass.chain.calls import Batch, Receipt, SubmitPhaseResult
 from hourglass.chain.memory.chain import MemoryChain
 from hourglass.chain.transactions.batches import part_of
 from hourglass.chain.transactions.plan import TransactionPlan
-from hourglass.chain.transactions.pricing import Budget, Cause
+from hourglass.chain.transactions.pricing import Cause
 from hourglass.chain.transactions.sender import TransactionSender
-from hourglass.chain.transactions.spending import Spending
+from hourglass.chain.transactions.spending import Budget, Spending
 from hourglass.errors import RevertedError
 from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import (

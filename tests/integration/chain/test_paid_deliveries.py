@@ -13,9 +13,8 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.deliveries.client import EvmDeliveries
 from hourglass.chain.deliveries.port import DeliverResult, DeliveryArguments
 from hourglass.chain.fees.vault import Allowance, FeeVault
-from hourglass.chain.transactions.pricing import Budget
 from hourglass.chain.transactions.sender import TransactionSender
-from hourglass.chain.transactions.spending import Spending
+from hourglass.chain.transactions.spending import Budget, Spending
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import (

@@ -5,15 +5,8 @@ from hypothesis import strategies as st
 
 from hourglass.chain.calls import FeeQuote
 from hourglass.chain.gas_limits import GAS_CAP, MOST_SIMULATED
-from hourglass.chain.transactions.pricing import (
-    DAY_S,
-    Budget,
-    as_refunded,
-    bumped,
-    outbidding,
-    plan,
-    refunded_tip,
-)
+from hourglass.chain.transactions.pricing import as_refunded, bumped, outbidding, plan, refunded_tip
+from hourglass.chain.transactions.spending import DAY_S, Budget
 
 WEI = st.integers(0, 10**15)
 

@@ -24,9 +24,8 @@ from hourglass.chain.codec import load_contract
 from hourglass.chain.receipts import receipt_of
 from hourglass.chain.transactions.nonces import NonceTracker
 from hourglass.chain.transactions.plan import TransactionPlan
-from hourglass.chain.transactions.pricing import DAY_S, Budget
 from hourglass.chain.transactions.sender import TransactionSender
-from hourglass.chain.transactions.spending import Spending
+from hourglass.chain.transactions.spending import DAY_S, Budget, Spending
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import STRANGER
