@@ -1,27 +1,15 @@
 """What an aggregator counts and times."""
 
-from collections import Counter, defaultdict, deque
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from functools import cache, partial
-from itertools import islice
+from collections import Counter
+from collections.abc import Iterator, Mapping
 from typing import Protocol
 
 from prometheus_client.metrics_core import Metric as Family
 
 from aggregator.attempt.session import PhaseSession
-from aggregator.attempt.timings import (
-    ENOUGH,
-    LATEST,
-    AnswerTimes,
-    SigningTimes,
-    Step,
-    StepTimes,
-    falls_short,
-    longest_of,
-)
+from aggregator.attempt.timings import AnswerTimes, Step, StepTimes
 from aggregator.operator_intake import OTHERS, Sent
 from aggregator.sending_order import SendFor
-from hourglass.certificate.certification import AnyTable
 from hourglass.chain.calls import Call, CheckPhaseTimeout, Receipt, SubmitPhaseResult, SubmitTaskResult
 from hourglass.chain.deliveries.port import DeliverResult
 from hourglass.chain.schedules.port import StartOccurrence
@@ -30,18 +18,14 @@ from hourglass.chain.transactions.pricing import Cause
 from hourglass.errors import ChainError
 from hourglass.monitoring.metrics import CommonMetrics, Metric, MetricType, reasons_counted
 from hourglass.reasons import Reason
-from hourglass.workflow.definition import PhaseDefinition
 from hourglass.workflow.identifiers import Address
 from messages.types import Attestation, Observation, Refusal
 from messages.wire import Message
 
+ENOUGH = 3
+"""Fewer phases tell nothing."""
 RECENT = 32
 """Phase attempts of an operator set by which participation is judged: enough that one slow answer is no alarm."""
-MAX_OPERATORS = 4_096
-"""That are told one by one: each is a series of its own, for as long as Prometheus remembers."""
-LATELY_S = 3_600
-"""A set without any phase for so long is not at work, and may have no newer table for that reason."""
-BPS = 10_000
 WEI_PER_ETHER = 10**18
 
 COMMON = CommonMetrics.for_node("aggregator")
@@ -279,104 +263,3 @@ def received(sent: Mapping[str, Sent]) -> Iterator[Family]:
     yield OPERATOR_MESSAGES.counted({name: one.messages for name, one in named.items()})
     yield OPERATOR_BYTES.counted({name: one.bytes for name, one in named.items()})
     yield OPERATOR_IGNORED.counted({name: one.ignored for name, one in named.items()})
-
-
-def of_the_moment(running: Iterable[Worked], over: Sequence[Worked]) -> Iterator[Family | None]:
-    """How the phases stand that are being worked, by those that are over. None: a pause may follow."""
-    drivers = list(running)
-    # Of hundreds of open phases most are alike.
-    longest = cache(partial(_longest, over))
-    yield OPEN.one(len(drivers))
-    at_risk = 0
-    for one in drivers:
-        at_risk += _is_at_risk(one, longest)
-        yield None
-    yield AT_RISK.one(at_risk)
-    yield INBOX.one(sum(one.waiting for one in drivers))
-
-
-def _is_at_risk(one: Worked, longest: Callable[[PhaseDefinition], SigningTimes | None]) -> bool:
-    session, terms = one.session, one.session.terms
-    takes_its_time = terms.plan.ticks or terms.awaits_condition
-    # What is not signed ahead of its start is signed after it.
-    if takes_its_time or terms.is_ahead or session.decision is not None:
-        return False
-    if session.chain_time - terms.started_at > terms.length_s / 2:
-        return True
-    threshold = terms.phase.consensus_threshold
-    return falls_short(terms.table, threshold, session.signers(), one.open_s, longest(terms.phase))
-
-
-def _longest(over: Sequence[Worked], phase: PhaseDefinition) -> SigningTimes | None:
-    alike = (one for one in reversed(over) if one.session.terms.phase == phase)
-    return longest_of(
-        [one.answers.signing_times(one.steps.at.get(Step.OPENED, 0.0)) for one in islice(alike, LATEST)]
-    )
-
-
-def participation(over: Iterable[Worked]) -> Iterator[Family | None]:
-    """Who signs, and how much stake that is, by each operator set's latest phases that anybody has signed.
-
-    None: a pause may follow."""
-    asked: Counter[Address] = Counter()
-    signed: Counter[Address] = Counter()
-    stakes: dict[str, float] = {}
-    thresholds: dict[str, float] = {}
-    found = _latest_by_set(over)
-    members_now = {
-        name: max((one.terms.table for one, _ in latest), key=lambda table: table.reference_timestamp)
-        for name, latest in found.items()
-    }
-    # The smallest first, so that a set that anybody has filled with operators takes no room from others.
-    for name, newest in sorted(members_now.items(), key=lambda one: len(one[1].operators)):
-        latest, shares = found[name], []
-        has_room = len(asked) + len(newest.operators) <= MAX_OPERATORS
-        for session, signers in latest:
-            table, could_sign = session.terms.table, session.asked()
-            # Of whoever has left the set nobody expects anything any more.
-            members = could_sign & newest.members
-            if has_room:
-                asked.update(members)
-                signed.update(members & signers)
-            weights = zip(table.weight_of(signers), table.weight_of(could_sign), strict=True)
-            shares.append(min((weight / total for weight, total in weights if total), default=None))
-        counted = [share for share in shares if share is not None]
-        if counted:
-            stakes[name] = sum(counted) / len(counted)
-            thresholds[name] = max(one.terms.phase.consensus_threshold for one, _ in latest) / BPS
-        yield None
-    yield PARTICIPATION.counted({(str(who),): signed[who] / times for who, times in asked.items()})
-    yield STAKE.counted({(name,): share for name, share in stakes.items()})
-    yield THRESHOLD.counted({(name,): threshold for name, threshold in thresholds.items()})
-
-
-def _latest_by_set(over: Iterable[Worked]) -> Mapping[str, Sequence[tuple[PhaseSession, frozenset[Address]]]]:
-    """Each operator set's latest sessions, with their signers. `over`: the oldest first."""
-    found: dict[str, deque[tuple[PhaseSession, frozenset[Address]]]] = defaultdict(
-        lambda: deque(maxlen=RECENT)
-    )
-    for session in (one.session for one in over):
-        if signers := session.signers():
-            found[str(session.terms.operator_set)].append((session, signers))
-    # Soon after a start, one phase that an operator has missed would be all that it was ever asked.
-    return {name: latest for name, latest in found.items() if len(latest) >= ENOUGH}
-
-
-def tables(known: Iterable[Worked]) -> Iterator[Family]:
-    """How old the tables are that phases count stake by."""
-    newest: dict[str, AnyTable] = {}
-    at_work: set[str] = set()
-    for one in known:
-        table, name = one.session.terms.table, str(one.session.terms.operator_set)
-        if name not in newest or table.reference_timestamp > newest[name].reference_timestamp:
-            newest[name] = table
-        if one.over_s < LATELY_S:
-            at_work.add(name)
-    yield TABLE.counted({(name,): table.reference_timestamp for name, table in newest.items()})
-    yield STALE.counted(
-        {
-            (name,): table.reference_timestamp + table.max_staleness_s
-            for name, table in newest.items()
-            if table.max_staleness_s and name in at_work
-        }
-    )

@@ -14,7 +14,9 @@ from aggregator.account_balance import AccountBalance
 from aggregator.attempt.snapshot import known_ticks, snapshot
 from aggregator.attempt.timings import Step
 from aggregator.equivocations import MAX_KEPT
-from aggregator.metrics import EVIDENCE, EVIDENCE_AT, FOLLOWED, of_the_moment, participation, received, tables
+from aggregator.metrics import EVIDENCE, EVIDENCE_AT, FOLLOWED, received
+from aggregator.participation import participation, tables
+from aggregator.phases_at_risk import of_the_moment
 from aggregator.session_driver import Driver
 from aggregator.sources.phases import PhaseSource
 from aggregator.status import AggregatorStatus, AttemptStatus

@@ -29,7 +29,8 @@ from aggregator.attempt.events import (
     SignProposal,
     SignSeries,
 )
-from aggregator.attempt.pacing import Grace, OwnRounds, Patience, Rounds
+from aggregator.attempt.pacing import Grace, Patience
+from aggregator.attempt.rounds import OwnRounds, Rounds
 from aggregator.attempt.terms import AttemptTerms
 from aggregator.turns import Pace
 from hourglass.certificate.certification import Signature, read_signature

@@ -40,7 +40,7 @@ from aggregator.attempt.events import (
     WakeAfter,
     Woken,
 )
-from aggregator.attempt.pacing import Rounds
+from aggregator.attempt.rounds import Rounds
 from aggregator.attempt.terms import AttemptTerms
 from aggregator.attempt.ticks import TickAnswers, Ticking, answers_in
 from aggregator.turns import DAY_S, Pace, least_pause_s, pause_s

@@ -4,7 +4,7 @@ Agents say the same again whenever they are asked; the first time is kept. It is
 whoever watches misses it.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from dataclasses import dataclass, field
 from enum import StrEnum
 from hashlib import blake2b
@@ -25,8 +25,7 @@ from aggregator.attempt.events import (
 )
 from hourglass.certificate.certification import AnyTable
 from hourglass.certificate.slots import Slot, tick_of
-from hourglass.certificate.stake_tally import quorum_reached
-from hourglass.workflow.identifiers import Address, BasisPoints, Round, Tick
+from hourglass.workflow.identifiers import Address, Round, Tick
 
 
 class Step(StrEnum):
@@ -184,39 +183,3 @@ class AnswerTimes:
 def short_hash(value: bytes) -> str:
     """16 hexadecimal digits by which `Answer.about` names a value."""
     return blake2b(value, digest_size=SHORT_HASH_BYTES).hexdigest()
-
-
-LATEST = 20
-"""Phases that are worth looking back at."""
-ENOUGH = 3
-"""Fewer phases tell nothing."""
-LEEWAY = 2.0
-"""Times the longest that an operator ever took: beyond it nobody counts on its answer."""
-
-SigningTimes = Mapping[Address, float]
-"""Seconds from a phase's opening to each operator's signature. Operators that never signed are missing."""
-
-
-def longest_of(past: Sequence[SigningTimes]) -> SigningTimes | None:
-    """The longest that each operator took in these phases; None if they are too few to tell."""
-    if len(past) < ENOUGH:
-        return None
-    longest: dict[Address, float] = {}
-    for times in past:
-        for who, took in times.items():
-            longest[who] = max(took, longest.get(who, 0.0))
-    return longest
-
-
-def falls_short(
-    table: AnyTable,
-    threshold: BasisPoints,
-    signed: frozenset[Address],
-    open_s: float,
-    longest: SigningTimes | None,
-) -> bool:
-    """Is it too little stake, even with all who may still sign? `longest`: of the latest phases like this one."""
-    if longest is None:
-        return False
-    expected = {who for who, took in longest.items() if open_s <= LEEWAY * took}
-    return not quorum_reached(table.weight_of(signed | expected), table.total_weights, threshold)

@@ -20,6 +20,9 @@ from hourglass.errors import ChainError
 from hourglass.workflow.events import WorkflowExecutionStarted
 from hourglass.workflow.identifiers import Address
 
+MOST_UNPAID = 5
+"""Starts that a stranger's schedule of the first release may owe: its owner can withdraw the deposit first."""
+
 log = structlog.get_logger(__name__)
 
 

@@ -23,7 +23,7 @@ from aggregator.turns import START, Rests, insist
 from aggregator.work.due_starts import DueStart, DueStarts
 from aggregator.work.event_reader import EventReader
 from aggregator.work.kind import Work
-from aggregator.work.schedule_payments import PaymentWork
+from aggregator.work.schedule_payments import MOST_UNPAID, PaymentWork
 from hourglass.chain.port import Block
 from hourglass.chain.schedules.errors import OVER, starts_unpaid
 from hourglass.chain.schedules.listing import claim
@@ -56,8 +56,6 @@ LONGEST_REST_S = 3_600.0
 """The longest pause for an owner whose starts fail on the chain, again and again."""
 MAX_MEASURED = 100
 """Schedules of which a metric tells: anybody can make any number."""
-MOST_UNPAID = 5
-"""Starts that a stranger's schedule of the first release may owe: its owner can withdraw the deposit first."""
 MISSED_LAST_S = 30.0
 """How long it serves what a schedule has missed: for people alone."""
 PATIENCE_S = 0.5

@@ -10,7 +10,7 @@ import yaml
 from local_network_driver import LocalNetworkDriver
 from webhook_receiver import TOKEN, Pager, open_pager
 
-from aggregator.attempt.timings import ENOUGH
+from aggregator.metrics import ENOUGH
 from hourglass.chain.client import EvmChain
 from hourglass.cli.network import load_network
 from hourglass.testing.local_network import LocalNetwork, NetworkPlan, OperatorPlan, start_local

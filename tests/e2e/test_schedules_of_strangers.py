@@ -10,7 +10,7 @@ from event_emitter import deploy_emitter, numbers
 from local_network_driver import WORKFLOWS, LocalNetworkDriver
 from released_schedules import deploy_released_schedules
 
-from aggregator.work.schedules import MOST_UNPAID
+from aggregator.work.schedule_payments import MOST_UNPAID
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
 from hourglass.chain.registration import register

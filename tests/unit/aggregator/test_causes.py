@@ -6,8 +6,8 @@ from typing import Any
 
 import pytest
 
-from aggregator.sending_order import Causes
 from aggregator.sources.phases import PhaseSource
+from aggregator.strangers import Causes
 from aggregator.turns import Turns
 from hourglass import Context, Workflow
 from hourglass.chain.calls import Call, CheckPhaseTimeout

@@ -3,7 +3,9 @@
 import samples
 
 from aggregator.attempt.events import AttestationReceived, RefusalReceived
-from aggregator.attempt.timings import ENOUGH, AnswerTimes, falls_short, longest_of
+from aggregator.attempt.timings import AnswerTimes
+from aggregator.metrics import ENOUGH
+from aggregator.phases_at_risk import falls_short, longest_of
 from hourglass.workflow.identifiers import BasisPoints
 
 A = samples.OPERATORS[0]

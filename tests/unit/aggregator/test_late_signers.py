@@ -23,7 +23,7 @@ from aggregator.attempt.events import (
     WakeAfter,
     Woken,
 )
-from aggregator.attempt.pacing import Rounds
+from aggregator.attempt.rounds import Rounds
 from aggregator.attempt.session import PhaseSession
 from aggregator.attempt.terms import AttemptTerms
 from aggregator.attempt.timings import StepTimes

@@ -14,8 +14,10 @@ from aggregator.account_balance import AccountBalance
 from aggregator.attempt.events import AttestationReceived, Opened, RefusalReceived
 from aggregator.attempt.session import PhaseSession
 from aggregator.attempt.terms import AttemptTerms
-from aggregator.attempt.timings import ENOUGH, AnswerTimes, StepTimes
-from aggregator.metrics import LATELY_S, RECENT, of_the_moment, participation, tables
+from aggregator.attempt.timings import AnswerTimes, StepTimes
+from aggregator.metrics import ENOUGH, RECENT
+from aggregator.participation import LATELY_S, participation, tables
+from aggregator.phases_at_risk import of_the_moment
 from aggregator.report import NodeReport
 from aggregator.work.phases import MAX_REMEMBERED, REMEMBERED_S, PhaseWork
 from hourglass.certificate.operator_table import OperatorTable
@@ -130,7 +132,7 @@ def test_a_set_that_is_seldom_asked_is_judged_however_busy_another_is() -> None:
 
 
 def test_a_set_full_of_operators_takes_no_room_from_others(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("aggregator.metrics.MAX_OPERATORS", 5)
+    monkeypatch.setattr("aggregator.participation.MAX_OPERATORS", 5)
     over = [worked(table(), EVERYBODY), worked(table(SELDOM, members=4), (0,))] * ENOUGH
     assert len(told(over)["operator_participation_ratio"]) == 4
     assert len(told(over)["participating_stake_ratio"]) == 2

@@ -10,8 +10,8 @@ import pytest
 import structlog
 
 from aggregator.turns import Pace, Turns
-from aggregator.work.schedule_payments import PaymentWork
-from aggregator.work.schedules import MOST_UNPAID, Scheduled, StartWork, drawn_by
+from aggregator.work.schedule_payments import MOST_UNPAID, PaymentWork
+from aggregator.work.schedules import Scheduled, StartWork, drawn_by
 from hourglass.chain.calls import Call, Receipt
 from hourglass.chain.port import NO_TRANSACTION, Block, LoggedEvent
 from hourglass.chain.schedules.port import (

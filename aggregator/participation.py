@@ -1,0 +1,85 @@
+"""Metrics of operator sets: who has signed their latest phases, with how much stake, and how old their tables are."""
+
+from collections import Counter, defaultdict, deque
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+
+from prometheus_client.metrics_core import Metric as Family
+
+from aggregator.attempt.session import PhaseSession
+from aggregator.metrics import ENOUGH, PARTICIPATION, RECENT, STAKE, STALE, TABLE, THRESHOLD, Worked
+from hourglass.certificate.certification import AnyTable
+from hourglass.certificate.stake_tally import FULL
+from hourglass.workflow.identifiers import Address
+
+MAX_OPERATORS = 4_096
+"""Operators that are told one by one: each is a series of its own, for as long as Prometheus remembers."""
+LATELY_S = 3_600
+"""A set without any phase for so long is not at work, and may have no newer table for that reason."""
+
+
+def participation(over: Iterable[Worked]) -> Iterator[Family | None]:
+    """Who signs, and how much stake that is, by each operator set's latest phases that anybody has signed.
+
+    None: a pause may follow."""
+    asked: Counter[Address] = Counter()
+    signed: Counter[Address] = Counter()
+    stakes: dict[str, float] = {}
+    thresholds: dict[str, float] = {}
+    found = _latest_by_set(over)
+    members_now = {
+        name: max((one.terms.table for one, _ in latest), key=lambda table: table.reference_timestamp)
+        for name, latest in found.items()
+    }
+    # The smallest first, so that a set that anybody has filled with operators takes no room from others.
+    for name, newest in sorted(members_now.items(), key=lambda one: len(one[1].operators)):
+        latest, shares = found[name], []
+        has_room = len(asked) + len(newest.operators) <= MAX_OPERATORS
+        for session, signers in latest:
+            table, could_sign = session.terms.table, session.asked()
+            # Of whoever has left the set nobody expects anything any more.
+            members = could_sign & newest.members
+            if has_room:
+                asked.update(members)
+                signed.update(members & signers)
+            weights = zip(table.weight_of(signers), table.weight_of(could_sign), strict=True)
+            shares.append(min((weight / total for weight, total in weights if total), default=None))
+        counted = [share for share in shares if share is not None]
+        if counted:
+            stakes[name] = sum(counted) / len(counted)
+            thresholds[name] = max(one.terms.phase.consensus_threshold for one, _ in latest) / FULL
+        yield None
+    yield PARTICIPATION.counted({(str(who),): signed[who] / times for who, times in asked.items()})
+    yield STAKE.counted({(name,): share for name, share in stakes.items()})
+    yield THRESHOLD.counted({(name,): threshold for name, threshold in thresholds.items()})
+
+
+def _latest_by_set(over: Iterable[Worked]) -> Mapping[str, Sequence[tuple[PhaseSession, frozenset[Address]]]]:
+    """Each operator set's latest sessions, with their signers. `over`: the oldest first."""
+    found: dict[str, deque[tuple[PhaseSession, frozenset[Address]]]] = defaultdict(
+        lambda: deque(maxlen=RECENT)
+    )
+    for session in (one.session for one in over):
+        if signers := session.signers():
+            found[str(session.terms.operator_set)].append((session, signers))
+    # Soon after a start, one phase that an operator has missed would be all that it was ever asked.
+    return {name: latest for name, latest in found.items() if len(latest) >= ENOUGH}
+
+
+def tables(known: Iterable[Worked]) -> Iterator[Family]:
+    """How old the tables are that phases count stake by."""
+    newest: dict[str, AnyTable] = {}
+    at_work: set[str] = set()
+    for one in known:
+        table, name = one.session.terms.table, str(one.session.terms.operator_set)
+        if name not in newest or table.reference_timestamp > newest[name].reference_timestamp:
+            newest[name] = table
+        if one.over_s < LATELY_S:
+            at_work.add(name)
+    yield TABLE.counted({(name,): table.reference_timestamp for name, table in newest.items()})
+    yield STALE.counted(
+        {
+            (name,): table.reference_timestamp + table.max_staleness_s
+            for name, table in newest.items()
+            if table.max_staleness_s and name in at_work
+        }
+    )

@@ -1,0 +1,168 @@
+"""Who has made a transaction necessary: a workflow's creator, a stranger who pays, or one who does not.
+
+What is for strangers is sent last (`sending_order.py`), and has a daily limit of its own.
+"""
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from dataclasses import dataclass, field
+from typing import Protocol
+
+from aggregator.sources.chain_cache import ChainCache
+from aggregator.sources.phases import PhaseSource
+from hourglass.chain.calls import Call, CheckPhaseTimeout, SubmitPhaseResult
+from hourglass.chain.deliveries.port import DeliverResult
+from hourglass.chain.port import ExecutionView
+from hourglass.chain.reports.port import DeliverReport
+from hourglass.chain.schedules.port import Overview, StartOccurrence
+from hourglass.chain.transactions.pricing import Cause
+from hourglass.errors import ChainError
+from hourglass.workflow.identifiers import WORD_BYTES, Address, ExecutionId
+from hourglass.workflow.starting_event import StartingEvent, event_in
+
+PATIENCE_S = 1.0
+"""For the chain's answer. Without one, a stranger is assumed until the next transaction."""
+SELECTOR_BYTES = 4
+
+
+class Initiators(Protocol):
+    """Accounts that start executions. Every method may raise ChainError."""
+
+    async def owner_of(self, account: Address) -> Address:
+        """A schedule's owner; the account itself if it is no schedule."""
+        ...
+
+    async def is_trusted(self, creator: Address, account: Address) -> bool:
+        """Has the creator said that the account's executions count as their own?"""
+        ...
+
+    async def starter_of(self, schedule: Address, event: StartingEvent) -> Address:
+        """The account that had a schedule start an execution for this event."""
+        ...
+
+    async def has_paid(self, execution_id: ExecutionId) -> bool:
+        """Has the execution paid a fee?"""
+        ...
+
+    async def pays_for_deliveries(self, creator: Address) -> bool:
+        """Does the creator pay for the gas of deliveries now?"""
+        ...
+
+
+@dataclass(frozen=True, slots=True)
+class Started:
+    """An execution's cause, and its workflow's creator."""
+
+    cause: Cause
+    creator: Address
+    """Its workflow's creator."""
+
+
+@dataclass(slots=True)
+class Causes:
+    """Owned by the event loop. Executions that their workflow's creator has started take no request."""
+
+    source: PhaseSource
+    initiators: Initiators | None = None
+    """None: nobody answers for others, and nobody pays."""
+    schedule: Callable[[Address], Overview | None] = lambda _: None
+    """How a schedule stands; None: unknown."""
+    _executions: ChainCache[ExecutionId, Started] = field(init=False)
+
+    def __post_init__(self) -> None:
+        self._executions = ChainCache(self._find)
+
+    async def cause_of(self, call: Call) -> Cause:
+        """A stranger also if the chain does not say in time."""
+        match call:
+            case SubmitPhaseResult() | CheckPhaseTimeout():
+                started = await self._started(call.execution_id)
+                return Cause.STRANGER if started is None else started.cause
+            case DeliverResult():
+                return await self._of_delivery(call)
+            case StartOccurrence():
+                return await self._of_start(call)
+            case _:
+                return Cause.CREATOR
+
+    async def is_own_start(self, execution_id: ExecutionId) -> bool:
+        """Has the workflow's creator started the execution, or somebody for whom they answer? Raises ChainError."""
+        if self.source.creator_that_started(execution_id) is not None:
+            return True
+        found = await self._find(execution_id)
+        return found is not None and found.cause is Cause.CREATOR
+
+    def expect(self, execution_id: ExecutionId) -> None:
+        """There will be transactions for it: ask the chain meanwhile, if it has to be asked."""
+        if self.source.creator_that_started(execution_id) is None:
+            self._executions.ask({execution_id})
+
+    async def _started(self, execution_id: ExecutionId) -> Started | None:
+        if (creator := self.source.creator_that_started(execution_id)) is not None:
+            return Started(Cause.CREATOR, creator)
+        return (await self._executions.look_up((execution_id,), PATIENCE_S)).get(execution_id)
+
+    async def _of_delivery(self, call: DeliverResult) -> Cause:
+        """An execution's fee pays for none."""
+        which = (
+            call.execution_id
+            if isinstance(call, DeliverReport)
+            else ExecutionId(call.data[SELECTOR_BYTES : SELECTOR_BYTES + WORD_BYTES])
+        )
+        started = await self._started(which)
+        if started is None or started.cause is Cause.CREATOR:
+            return Cause.STRANGER if started is None else started.cause
+        is_paid = self.initiators is not None and await _at_once(
+            self.initiators.pays_for_deliveries(started.creator)
+        )
+        return Cause.PAYING_STRANGER if is_paid else Cause.STRANGER
+
+    async def _of_start(self, start: StartOccurrence) -> Cause:
+        known = self.schedule(start.to)
+        # Anybody can make a schedule for a workflow that is not there, and call anybody its creator.
+        if (
+            known is not None
+            and known.is_registered
+            and (known.is_own or await _at_once(self._trusts(known.creator, start.to, known.owner)))
+        ):
+            return Cause.CREATOR
+        return Cause.PAYING_STRANGER if start.is_paid else Cause.STRANGER
+
+    async def _find(self, execution_id: ExecutionId) -> Started | None:
+        execution = await self.source.chain.execution(execution_id)
+        if execution is None:
+            return None
+        creator = (await self.source.workflow(execution.workflow_id)).creator
+        if await self._answers_for(creator, execution):
+            return Started(Cause.CREATOR, creator)
+        has_paid = self.initiators is not None and await self.initiators.has_paid(execution_id)
+        return Started(Cause.PAYING_STRANGER if has_paid else Cause.STRANGER, creator)
+
+    async def _answers_for(self, creator: Address, execution: ExecutionView) -> bool:
+        initiator = execution.initiator
+        if initiator == creator or self.initiators is None:
+            return initiator == creator
+        owner = await self.initiators.owner_of(initiator)
+        if owner != creator and not await self._trusts(creator, initiator, owner):
+            return False
+        event = event_in(execution.payload)
+        if owner == initiator or event is None:
+            return True
+        # Anybody may have a schedule start an execution for an event, true or false, and past its daily limit.
+        starter = await self.initiators.starter_of(initiator, event)
+        is_ours = starter == owner or starter in await self.source.chain.aggregators()
+        return is_ours or await self._trusts(creator, starter)
+
+    async def _trusts(self, creator: Address, *accounts: Address) -> bool:
+        for account in dict.fromkeys(accounts):
+            if self.initiators is not None and await self.initiators.is_trusted(creator, account):
+                return True
+        return False
+
+
+async def _at_once(answer: Awaitable[bool]) -> bool:
+    """False if the chain does not say in time."""
+    with suppress(ChainError, TimeoutError):
+        return await asyncio.wait_for(answer, PATIENCE_S)
+    return False
