@@ -19,6 +19,7 @@ from hourglass.certificate.slots import OBSERVED_AHEAD, ContractKind, Observatio
 from hourglass.certificate.stake_tally import quorum_reached
 from hourglass.chain.port import PhaseView
 from hourglass.reasons import Reason
+from hourglass.redaction import without_secrets
 from hourglass.workflow.aggregator_order import ROUND_LOOK_AHEAD, proposer, round_at
 from hourglass.workflow.ahead import FIRST_ROUND_AHEAD, can_go_ahead, round_name
 from hourglass.workflow.definition import PhaseDefinition
@@ -33,9 +34,14 @@ from hourglass.workflow.identifiers import (
 from hourglass.workflow.phases import PLANS
 from hourglass.workflow.series import TickSchedule, tick_schedule_of
 from hourglass.workflow.tick_clock import TOLERANCE_S
-from messages.types import PhaseRequest, Proposal, SeriesProposal, TickCertificate, digest_of
+from messages.types import PhaseRequest, Proposal, Refusal, SeriesProposal, TickCertificate, digest_of
 
 AggregatorMessage = PhaseRequest | Proposal | TickCertificate | SeriesProposal
+
+MAX_DETAIL = 256
+"""The most characters of a refusal's detail."""
+KEPT_END = 60
+"""The end of a longer one stays: there an exception's place in the author's file is named."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,6 +71,13 @@ class Objection:
 
     reason: Reason
     detail: str = ""
+
+    def refusal(self, slot: ObservationSlot, operator_set: OperatorSetId, operator: Address) -> Refusal:
+        """What the bus is told of it. Others read that, so the detail is short and without secrets."""
+        detail = without_secrets(self.detail)
+        if len(detail) > MAX_DETAIL:
+            detail = f"{detail[: MAX_DETAIL - KEPT_END - 3]} … {detail[-KEPT_END:]}"
+        return Refusal(slot, operator_set, operator, self.reason.code, detail)
 
 
 @dataclass(frozen=True, slots=True)

@@ -51,7 +51,6 @@ from hourglass.certificate.phase_certificates import PhaseCertificate
 from hourglass.certificate.slots import OBSERVED_AHEAD, ObservationSlot, Slot
 from hourglass.certificate.ticks import CertifiedTick, TickScope
 from hourglass.reasons import NO_NEWS, Reason
-from hourglass.redaction import without_secrets
 from hourglass.workflow.ahead import FIRST_ROUND_AHEAD, round_name
 from hourglass.workflow.definition import TriggerMode
 from hourglass.workflow.identifiers import (
@@ -76,9 +75,6 @@ from messages.types import (
     TickCertificate,
 )
 
-MAX_DETAIL = 256
-"""The most characters of a refusal's detail."""
-KEPT_END = 60
 NOT_WORTH_SAYING = frozenset({Reason.WRONG_CHAIN, Reason.WRONG_CONTRACT})
 """No aggregator waits for a refusal of these: the phase never was ours."""
 TOO_LATE = frozenset({Reason.PHASE_NOT_OPEN, Reason.DEADLINE_PASSED})
@@ -497,8 +493,7 @@ class Duty:
             await self.io.publish(answer)
 
     def _refusal(self, objection: Objection) -> Refusal:
-        detail = _shortened(without_secrets(objection.detail))
-        return Refusal(self.slot, self.operator_set, self.me.operator, objection.reason.code, detail)
+        return objection.refusal(self.slot, self.operator_set, self.me.operator)
 
 
 def _first_signed(slot: Slot, evidence: Evidence) -> ChainTime:
@@ -506,13 +501,6 @@ def _first_signed(slot: Slot, evidence: Evidence) -> ChainTime:
     if evidence.execution_start is not None:
         return evidence.execution_start
     return evidence.schedule.signable_since(slot.tick) if slot.tick else evidence.view.started_at
-
-
-def _shortened(detail: str) -> str:
-    """Its end stays: there an exception's place in the author's file is named."""
-    if len(detail) <= MAX_DETAIL:
-        return detail
-    return f"{detail[: MAX_DETAIL - KEPT_END - 3]} … {detail[-KEPT_END:]}"
 
 
 def _without_sender(message: AggregatorMessage) -> AggregatorMessage:

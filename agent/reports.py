@@ -41,7 +41,6 @@ CONSUMER, CERTIFIED = 1, 3
 """Places in the contract's `Report`."""
 CONFIRMATIONS, PHASE_STARTED_AT = 3, 9
 """Places in its `Consumer` and its `CertifiedResult`."""
-MAX_DETAIL = 256
 
 log = structlog.get_logger(__name__)
 
@@ -92,8 +91,7 @@ class ReportSigner:
             signed = await self._signed(request)
             if isinstance(signed, Objection):
                 self.io.report(request.slot, signed)
-                about = request.slot, request.operator_set, self.me.operator
-                await self.io.publish(Refusal(*about, signed.reason.code, signed.detail[:MAX_DETAIL]))
+                await self.io.publish(signed.refusal(request.slot, request.operator_set, self.me.operator))
             else:
                 await self.io.publish(signed)
         except Exception:

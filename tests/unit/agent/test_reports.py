@@ -181,3 +181,12 @@ async def test_who_is_not_in_the_table_signs_nothing() -> None:
     scene = Scene()
     await scene.hears(REQUEST, me=replace(report_samples.ME, operator=Address(b"\x77" * 20)))
     assert [one.reason for one in scene.reported] == [Reason.NOT_A_MEMBER]
+
+
+async def test_a_refusal_tells_the_bus_no_secret_and_the_operator_everything() -> None:
+    detail = "It could not reach https://user:hunter2@node.example/v2?key=hunter2 for the block."
+    scene = Scene(ChainError(Reason.ENDPOINT_REFUSED, detail))
+    await scene.hears(REQUEST)
+    (refusal,) = scene.published
+    assert refusal.detail == "It could not reach https://…@node.example/v2?… for the block."
+    assert [one.detail for one in scene.reported] == [detail]
