@@ -1,4 +1,6 @@
-"""Who may see the console: everybody on this machine, and everybody with the token. Pure but for the clock.
+"""Who may see the console, and what its pages may load. Pure but for the clock.
+
+Everybody on this machine may see it, and everybody with the token.
 
 The token comes in the header `Authorization: Bearer …`, or once in the login form, which answers with a cookie. The
 cookie holds a time and a proof made with the token. So it expires, and a new token ends all sessions.
@@ -20,6 +22,19 @@ from hourglass.monitoring.status_server import is_loopback, name_in
 from hourglass.reasons import Reason
 from hourglass.secret_files import read_open
 
+POLICY = (
+    "default-src 'none'; style-src 'self'; script-src 'self'; img-src 'self'; connect-src 'self'; "
+    "form-action 'self'; base-uri 'none'; frame-ancestors 'none'"
+)
+HEADERS = {
+    "Content-Security-Policy": POLICY,
+    "X-Content-Type-Options": "nosniff",
+    "Referrer-Policy": "same-origin",
+    "Cross-Origin-Opener-Policy": "same-origin",
+    "Cross-Origin-Resource-Policy": "same-origin",
+    "Cache-Control": "no-store",
+}
+"""What browsers may load into a page, and do with it."""
 MIN_TOKEN = 16
 """Characters; that many cannot be guessed over a network."""
 COOKIE = "hourglass-console"

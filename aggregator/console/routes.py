@@ -22,7 +22,7 @@ from aiohttp import web
 
 from aggregator.change_signal import ChangeSignal
 from aggregator.config import ConsoleConfig
-from aggregator.console.access import SESSION_S, Admission, ConsoleAccess
+from aggregator.console.access import HEADERS, SESSION_S, Admission, ConsoleAccess
 from aggregator.console.formats import OperatorNames
 from aggregator.console.node_data import ConsoleData
 from aggregator.console.pages import Pages
@@ -35,18 +35,6 @@ ID = "{id:0x[0-9a-fA-F]{64}}"
 ADDRESS = "{address:0x[0-9a-fA-F]{40}}"
 IN_CONSOLE = re.compile(r"/console/[\w/.?=&%+-]*", re.ASCII)
 """Where the login form may redirect to."""
-POLICY = (
-    "default-src 'none'; style-src 'self'; script-src 'self'; img-src 'self'; connect-src 'self'; "
-    "form-action 'self'; base-uri 'none'; frame-ancestors 'none'"
-)
-HEADERS = {
-    "Content-Security-Policy": POLICY,
-    "X-Content-Type-Options": "nosniff",
-    "Referrer-Policy": "same-origin",
-    "Cross-Origin-Opener-Policy": "same-origin",
-    "Cross-Origin-Resource-Policy": "same-origin",
-    "Cache-Control": "no-store",
-}
 FOR_EVER = "public, max-age=31536000, immutable"
 MAX_STREAMS = 256
 """Open pages: each is rendered whenever something happens."""

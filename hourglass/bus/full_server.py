@@ -13,9 +13,9 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import TYPE_CHECKING, Any
 
-from hourglass.bus.memory import matches_any
 from hourglass.bus.nats_client import PASSING, Error, reason_of
 from hourglass.bus.permissions import look_at, update
+from hourglass.bus.port import matches_any
 from hourglass.errors import BusError
 from hourglass.logger import Logger
 from hourglass.reasons import Reason

@@ -9,11 +9,10 @@ import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Callable
 from contextlib import aclosing, asynccontextmanager
 from dataclasses import dataclass, field
-from functools import lru_cache
 from random import Random
 
 from hourglass.bus.permissions import Access
-from hourglass.bus.port import ConsumerState, Notes, StoredMessage, StreamSpec, Subjects
+from hourglass.bus.port import ConsumerState, Notes, StoredMessage, StreamSpec, Subjects, matches_any
 from hourglass.errors import BusError
 from hourglass.reasons import Reason
 
@@ -353,20 +352,3 @@ class MemoryBus:
         for name, spec in self._streams.items():
             if name not in self.hub.streams:
                 self.hub.streams[name] = _Stream(spec, asyncio.get_running_loop().time())
-
-
-@lru_cache(maxsize=8_192)
-def matches_any(patterns: tuple[str, ...], subject: str) -> bool:
-    """Does the subject match one of these NATS patterns?"""
-    return any(matches(pattern, subject) for pattern in patterns)
-
-
-def matches(pattern: str, subject: str) -> bool:
-    """`*` is one token, a final `>` is one or more."""
-    wanted, tokens = pattern.split("."), subject.split(".")
-    for place, token in enumerate(wanted):
-        if token == ">":
-            return len(tokens) > place
-        if place >= len(tokens) or token not in ("*", tokens[place]):
-            return False
-    return len(wanted) == len(tokens)

@@ -9,6 +9,7 @@ stream or consumer that vanished is created again.
 from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import AbstractAsyncContextManager
 from dataclasses import dataclass, field
+from functools import lru_cache
 from typing import Protocol
 
 from hourglass.bus.permissions import Access
@@ -163,3 +164,20 @@ class Bus(Protocol):
         """When the first certificate of its servers expires, in seconds since 1970; None: they have none. Raises
         BusError."""
         ...
+
+
+@lru_cache(maxsize=8_192)
+def matches_any(patterns: tuple[str, ...], subject: str) -> bool:
+    """Does the subject match one of these NATS patterns?"""
+    return any(matches(pattern, subject) for pattern in patterns)
+
+
+def matches(pattern: str, subject: str) -> bool:
+    """`*` is one token, a final `>` is one or more."""
+    wanted, tokens = pattern.split("."), subject.split(".")
+    for place, token in enumerate(wanted):
+        if token == ">":
+            return len(tokens) > place
+        if place >= len(tokens) or token not in ("*", tokens[place]):
+            return False
+    return len(wanted) == len(tokens)

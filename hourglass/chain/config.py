@@ -5,7 +5,7 @@ from itertools import zip_longest
 
 from pydantic import Field, field_validator, model_validator
 
-from hourglass.chain.endpoints.rpc import is_endpoint, socket_path
+from hourglass.chain.endpoints.urls import is_endpoint, socket_path
 from hourglass.setting_types import FilePath, StrictModel, WrittenAddress, at_home
 
 

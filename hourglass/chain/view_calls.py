@@ -13,7 +13,8 @@ from hourglass.chain.endpoints.provider_errors import (
     SIMULATION_CODES,
     pool_refusal,
 )
-from hourglass.chain.endpoints.rpc import Requests, RpcRefusedError, masked
+from hourglass.chain.endpoints.rpc import Requests, RpcRefusedError
+from hourglass.chain.endpoints.urls import masked
 from hourglass.chain.gas_limits import GAS_CAP
 from hourglass.chain.other_errors import other_error
 from hourglass.chain.port import Block

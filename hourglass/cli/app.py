@@ -11,7 +11,8 @@ import typer
 
 from hourglass import __version__
 from hourglass.cli.commands import Root
-from hourglass.cli.output import Exit, complain, exit_code, print_anything
+from hourglass.cli.exit_codes import Exit, exit_code
+from hourglass.cli.output import complain, print_anything
 from hourglass.cli.refusals import invalid_config
 from hourglass.errors import HourglassError
 

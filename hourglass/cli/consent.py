@@ -5,7 +5,8 @@ from typing import Annotated
 
 import typer
 
-from hourglass.cli.output import Exit, complain
+from hourglass.cli.exit_codes import Exit
+from hourglass.cli.output import complain
 
 Yes = Annotated[bool, typer.Option("--yes", "-y", help="Do it without asking.")]
 

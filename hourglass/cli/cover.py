@@ -10,8 +10,9 @@ from hourglass.chain.fees.vault import FeeVault
 from hourglass.cli.arguments import CreatorOption, ExecutionArgument, address_of, execution_of, payload_of
 from hourglass.cli.completion import workflows
 from hourglass.cli.context import AccountContext, Context
+from hourglass.cli.exit_codes import Exit
 from hourglass.cli.fees import wei_of
-from hourglass.cli.output import Exit, Format, Output, show, show_one
+from hourglass.cli.output import Format, Output, show, show_one
 from hourglass.cli.screen import note
 from hourglass.cli.sending import Payer
 from hourglass.errors import ConfigError

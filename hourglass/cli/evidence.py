@@ -11,7 +11,8 @@ from hourglass.certificate.evidence_file import MAX_FILE_BYTES, decode_evidence
 from hourglass.chain.equivocation_judge import Judge
 from hourglass.cli.arguments import address_of, read_file
 from hourglass.cli.context import AccountContext
-from hourglass.cli.output import Exit, Format, Output, show_one
+from hourglass.cli.exit_codes import Exit
+from hourglass.cli.output import Format, Output, show_one
 from hourglass.cli.refusals import invalid_config
 from hourglass.workflow.ahead import round_name
 

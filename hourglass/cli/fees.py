@@ -10,8 +10,9 @@ from hourglass.chain.fees.tokens import ETHER, currency_of
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.cli.arguments import ExecutionArgument, address_of, executed_workflow, execution_of, phase_of
 from hourglass.cli.context import AccountContext, Context
+from hourglass.cli.exit_codes import Exit
 from hourglass.cli.fee_claims import Claims
-from hourglass.cli.output import Exit, Format, Output, show, show_one
+from hourglass.cli.output import Format, Output, show, show_one
 from hourglass.cli.progress import during, working
 from hourglass.cli.refusals import invalid_config
 from hourglass.cli.screen import note

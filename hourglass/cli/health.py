@@ -4,7 +4,7 @@ from typing import Annotated
 
 import typer
 
-from hourglass.cli.output import Exit
+from hourglass.cli.exit_codes import Exit
 from hourglass.cli.screen import note, out
 from hourglass.monitoring.probe import NODE, complaint
 

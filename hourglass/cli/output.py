@@ -1,4 +1,4 @@
-"""Prints commands' output: tables for people, JSON for programs, exit codes for scripts.
+"""Prints commands' output: tables for people, JSON for programs.
 
 Rich takes a tenth of the time of a short command, so this does without. `screen.py` uses it.
 """
@@ -10,7 +10,7 @@ import sys
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from datetime import UTC, datetime
-from enum import Enum, IntEnum
+from enum import Enum
 from io import TextIOWrapper
 from itertools import zip_longest
 from shutil import get_terminal_size
@@ -18,19 +18,6 @@ from textwrap import wrap
 from typing import Annotated, Any
 
 import typer
-
-from hourglass.errors import BusError, ChainError, HourglassError, RevertedError
-from hourglass.reasons import Reason
-
-
-class Exit(IntEnum):
-    """What a command's exit code means."""
-
-    FINE = 0
-    FAILED = 1
-    USAGE = 2
-    UNREACHABLE = 3
-    TIMEOUT = 4
 
 
 class Format(Enum):
@@ -47,8 +34,6 @@ ANY_WIDTH = 10_000
 
 MOST_OF_A_RESULT = 120
 """Characters on a terminal; JSON and the console show all."""
-
-AWAY = frozenset({Reason.SIGNER_UNREACHABLE, Reason.WEBHOOK_UNREACHABLE, Reason.PERFORMER_CRASHED})
 
 IN_ASCII = str.maketrans("┏┳┓┡╇┩└┴┘━─┃│", "+-+|+|+-+--||")
 """For terminals without Unicode."""
@@ -83,14 +68,6 @@ def print_anything() -> None:
         with suppress(OSError):
             if isinstance(stream, TextIOWrapper):
                 stream.reconfigure(errors="similar")
-
-
-def exit_code(error: HourglassError) -> Exit:
-    """Unreachable services differ from errors that the user can correct, such as a contract's refusal."""
-    if isinstance(error, RevertedError):
-        return Exit.USAGE
-    away = isinstance(error, ChainError | BusError) or error.reason in AWAY
-    return Exit.UNREACHABLE if away else Exit.USAGE
 
 
 def show(format: Format, title: str, rows: Sequence[dict[str, Any]]) -> None:

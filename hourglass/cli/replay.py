@@ -18,9 +18,10 @@ from hourglass.chain.client import EvmChain
 from hourglass.cli.arguments import BEGINNING, execution_known
 from hourglass.cli.completion import executions_by_id, workflows
 from hourglass.cli.context import Context
+from hourglass.cli.exit_codes import Exit
 from hourglass.cli.export import read_recording
 from hourglass.cli.network import load_network_if_any
-from hourglass.cli.output import Exit, Format, Output, show
+from hourglass.cli.output import Format, Output, show
 from hourglass.cli.progress import working
 from hourglass.cli.refusals import unknown_name
 from hourglass.cli.screen import out

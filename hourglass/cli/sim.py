@@ -10,7 +10,8 @@ from typing import Annotated
 import typer
 from rich.progress import track
 
-from hourglass.cli.output import Exit, Format, Output, show_one
+from hourglass.cli.exit_codes import Exit
+from hourglass.cli.output import Format, Output, show_one
 from hourglass.cli.progress import working
 from hourglass.cli.refusals import invalid_config, unknown_name
 from hourglass.cli.screen import err, note, out

@@ -13,8 +13,9 @@ import typer
 from hourglass.cli.arguments import data_of, execution_known, one_of, operator_of, since_of
 from hourglass.cli.completion import executions, operators
 from hourglass.cli.context import Context
+from hourglass.cli.exit_codes import Exit
 from hourglass.cli.network import token_of
-from hourglass.cli.output import Exit, Format, Output, listing, readable, show
+from hourglass.cli.output import Format, Output, listing, readable, show
 from hourglass.cli.progress import during, got_to
 from hourglass.errors import HourglassError
 

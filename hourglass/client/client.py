@@ -18,7 +18,8 @@ from hourglass.chain.deliveries.port import DeliveryArguments
 from hourglass.chain.endpoints.monotonic_reads import MonotonicReads
 from hourglass.chain.endpoints.new_blocks import Heads
 from hourglass.chain.endpoints.opening import require_web3
-from hourglass.chain.endpoints.rpc import Requests, RpcRefusedError, is_http, masked
+from hourglass.chain.endpoints.rpc import Requests, RpcRefusedError
+from hourglass.chain.endpoints.urls import is_http, masked
 from hourglass.chain.reports.home import EvmReports
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.chain.transactions.spending import Spending

@@ -4,7 +4,7 @@ from urllib.parse import urlsplit
 
 from pydantic import Field, field_validator
 
-from hourglass.chain.endpoints.rpc import is_http
+from hourglass.chain.endpoints.urls import is_http
 from hourglass.monitoring.alerts.rules import RULES
 from hourglass.setting_types import FilePath, StrictModel
 

@@ -11,8 +11,7 @@ from pathlib import Path
 from threading import Thread
 from typing import Any
 
-from hourglass.bus.memory import matches_any
-from hourglass.bus.port import ConsumerState, StoredMessage
+from hourglass.bus.port import ConsumerState, StoredMessage, matches_any
 from hourglass.testing.anvil import Anvil
 
 DATA = Path(__file__).parent / "data"

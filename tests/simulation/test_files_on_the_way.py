@@ -17,7 +17,9 @@ OURS = ("agent", "aggregator", "messages", "hourglass")
 STAND_INS = ("hourglass/testing", "hourglass/chain/memory", "hourglass/bus/memory.py")
 """For the chain and the bus, which are not on the way."""
 CONTRACTS = str(ROOT / "hourglass/chain/memory")
-MOST = 81
+BY_THE_CLOCK = "agent/journal/trusted_time.py"
+"""It notes the time every few seconds, on a slow machine also during the phase."""
+MOST = 79
 
 steps = Workflow("steps")
 
@@ -57,7 +59,9 @@ async def test_one_immediate_phase_visits_few_files() -> None:
             visited.clear()
             await network.ended(await network.execute(b"twice"))
             files = [one.removeprefix(f"{ROOT}/") for one in tuple(visited)]
-    way = sorted(one for one in files if one.startswith(OURS) and not one.startswith(STAND_INS))
+    way = sorted(
+        one for one in files if one.startswith(OURS) and not one.startswith((*STAND_INS, BY_THE_CLOCK))
+    )
     lines = sum(len((ROOT / one).read_text().splitlines()) for one in way)
     sys.stdout.write("\n".join([*way, f"{len(way)} files of {lines} lines\n"]))
     assert "agent/signer/port.py" in way, "what is signed in a thread is on the way, too"

@@ -4,7 +4,8 @@ from typing import TYPE_CHECKING
 
 from hourglass.chain.deliveries.consumer_errors import refusal_of
 from hourglass.chain.deliveries.port import DeliveryRefusal
-from hourglass.chain.endpoints.rpc import RpcRefusedError, masked
+from hourglass.chain.endpoints.rpc import RpcRefusedError
+from hourglass.chain.endpoints.urls import masked
 from hourglass.chain.gas_limits import GAS_CAP
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason

@@ -17,15 +17,8 @@ from hourglass.chain.endpoints.kept_connections import (
     ServerDisconnectedError,
 )
 from hourglass.chain.endpoints.provider_errors import TOO_MANY_REQUESTS
-from hourglass.chain.endpoints.rpc import (
-    RateLimitedError,
-    RpcRefusedError,
-    answered,
-    masked,
-    refusal_of,
-    said_by,
-    seconds_in,
-)
+from hourglass.chain.endpoints.rpc import RateLimitedError, RpcRefusedError, answered, refusal_of, seconds_in
+from hourglass.chain.endpoints.urls import masked, said_by
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 

@@ -8,7 +8,8 @@ long after that was made.
 from dataclasses import dataclass
 
 from hourglass.chain import decoding
-from hourglass.chain.endpoints.rpc import Requests, RpcRefusedError, masked
+from hourglass.chain.endpoints.rpc import Requests, RpcRefusedError
+from hourglass.chain.endpoints.urls import masked
 from hourglass.chain.port import Block
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason

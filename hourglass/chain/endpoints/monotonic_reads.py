@@ -10,8 +10,9 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from hourglass.chain.endpoints.provider_errors import lacks_block
-from hourglass.chain.endpoints.rpc import RateLimitedError, Requests, RpcRefusedError, masked
+from hourglass.chain.endpoints.rpc import RateLimitedError, Requests, RpcRefusedError
 from hourglass.chain.endpoints.shared_reads import RecentRead
+from hourglass.chain.endpoints.urls import masked
 from hourglass.chain.loop_time import loop_time
 from hourglass.errors import ChainError
 from hourglass.logger import Logger

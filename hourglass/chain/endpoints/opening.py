@@ -8,7 +8,8 @@ from functools import partial
 from hourglass.chain.config import ChainConfig, EndpointConfig
 from hourglass.chain.endpoints.http import open_rpc
 from hourglass.chain.endpoints.new_blocks import Heads, Subscription
-from hourglass.chain.endpoints.rpc import Requests, is_http, masked
+from hourglass.chain.endpoints.rpc import Requests
+from hourglass.chain.endpoints.urls import is_http, masked
 from hourglass.errors import ConfigError
 from hourglass.reasons import Reason
 from hourglass.secret_files import read_headers

@@ -18,7 +18,8 @@ from typing import Any, TypeVar
 
 from hourglass.chain.endpoints.agreement import Vote, decided, plain_logs
 from hourglass.chain.endpoints.provider_errors import holds_it_already
-from hourglass.chain.endpoints.rpc import Requests, RpcRefusedError, masked
+from hourglass.chain.endpoints.rpc import Requests, RpcRefusedError
+from hourglass.chain.endpoints.urls import masked
 from hourglass.chain.loop_time import loop_time
 from hourglass.errors import ChainError
 from hourglass.logger import Logger

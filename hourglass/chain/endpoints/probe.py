@@ -7,7 +7,8 @@ from hourglass.chain import decoding
 from hourglass.chain.config import EndpointConfig
 from hourglass.chain.endpoints.lag import check_lag
 from hourglass.chain.endpoints.opening import open_endpoint
-from hourglass.chain.endpoints.rpc import Requests, RpcRefusedError, is_http, masked
+from hourglass.chain.endpoints.rpc import Requests, RpcRefusedError
+from hourglass.chain.endpoints.urls import is_http, masked
 from hourglass.chain.port import Block
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason

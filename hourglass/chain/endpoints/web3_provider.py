@@ -15,16 +15,8 @@ import aiohttp
 from hourglass.chain.endpoints.http import FIRST_OF_SERVERS, MAX_ANSWER_BYTES, WHO_ASKS
 from hourglass.chain.endpoints.provider_errors import TOO_MANY_REQUESTS
 from hourglass.chain.endpoints.recursion_limit import recursion_limit_kept
-from hourglass.chain.endpoints.rpc import (
-    IPC_SCHEME,
-    RateLimitedError,
-    RpcRefusedError,
-    answered,
-    masked,
-    refusal_of,
-    seconds_in,
-    socket_path,
-)
+from hourglass.chain.endpoints.rpc import RateLimitedError, RpcRefusedError, answered, refusal_of, seconds_in
+from hourglass.chain.endpoints.urls import IPC_SCHEME, masked, socket_path
 from hourglass.chain.transactions.plan import Transaction
 from hourglass.errors import ChainError, ConfigError, SignerError
 from hourglass.reasons import Reason

@@ -12,8 +12,9 @@ from hourglass.chain.codec import Contract, load_contract
 from hourglass.chain.config import ChainConfig
 from hourglass.chain.decoding import NOT_UNDERSTOOD
 from hourglass.chain.endpoints.block_ranges import in_ranges, wide_ranges
-from hourglass.chain.endpoints.rpc import RpcRefusedError, masked
+from hourglass.chain.endpoints.rpc import RpcRefusedError
 from hourglass.chain.endpoints.shared_reads import all_of
+from hourglass.chain.endpoints.urls import masked
 from hourglass.chain.port import ChainLog
 from hourglass.chain.results import described
 from hourglass.chain.schedules.calls import creation, creation_for_events, schedule_of

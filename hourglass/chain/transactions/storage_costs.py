@@ -2,7 +2,8 @@
 
 from dataclasses import dataclass
 
-from hourglass.chain.endpoints.rpc import Requests, RpcRefusedError, masked
+from hourglass.chain.endpoints.rpc import Requests, RpcRefusedError
+from hourglass.chain.endpoints.urls import masked
 from hourglass.chain.gas_limits import GAS_CAP, MOST_SIMULATED
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason

@@ -6,7 +6,7 @@ from pathlib import Path
 
 from pydantic import BaseModel
 
-from hourglass.chain.endpoints.rpc import masked, socket_path
+from hourglass.chain.endpoints.urls import masked, socket_path
 from hourglass.cli.config.given_settings import GivenSettings, Line
 from hourglass.cli.config.model_fields import SettingPath, name_of, spelled, values_in
 

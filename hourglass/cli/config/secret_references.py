@@ -6,7 +6,7 @@ from pathlib import Path
 
 from pydantic import BaseModel
 
-from hourglass.chain.endpoints.rpc import socket_path
+from hourglass.chain.endpoints.urls import socket_path
 from hourglass.chain.transactions.account_config import Web3SignerConfig
 from hourglass.cli.config.model_fields import SettingPath, values_in
 

@@ -8,7 +8,7 @@ from hourglass.chain.decoding import named
 from hourglass.cli.devkit.context import TASK_MAILBOX, DevkitContext, ProjectSettings
 from hourglass.cli.devkit.mailbox import TERMS
 from hourglass.cli.devkit.wallet import Wallet
-from hourglass.cli.output import Exit
+from hourglass.cli.exit_codes import Exit
 from hourglass.cli.refusals import invalid_config
 from hourglass.cli.screen import note
 from hourglass.testing.task_mailbox import MAILBOX

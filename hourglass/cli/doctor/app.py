@@ -17,7 +17,8 @@ import hourglass
 from hourglass.cli.arguments import ConfigFile
 from hourglass.cli.config.models import NodeType, model_of
 from hourglass.cli.doctor.results import CheckResult, CheckStatus, Grade, grade, stops
-from hourglass.cli.output import ANY_WIDTH, Exit, Format, Output
+from hourglass.cli.exit_codes import Exit
+from hourglass.cli.output import ANY_WIDTH, Format, Output
 from hourglass.cli.progress import working
 from hourglass.cli.screen import Screen, out
 

@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from aggregator.config import AggregatorConfig
 from hourglass.chain.endpoints.probe import EndpointSeen, look_at_endpoint
-from hourglass.chain.endpoints.rpc import masked
+from hourglass.chain.endpoints.urls import masked
 from hourglass.chain.tasks.mailbox import open_mailbox
 from hourglass.cli.doctor.clock import bus_clock
 from hourglass.cli.doctor.resources import NodeResources, OutOfReachError

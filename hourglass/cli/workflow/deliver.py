@@ -12,8 +12,8 @@ from hourglass.chain.reports.home import open_reports
 from hourglass.chain.reports.remote import EvmRemoteDeliveries
 from hourglass.cli.arguments import executed_workflow, phase_of
 from hourglass.cli.context import Context
+from hourglass.cli.exit_codes import Exit
 from hourglass.cli.network import token_of
-from hourglass.cli.output import Exit
 from hourglass.cli.progress import during, working
 from hourglass.cli.screen import note
 from hourglass.client.reports import signed_report

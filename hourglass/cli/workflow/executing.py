@@ -8,7 +8,8 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.port import ExecutionView
 from hourglass.chain.results import result_of
 from hourglass.cli.covered_start import print_fee
-from hourglass.cli.output import Exit, Format, readable, show_one
+from hourglass.cli.exit_codes import Exit
+from hourglass.cli.output import Format, readable, show_one
 from hourglass.cli.progress import working
 from hourglass.cli.refusals import unknown_name
 from hourglass.cli.screen import note

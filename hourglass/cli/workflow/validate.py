@@ -6,8 +6,9 @@ from typing import Annotated
 import typer
 
 from hourglass.cli.arguments import Spec, address_of
+from hourglass.cli.exit_codes import Exit
 from hourglass.cli.network import NetworkOrNone, load_network_if_any
-from hourglass.cli.output import Exit, Format, Output
+from hourglass.cli.output import Format, Output
 from hourglass.cli.progress import during
 
 

@@ -6,7 +6,7 @@ from typing import Any
 
 import aiohttp
 
-from hourglass.chain.endpoints.rpc import masked
+from hourglass.chain.endpoints.urls import masked
 from hourglass.errors import ConfigError, WebhookError
 from hourglass.monitoring.config import AlertsConfig
 from hourglass.reasons import Reason

@@ -11,10 +11,10 @@ import pytest
 from effort import PATIENCE
 
 from hourglass.bus.config import BusConfig
-from hourglass.bus.memory import MemoryBus, MemoryHub, matches
+from hourglass.bus.memory import MemoryBus, MemoryHub
 from hourglass.bus.nats import NatsBus
 from hourglass.bus.nats_client import mask
-from hourglass.bus.port import Bus, ConsumerState, Delivery, StreamReader, StreamSpec
+from hourglass.bus.port import Bus, ConsumerState, Delivery, StreamReader, StreamSpec, matches
 from hourglass.errors import BusError
 from hourglass.reasons import Reason
 from hourglass.testing.nats_server import NatsServer

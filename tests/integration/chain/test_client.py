@@ -16,7 +16,7 @@ from hourglass.chain.codec import load_contract
 from hourglass.chain.config import ChainConfig, EigenLayerConfig
 from hourglass.chain.endpoints.block_ranges import in_ranges
 from hourglass.chain.endpoints.http import MAX_ANSWER_BYTES, open_rpc
-from hourglass.chain.endpoints.rpc import masked
+from hourglass.chain.endpoints.urls import masked
 from hourglass.chain.gas_limits import GAS_CAP
 from hourglass.chain.port import Block
 from hourglass.chain.transactions.plan import TransactionPlan

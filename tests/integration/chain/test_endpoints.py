@@ -17,7 +17,7 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ChainConfig
 from hourglass.chain.endpoints.block_ranges import in_ranges
 from hourglass.chain.endpoints.pool import Endpoints
-from hourglass.chain.endpoints.rpc import masked
+from hourglass.chain.endpoints.urls import masked
 from hourglass.chain.port import LoggedEvent
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.chain.watcher import HeadAdvanced, watch

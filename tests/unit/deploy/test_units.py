@@ -10,7 +10,7 @@ import pytest
 import typer.main
 
 from hourglass.cli.app import app
-from hourglass.cli.output import Exit
+from hourglass.cli.exit_codes import Exit
 from hourglass.cli.signals import CLEAN_UP_S
 
 FOLDER = Path(__file__).parents[3] / "deploy" / "systemd"

@@ -1,0 +1,26 @@
+"""What the commands' exit codes mean, and which error ends with which."""
+
+from enum import IntEnum
+
+from hourglass.errors import BusError, ChainError, HourglassError, RevertedError
+from hourglass.reasons import Reason
+
+AWAY = frozenset({Reason.SIGNER_UNREACHABLE, Reason.WEBHOOK_UNREACHABLE, Reason.PERFORMER_CRASHED})
+
+
+class Exit(IntEnum):
+    """What a command's exit code means."""
+
+    FINE = 0
+    FAILED = 1
+    USAGE = 2
+    UNREACHABLE = 3
+    TIMEOUT = 4
+
+
+def exit_code(error: HourglassError) -> Exit:
+    """Unreachable services differ from errors that the user can correct, such as a contract's refusal."""
+    if isinstance(error, RevertedError):
+        return Exit.USAGE
+    away = isinstance(error, ChainError | BusError) or error.reason in AWAY
+    return Exit.UNREACHABLE if away else Exit.USAGE
