@@ -12,8 +12,8 @@ from agent.chain_reads import seen
 from agent.checks import Evidence, Identity, Objection
 from agent.event_search import EventSearch, Found, Searched
 from agent.handlers import CodeRun, Handlers
-from agent.other_chains import NoOtherChains
 from agent.read_point import ReadBlock, attempt_start, first_held, newest
+from agent.remote_deliveries import NoOtherChains
 from hourglass.certificate.digests import approval_digest
 from hourglass.certificate.ecdsa import recover_signer
 from hourglass.chain.port import Chain, ChainLog

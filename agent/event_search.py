@@ -7,7 +7,7 @@ from functools import partial
 
 from agent.chain_reads import seen
 from agent.handlers import CodeRun, Handlers
-from agent.other_chains import OtherChains, WatchedChains
+from agent.remote_deliveries import OtherChains, WatchedChains
 from hourglass.certificate.slots import ObservationSlot
 from hourglass.chain.endpoints.block_ranges import in_ranges
 from hourglass.chain.port import Chain, ChainLog

@@ -27,7 +27,7 @@ from agent.node_io import Connections, NodeIO
 from agent.reports import ReportSigner
 from agent.self_check.membership import SetMembership
 from agent.self_check.other_agents import OtherAgents
-from agent.status import AgentStatus
+from agent.status_types import AgentStatus
 from hourglass.bus.connect_retries import until_streams
 from hourglass.bus.port import Delivery, Notes
 from hourglass.certificate.operator_table import CurveType

@@ -17,14 +17,14 @@ from agent.event_search import Searched
 from agent.handlers import CodeRun, Handlers
 from agent.metrics import AgentMetrics
 from agent.next_tick import next_tick
-from agent.other_chains import OtherChains, WatchedChains
 from agent.read_point import read_point_of
 from agent.refusal_log import RefusalLog
+from agent.remote_deliveries import OtherChains, WatchedChains
 from agent.self_check.missed_phases import MissedPhases
 from agent.signer.port import OperatorSigner, SignedBefore, UnsignedAttestation, UnsignedObservation
 from agent.signer.queue import SigningQueue
 from agent.slot_reader import SlotReader
-from agent.starting_events import StartingEvents
+from agent.starting_event_checks import StartingEvents
 from agent.tracing import AgentSpans
 from hourglass.bls.signatures import default_backend
 from hourglass.bus.port import Bus
@@ -36,7 +36,7 @@ from hourglass.chain.starting_event import found_on
 from hourglass.chain.tasks.port import TaskMailbox
 from hourglass.errors import BusError, ChainError, HandlerError, SignerError
 from hourglass.reasons import Reason
-from hourglass.shared_checks import SharedChecks
+from hourglass.shared_pairings import SharedChecks
 from hourglass.workflow.identifiers import ExecutionId, PhaseIndex, Tick
 from hourglass.workflow.starting_event import StartingEvent, event_in, whole_payload
 from messages.subjects import subject_of

@@ -30,13 +30,13 @@ from aggregator.equivocations import Accusations
 from aggregator.feed import Feed
 from aggregator.metrics import COMMON, AggregatorMetrics
 from aggregator.non_signer_proofs import GasCosts, NonSignerProofs
-from aggregator.report import NodeReport
 from aggregator.report_signatures import ReportSignatures
 from aggregator.reports_by_hand import ReportsByHand
 from aggregator.sending_order import SendingOrder
 from aggregator.session_driver import Edges
 from aggregator.sources.phases import PhaseSource
 from aggregator.sources.tasks import TaskResultSender, TaskSource
+from aggregator.status_report import NodeReport
 from aggregator.strangers import Causes, Initiators
 from aggregator.streams import Streams
 from aggregator.turns import DELIVERY, Turns

@@ -23,7 +23,7 @@ from hourglass.certificate.slots import ObservationSlot
 from hourglass.certificate.stake_tally import Tally, TallyOutcome, without_spoilers
 from hourglass.errors import BusError, ChainError, PointError
 from hourglass.reasons import Reason, reason_by_code
-from hourglass.shared_checks import SharedChecks
+from hourglass.shared_pairings import SharedChecks
 from hourglass.workflow.identifiers import Address, BasisPoints, Digest, MessageHash
 from messages.subjects import subject_of
 from messages.types import Attestation, Observation, Refusal, ReportRequest

@@ -70,7 +70,7 @@ from hourglass.chain.endpoints.shared_reads import RecentRead
 from hourglass.errors import BusError, ChainError, DecodeError, RefusedError, RevertedError, SignerError
 from hourglass.logger import RepeatedLines
 from hourglass.reasons import HOLDS_UP_NODE, Reason
-from hourglass.shared_checks import SharedChecks
+from hourglass.shared_pairings import SharedChecks
 from hourglass.workflow.identifiers import Address, ChainTime
 from hourglass.workflow.tick_clock import TickClock
 from messages.subjects import subject_of

@@ -12,10 +12,10 @@ import sys
 from pathlib import Path
 
 from hourglass.errors import ConfigError, DefinitionError
-from hourglass.found_files import require_own
 from hourglass.keccak import keccak
 from hourglass.reasons import Reason
 from hourglass.secret_files import decoded
+from hourglass.trusted_files import require_own
 from hourglass.workflow.identifiers import ADDRESS_BYTES, Address
 
 PROJECT = "hourglass.yaml"

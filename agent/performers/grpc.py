@@ -20,9 +20,9 @@ from google.protobuf.message import Message
 from grpc_health.v1.health_pb2 import HealthCheckRequest, HealthCheckResponse
 
 from agent.performers.config import PerformerConfig
+from agent.performers.grpc_statuses import failure_of, problem_of, shown
 from agent.performers.port import Work
 from agent.performers.reducing import DefinedReducers
-from agent.performers.statuses import failure_of, problem_of, shown
 from agent.performers.wire.performer_pb2 import StartSyncRequest, StartSyncResponse, TaskRequest, TaskResponse
 from hourglass.certificate.slots import ContractKind
 from hourglass.errors import ConfigError, HandlerError

@@ -80,7 +80,7 @@ def _by_folder(specs: Sequence[str]) -> tuple[list[str], ...]:
 async def _open_foreign(config: PerformerConfig, operator: Address) -> AsyncIterator[Performer]:
     try:
         from agent.performers.grpc import GrpcPerformer
-        from agent.performers.launched_performer import launcher_of, supervised
+        from agent.performers.restarts import launcher_of, supervised
     except ImportError as error:
         detail = f"`performer` needs {error.name}: install hourglass-workflow[grpc]."
         raise ConfigError(Reason.INVALID_CONFIG, detail) from error

@@ -46,7 +46,7 @@ from hourglass.workflow.phases import PLANS
 from hourglass.workflow.series import TickValue, decode_observations
 from hourglass.workflow.trigger_conditions import Condition
 from hourglass.workflow.trigger_encoding import encode_filtered, filtered_event
-from hourglass.workflow.values import BYTES, INT
+from hourglass.workflow.value_codecs import BYTES, INT
 from hourglass.workflow_files import load_for_handlers
 
 READ_BYTES = 65_536

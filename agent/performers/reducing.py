@@ -29,7 +29,7 @@ from hourglass.workflow.reducers import (
 )
 from hourglass.workflow.series import decode_continuous, decode_observations
 from hourglass.workflow.trigger_conditions import Condition
-from hourglass.workflow.values import BYTES, INT, TEXT, ValueType
+from hourglass.workflow.value_codecs import BYTES, INT, TEXT, ValueType
 from hourglass.workflow.votes import weighted_vote
 
 _OF_INTEGERS: tuple[Reducer[Any], ...] = (

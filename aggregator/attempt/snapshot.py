@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from aggregator.attempt.collection import Collection
 from aggregator.attempt.session import WHOLE, PhaseSession
 from aggregator.attempt.ticks import TickAnswers
-from aggregator.status import (
+from aggregator.status_types import (
     AttemptStatus,
     DigestStatus,
     OperatorStatus,

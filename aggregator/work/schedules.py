@@ -21,8 +21,8 @@ from aggregator.metrics import DRY, DUE, STARTED
 from aggregator.session_driver import SendCall
 from aggregator.turns import START, Rests, insist
 from aggregator.work.due_starts import DueStart, DueStarts
-from aggregator.work.event_reader import EventReader
 from aggregator.work.kind import Work
+from aggregator.work.schedule_events import EventReader
 from aggregator.work.schedule_payments import MOST_UNPAID, PaymentWork
 from hourglass.chain.port import Block
 from hourglass.chain.schedules.errors import OVER, starts_unpaid

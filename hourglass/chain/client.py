@@ -21,7 +21,7 @@ from hourglass.chain.event_reader import EventReader
 from hourglass.chain.port import Block
 from hourglass.chain.state_reader import StateReader
 from hourglass.chain.transactions.estimates import GasEstimates
-from hourglass.chain.transactions.submission import Submission
+from hourglass.chain.transactions.raw_transactions import Submission
 from hourglass.chain.view_calls import ContractCalls, as_number
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason

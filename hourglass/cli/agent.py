@@ -10,9 +10,9 @@ from agent.handlers import Handlers
 from agent.node import AgentNode
 from agent.node import run as run_agent
 from agent.node_io import Connections
-from agent.other_chains import WatchedChains
 from agent.performers.code_files import CodeFiles
 from agent.performers.opening import open_performer
+from agent.remote_deliveries import WatchedChains
 from agent.self_check.watch import keep_looking
 from agent.signer.opening import open_signer
 from hourglass.bls.signatures import default_backend

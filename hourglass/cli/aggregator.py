@@ -23,7 +23,7 @@ from hourglass.chain.transactions.account import load_account, open_account
 from hourglass.chain.transactions.account_config import KeyConfig
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.arguments import ConfigFile
-from hourglass.cli.consent import Yes
+from hourglass.cli.confirmation import Yes
 from hourglass.cli.context import Context
 from hourglass.cli.node_start import prepare_node
 from hourglass.cli.output import Format, Output

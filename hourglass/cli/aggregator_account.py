@@ -6,7 +6,7 @@ from typing import Any
 from hourglass.chain.calls import CallContract, SigningAccount
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.chain.gas_limits import GAS_MARGIN_PERCENT
-from hourglass.cli.consent import require_consent
+from hourglass.cli.confirmation import require_consent
 from hourglass.cli.context import Context
 from hourglass.cli.output import Format, show_one
 from hourglass.cli.progress import during

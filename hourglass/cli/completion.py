@@ -115,7 +115,7 @@ def _asked(url: str, method: str, *parameters: Any) -> Any:
     import urllib.request
     from http.client import HTTPException
 
-    from hourglass.http_answers import fetch
+    from hourglass.http_fetch import fetch
 
     question = {"jsonrpc": "2.0", "id": 1, "method": method, "params": parameters}
     # urllib takes credentials for a part of the host, and would show them in an error.

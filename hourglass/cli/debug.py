@@ -29,8 +29,8 @@ from hourglass.records.attempt_events import AttemptEvents
 from hourglass.records.chain import latest_attempts, timed_out
 from hourglass.records.event_log import EventLog
 from hourglass.records.node_logs import log_files, read_logs
-from hourglass.records.sentences import VerdictText
 from hourglass.records.verdict import Verdict
+from hourglass.records.verdict_text import VerdictText
 from hourglass.workflow.execution import PhaseStatus
 from hourglass.workflow.identifiers import Address, BlockNumber, ChainTime, ExecutionId
 

@@ -15,7 +15,7 @@ from hourglass.cli.open_records import open_records, task_named
 from hourglass.cli.refusals import unknown_name
 from hourglass.records.explanation import Explanation, explain_attempt, explain_execution
 from hourglass.records.node_logs import log_files
-from hourglass.records.sentences import VerdictText
+from hourglass.records.verdict_text import VerdictText
 from hourglass.workflow.identifiers import PhaseIndex
 
 ADDRESS = re.compile(r"0x[0-9a-fA-F]{40}")

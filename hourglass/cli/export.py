@@ -17,7 +17,7 @@ from hourglass.cli.output import Format, Output, show_one
 from hourglass.cli.progress import working
 from hourglass.cli.recorder import record
 from hourglass.cli.refusals import invalid_config, unknown_name
-from hourglass.http_answers import fetch
+from hourglass.http_fetch import fetch
 from hourglass.monitoring.status_client import request
 from hourglass.replay.recording import Recording
 from hourglass.replay.recording_file import encode_recording

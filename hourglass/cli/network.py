@@ -9,7 +9,7 @@ import typer
 
 from hourglass.cli.refusals import invalid_config
 from hourglass.contract_addresses import CHAIN
-from hourglass.found_files import is_own, is_trusted, require_own, untrusted
+from hourglass.trusted_files import is_own, is_trusted, require_own, untrusted
 
 if TYPE_CHECKING:
     from hourglass.cli.config.given_settings import GivenSettings

@@ -11,7 +11,7 @@ import structlog
 from pydantic import BaseModel
 
 from hourglass.cli.config.loading import files_named, load_node_settings
-from hourglass.cli.logs import set_up_logs
+from hourglass.cli.log_setup import set_up_logs
 from hourglass.secret_files import is_exposed
 from hourglass.slow_keystores import log_slow_keystores
 

@@ -13,7 +13,7 @@ from hourglass.chain.deliveries.execution_numbers import executions_until
 from hourglass.chain.tables.operator_sets import bn254_end
 from hourglass.chain.tasks.mailbox import open_mailbox
 from hourglass.chain.tasks.values import TaskHash
-from hourglass.cli.logs import log_only
+from hourglass.cli.log_setup import log_only
 from hourglass.cli.network import token_of
 from hourglass.cli.network_config import NetworkConfig
 from hourglass.cli.progress import got_to

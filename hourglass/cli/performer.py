@@ -44,10 +44,10 @@ def serve(
 
 async def _serve(workflow: str, listen: str, timeout_s: float) -> None:
     from agent.performers.python import PythonPerformer
-    from hourglass.cli.logs import set_up_logs
+    from hourglass.cli.log_setup import set_up_logs
 
     try:
-        from agent.performers.server import serving
+        from agent.performers.grpc_server import serving
     except ImportError as error:
         raise invalid_config(
             f"`performer serve` needs {error.name}: install hourglass-workflow[grpc]."

@@ -13,7 +13,7 @@ from hourglass.chain.tasks.mailbox import open_mailbox
 from hourglass.cli.arguments import WorkflowOption, operator_of, read_file, since_of
 from hourglass.cli.completion import operators
 from hourglass.cli.context import Context, find_versions
-from hourglass.cli.logs import log_only
+from hourglass.cli.log_setup import log_only
 from hourglass.cli.network_config import NetworkConfig
 from hourglass.cli.open_records import read_from_bus
 from hourglass.cli.output import Format, Output, say, show

@@ -16,7 +16,7 @@ from hourglass.chain.reports.config import OtherChainConfig
 from hourglass.chain.transactions.pricing import Cause
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.context import paying_account
-from hourglass.cli.logs import log_only
+from hourglass.cli.log_setup import log_only
 from hourglass.cli.network_config import NetworkConfig
 from hourglass.cli.progress import during
 from hourglass.cli.screen import note

@@ -20,7 +20,7 @@ from hourglass.cli.arguments import (
 from hourglass.cli.context import Context
 from hourglass.cli.deploy.stream_feed import stream_in
 from hourglass.cli.feed_updates import FeedUpdates
-from hourglass.cli.logs import log_only
+from hourglass.cli.log_setup import log_only
 from hourglass.cli.network import token_of
 from hourglass.cli.output import Format, Output, say
 from hourglass.cli.refusals import invalid_config

@@ -6,7 +6,7 @@ from typing import Annotated
 import typer
 
 from hourglass.cli.output import say
-from hourglass.found_files import trust as allow
+from hourglass.trusted_files import trust as allow
 
 
 def trust(path: Annotated[Path, typer.Argument(help="The file or folder, as the refusal names it.")]) -> None:

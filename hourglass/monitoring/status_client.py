@@ -6,7 +6,7 @@ from http.client import HTTPException
 from typing import Any
 
 from hourglass.chain.deliveries.port import DeliveryArguments
-from hourglass.http_answers import fetch
+from hourglass.http_fetch import fetch
 from hourglass.workflow.identifiers import ExecutionId
 
 API_TIMEOUT_S = 2.0

@@ -9,10 +9,10 @@ from hourglass.reasons import UNANSWERED, Reason
 from hourglass.records.attempt import PhaseAttempt
 from hourglass.records.chain import attempts_at
 from hourglass.records.event_log import EventLog
-from hourglass.records.sentences import VerdictText, summary
 from hourglass.records.sources import Sources
 from hourglass.records.status_answers import by_phase, progress
 from hourglass.records.verdict import Verdict
+from hourglass.records.verdict_text import VerdictText, summary
 from hourglass.workflow.definition import PhaseDefinition, WorkflowDefinition
 from hourglass.workflow.events import PhaseFailed, PhaseSkipped, WorkflowEvent, WorkflowFailed
 from hourglass.workflow.execution import OPEN, ExecutionState, ExecutionStatus, PhaseStatus, status_at

@@ -1,6 +1,6 @@
 """Results as readable text. Pure.
 
-The contract stores bytes without a type. So the types of `hourglass.workflow.values` are tried, most specific first.
+The contract stores bytes without a type. The types of `workflow.value_codecs` are tried, most specific first.
 """
 
 from collections.abc import Iterable
@@ -10,7 +10,7 @@ from typing import AnyStr
 
 from hourglass.workflow.series import certified_value, decode_series
 from hourglass.workflow.streams import decode_latest
-from hourglass.workflow.values import BYTES_LIST, INT, INTS, TEXT, TEXTS
+from hourglass.workflow.value_codecs import BYTES_LIST, INT, INTS, TEXT, TEXTS
 
 MAX_CHARACTERS = 2_000
 """The longest text of one value on a page. The status API has all of it."""

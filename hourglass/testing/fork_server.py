@@ -42,7 +42,7 @@ CODE = (
     "hourglass.cli.aggregator",
     "hourglass.cli.app",
     "hourglass.cli.node_start",
-    "hourglass.cli.logs",
+    "hourglass.cli.log_setup",
     "hourglass.cli.config.loading",
     "pydantic.type_adapter",
 )

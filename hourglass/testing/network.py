@@ -75,7 +75,7 @@ from hourglass.workflow.starting_event import AwaitedResult, StartingEvent, logg
 from hourglass.workflow.streams import Latest, StreamValue
 from hourglass.workflow.trigger_encoding import decode as decode_condition
 from hourglass.workflow.trigger_rules import watched_data
-from hourglass.workflow.values import INT, encoded
+from hourglass.workflow.value_codecs import INT, encoded
 from messages.subjects import PHASES, RESPONSES, VERB_OF
 from messages.types import Refusal, TickCertificate
 from messages.wire import Message, decode

@@ -18,7 +18,7 @@ from hourglass.workflow.phases import PhaseType
 from hourglass.workflow.reducers import Reducer
 from hourglass.workflow.schedules import seconds_in
 from hourglass.workflow.trigger_conditions import Condition, FilteredEvent, leaves_of
-from hourglass.workflow.values import ValueType
+from hourglass.workflow.value_codecs import ValueType
 
 T = TypeVar("T")
 Handler = Callable[[Context], Coroutine[Any, Any, T]]

@@ -44,7 +44,7 @@ from hourglass.workflow.streams import Latest, latest_of
 from hourglass.workflow.trigger_conditions import Condition, DecidedByCode
 from hourglass.workflow.trigger_encoding import encode, is_filtered
 from hourglass.workflow.triggers import condition_of
-from hourglass.workflow.values import INT, ValueType, value_type_of
+from hourglass.workflow.value_codecs import INT, ValueType, value_type_of
 
 T = TypeVar("T")
 KEPT = ("all", "latest")

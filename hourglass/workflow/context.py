@@ -8,7 +8,7 @@ from hourglass.reasons import Reason
 from hourglass.workflow.chain_reads import ChainReader, ChainReadError, SeenEvent
 from hourglass.workflow.identifiers import Address, Attempt, ChainTime, ExecutionId, PhaseIndex, Tick
 from hourglass.workflow.starting_event import StartingEvent, event_in, is_result, name_topics
-from hourglass.workflow.values import ValueType
+from hourglass.workflow.value_codecs import ValueType
 
 T = TypeVar("T")
 

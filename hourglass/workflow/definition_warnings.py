@@ -36,7 +36,7 @@ from hourglass.workflow.trigger_conditions import (
     leaves_of,
 )
 from hourglass.workflow.trigger_encoding import decode
-from hourglass.workflow.values import BOOL, INT
+from hourglass.workflow.value_codecs import BOOL, INT
 
 ROUNDS = 2
 """The rounds that should fit at least: a failed first proposer costs one."""

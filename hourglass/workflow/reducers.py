@@ -11,7 +11,7 @@ from typing import Any, Generic, TypeVar
 
 from hourglass.errors import DefinitionError
 from hourglass.workflow.identifiers import StakeWeight
-from hourglass.workflow.values import encoded, in_int256
+from hourglass.workflow.value_codecs import encoded, in_int256
 
 T = TypeVar("T")
 THIRDS = 3

@@ -20,7 +20,7 @@ from hourglass.workflow.phases import PLANS, PhaseType
 from hourglass.workflow.reducers import Weighed, stake_weighted_median
 from hourglass.workflow.streams import END_S, END_SHARE, LARGEST_VALUE, StreamValue, latest_result
 from hourglass.workflow.tick_clock import LEAD_S, TOLERANCE_S
-from hourglass.workflow.values import ValueType
+from hourglass.workflow.value_codecs import ValueType
 
 T = TypeVar("T")
 MAX_TICKS = 168

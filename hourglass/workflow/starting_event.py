@@ -13,7 +13,7 @@ from hourglass.keccak import keccak
 from hourglass.workflow import abi, abi_signatures
 from hourglass.workflow.definition import MAX_PAYLOAD_BYTES, MAX_RESULT_BYTES
 from hourglass.workflow.identifiers import ADDRESS_BYTES, WORD_BYTES, ZERO_ADDRESS, Address
-from hourglass.workflow.values import value_type_of
+from hourglass.workflow.value_codecs import value_type_of
 
 COMPLETED = bytes.fromhex("72802adb7c79e988bfe9f4bfc2e234691c1c723d529d42da3acf8ac64ca7fd40")
 """keccak256("PhaseCompleted(bytes32,uint32,uint32,uint32,bytes,uint256,uint256,address)")."""

@@ -11,7 +11,7 @@ from typing import Any, ClassVar, Generic, TypeVar
 from hourglass.workflow import abi
 from hourglass.workflow.definition import MAX_OBSERVATION_BYTES
 from hourglass.workflow.identifiers import ChainTime, Tick
-from hourglass.workflow.values import ValueType
+from hourglass.workflow.value_codecs import ValueType
 
 T = TypeVar("T")
 LATEST_ABI = ("uint32", "uint32", "uint64", "bytes")

@@ -45,7 +45,7 @@ from hourglass.workflow.trigger_conditions import (
     TriggerError,
     require_condition,
 )
-from hourglass.workflow.values import BOOL, ValueType
+from hourglass.workflow.value_codecs import BOOL, ValueType
 
 TopicFilter = Address | bytes | str | int | None
 """None matches any. Use an address or 32 bytes, also as hexadecimal, or a number; for `string` or `bytes` the

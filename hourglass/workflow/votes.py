@@ -11,7 +11,7 @@ from types import MappingProxyType
 from hourglass.errors import DefinitionError
 from hourglass.workflow.identifiers import BasisPoints, StakeWeight
 from hourglass.workflow.reducers import Reducer, Weighed, reducer, with_stake
-from hourglass.workflow.values import in_int256
+from hourglass.workflow.value_codecs import in_int256
 
 ABSTAIN = "abstain"
 ALL_BPS = 10_000

@@ -15,7 +15,7 @@ from performer_work import phase, task
 from agent.performers.config import ContainerConfig, PerformerConfig
 from agent.performers.container import OWNER_LABEL, open_engine
 from agent.performers.grpc import GrpcPerformer
-from agent.performers.launched_performer import launcher_of, supervised
+from agent.performers.restarts import launcher_of, supervised
 from hourglass.errors import ConfigError, HandlerError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address
@@ -34,7 +34,7 @@ def image() -> Iterator[str]:
 
 @pytest.fixture(autouse=True)
 def _soon(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("agent.performers.launched_performer.FIRST_DELAY_S", 0.2)
+    monkeypatch.setattr("agent.performers.restarts.FIRST_DELAY_S", 0.2)
 
 
 @asynccontextmanager

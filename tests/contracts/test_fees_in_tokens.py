@@ -16,7 +16,7 @@ from hourglass.chain.calls import CallContract
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.chain.fees.tokens import ERC20, Currency, balance_of, currency_of
 from hourglass.client.execution import start
-from hourglass.cli.workflow.checks import PlannedRegistration
+from hourglass.cli.workflow.network_checks import PlannedRegistration
 from hourglass.client.registering import register
 from hourglass.errors import ConfigError
 from hourglass.reasons import Reason

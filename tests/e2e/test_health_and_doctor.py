@@ -28,7 +28,7 @@ from hourglass.cli.config.models import NodeType, model_of
 from hourglass.cli.doctor.checks import examine
 from hourglass.cli.doctor.results import CheckStatus, grade
 from hourglass.cli.network import load_network
-from hourglass.http_answers import fetch
+from hourglass.http_fetch import fetch
 from hourglass.monitoring.status_client import ask_readiness
 from hourglass.reasons import Reason
 from hourglass.testing.anvil import Anvil

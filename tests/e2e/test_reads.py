@@ -10,7 +10,7 @@ from local_network_driver import Start
 
 from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.identifiers import BlockNumber
-from hourglass.workflow.values import INTS
+from hourglass.workflow.value_codecs import INTS
 
 pytestmark = pytest.mark.soak
 

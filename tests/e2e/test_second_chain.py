@@ -29,7 +29,7 @@ from hourglass.cli.app import app
 from hourglass.cli.network import load_network
 from hourglass.client import Client
 from hourglass.client.registering import register
-from hourglass.http_answers import fetch
+from hourglass.http_fetch import fetch
 from hourglass.monitoring.status_client import ask_remote_deliveries, ask_report
 from hourglass.reasons import Reason
 from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local

@@ -38,7 +38,7 @@ from hourglass.workflow.series import (
 from hourglass.workflow.trigger_conditions import TriggerConditionType, TriggerError
 from hourglass.workflow.trigger_encoding import decode as decode_trigger
 from hourglass.workflow.trigger_encoding import encode as encode_trigger
-from hourglass.workflow.values import VALUE_TYPES
+from hourglass.workflow.value_codecs import VALUE_TYPES
 
 MESSAGE = MessageHash(bytes(range(32)))
 STAKE = [(StakeWeight(5),)]

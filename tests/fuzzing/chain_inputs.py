@@ -24,7 +24,7 @@ from hourglass.chain.calls import CancelExecution
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import Contract, load_contract
 from hourglass.chain.endpoints.http import Rpc
-from hourglass.chain.endpoints.kept_connections import HttpAnswer, KeptConnections
+from hourglass.chain.endpoints.keep_alive import HttpAnswer, KeptConnections
 from hourglass.chain.memory.logs import raw_event
 from hourglass.chain.port import Block
 from hourglass.chain.tasks.mailbox import EvmTaskMailbox

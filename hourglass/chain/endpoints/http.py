@@ -8,8 +8,8 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 from urllib.parse import urljoin
 
-from hourglass.chain.endpoints.joint_requests import JointRequests, is_quick
-from hourglass.chain.endpoints.kept_connections import (
+from hourglass.chain.endpoints.batch_requests import JointRequests, is_quick
+from hourglass.chain.endpoints.keep_alive import (
     CompressedAnswerError,
     HttpAnswer,
     KeptConnections,
@@ -23,7 +23,7 @@ from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 
 if TYPE_CHECKING:
-    from hourglass.chain.endpoints.library_session import LibrarySession
+    from hourglass.chain.endpoints.aiohttp_session import LibrarySession
 
 REQUEST_ID = 1
 """Each request has a connection of its own while it lasts, so one id suffices."""
@@ -127,7 +127,7 @@ class Rpc:
                 kept.close()
                 self.kept = self._joint = None
         if self._library is None:
-            from hourglass.chain.endpoints.library_session import LibrarySession
+            from hourglass.chain.endpoints.aiohttp_session import LibrarySession
 
             self._library = LibrarySession.opened(self.headers)
         url = self.url

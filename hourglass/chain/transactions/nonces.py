@@ -1,5 +1,5 @@
-"""The nonces of one account that are not known to be used up, and what is due about each. Pure: `monitoring.py` asks
-the chain and acts.
+"""The nonces of one account that are not known to be used up, and what is due about each. Pure:
+`receipt_polling.py` asks the chain and acts.
 
 Two things make it safe. A replacement or a cancellation keeps the nonce: of all that was ever sent with it the chain
 takes one. And a call gets a second nonce only once the first is known to be used up by something else. So nothing

@@ -20,7 +20,6 @@ from hourglass.chain.loop_time import loop_time
 from hourglass.chain.port import Chain
 from hourglass.chain.transactions.batches import MOST_CALLS, brings, part_of
 from hourglass.chain.transactions.broadcasting import Broadcaster
-from hourglass.chain.transactions.monitoring import TransactionMonitor
 from hourglass.chain.transactions.nonces import (
     Abandoned,
     Mined,
@@ -30,6 +29,7 @@ from hourglass.chain.transactions.nonces import (
     happens_once,
 )
 from hourglass.chain.transactions.pricing import Cause
+from hourglass.chain.transactions.receipt_polling import TransactionMonitor
 from hourglass.chain.transactions.spending import Budget, Spending
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason

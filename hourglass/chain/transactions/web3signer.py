@@ -15,7 +15,7 @@ import aiohttp
 
 from hourglass.certificate.digests import HashedDigest
 from hourglass.certificate.ecdsa import recover_signer
-from hourglass.chain.endpoints.library_session import body_of
+from hourglass.chain.endpoints.aiohttp_session import body_of
 from hourglass.chain.transactions.account_config import Web3SignerConfig
 from hourglass.chain.transactions.plan import Transaction
 from hourglass.errors import SignerError

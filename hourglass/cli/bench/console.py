@@ -19,7 +19,7 @@ import aiohttp
 
 from aggregator.sources.phases import PhaseSource
 from hourglass.cli.bench.largest_execution import remember_largest
-from hourglass.cli.logs import set_up_logs
+from hourglass.cli.log_setup import set_up_logs
 from hourglass.testing.network import MemoryNetwork, memory_network
 from hourglass.workflow.authoring import Workflow
 from hourglass.workflow.context import Context

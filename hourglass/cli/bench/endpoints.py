@@ -19,7 +19,7 @@ from hourglass.bus.nats import NatsBus
 from hourglass.cli.bench.endpoint_proxy import EndpointProxy, endpoint_proxy
 from hourglass.cli.bench.network import network_serving, until_over
 from hourglass.cli.bench.phase import WARM_UP
-from hourglass.cli.logs import set_up_logs
+from hourglass.cli.log_setup import set_up_logs
 from hourglass.cli.sending import Payer
 from hourglass.cli.workflow.executing import start_execution
 from hourglass.testing.local_network import LocalNetwork

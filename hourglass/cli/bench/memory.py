@@ -37,7 +37,7 @@ from hourglass.chain.memory.rules import ContractState, MachineSettings
 from hourglass.chain.port import LoggedEvent
 from hourglass.cli.bench.console import steps
 from hourglass.cli.bench.long_chain import LongLedger
-from hourglass.cli.logs import set_up_logs
+from hourglass.cli.log_setup import set_up_logs
 from hourglass.testing.direct_performer import DirectPerformer
 from hourglass.testing.memory_settings import agent_settings, aggregator_settings, members_of, memory_chain
 from hourglass.testing.node_files import new_account, operator_keys

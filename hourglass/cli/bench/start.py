@@ -11,7 +11,7 @@ from typing import Any
 from hourglass.chain.memory.chain import MemoryChain
 from hourglass.chain.watcher import HeadAdvanced, watch
 from hourglass.cli.bench.long_chain import CountingChain, LongLedger, aggregator_on
-from hourglass.cli.logs import set_up_logs
+from hourglass.cli.log_setup import set_up_logs
 from hourglass.testing.chain_under_test import FIRST, ONE_PHASE, STRANGER, chain_in_memory
 from hourglass.testing.virtual_time import run_simulated
 

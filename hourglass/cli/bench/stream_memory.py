@@ -7,7 +7,7 @@ from dataclasses import dataclass
 
 from hourglass.chain.calls import ExecuteWorkflow
 from hourglass.cli.bench.memory import Nodes, started
-from hourglass.cli.logs import set_up_logs
+from hourglass.cli.log_setup import set_up_logs
 from hourglass.cli.progress import got_to
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.authoring import Workflow

@@ -7,9 +7,9 @@ import typer
 
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
-from hourglass.chain.implementation import Implementation, UpgradePlan, plan_upgrade, present_implementation
+from hourglass.chain.upgrades import Implementation, UpgradePlan, plan_upgrade, present_implementation
 from hourglass.cli.arguments import address_of
-from hourglass.cli.consent import Yes, require_consent
+from hourglass.cli.confirmation import Yes, require_consent
 from hourglass.cli.context import Context
 from hourglass.cli.output import Format, Output, show_one
 from hourglass.cli.progress import during

@@ -9,8 +9,8 @@ from pydantic import BaseModel, ConfigDict, Field, SecretStr, ValidationError, m
 
 from hourglass.cli.config.loading import load_settings
 from hourglass.cli.refusals import invalid_config
-from hourglass.found_files import require_own
 from hourglass.setting_types import StrictModel, WrittenAddress
+from hourglass.trusted_files import require_own
 from hourglass.workflow.abi import encode
 from hourglass.workflow.identifiers import Address
 

@@ -10,8 +10,8 @@ from hourglass.cli.devkit.context import DELIVERIES, SCHEDULES, TASK_MAILBOX, De
 from hourglass.cli.devkit.wallet import secret_of
 from hourglass.cli.network import NEAR_BY
 from hourglass.errors import ConfigError
-from hourglass.found_files import trust
 from hourglass.secret_files import write_secret
+from hourglass.trusted_files import trust
 from hourglass.workflow.identifiers import Address
 
 RUN = Path(".hourglass/run")

@@ -79,7 +79,7 @@ def foreign_packages() -> list[CheckResult]:
 async def _examine(node: NodeType, config: ConfigFile) -> list[CheckResult]:
     from hourglass.cli.config.loading import check_settings, given_to_node
     from hourglass.cli.doctor.checks import examine
-    from hourglass.cli.logs import set_up_logs
+    from hourglass.cli.log_setup import set_up_logs
     from hourglass.cli.node_start import keep_memory_closed
 
     set_up_logs(logging.CRITICAL)

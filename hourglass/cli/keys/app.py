@@ -14,7 +14,7 @@ from hourglass.bls.signatures import LocalBlsSigner, SecretKey, default_backend
 from hourglass.certificate.key_registration import KeyRegistration, bn254_registration, ecdsa_registration
 from hourglass.cli.arguments import address_of
 from hourglass.cli.config.loading import load_node_settings
-from hourglass.cli.consent import Yes
+from hourglass.cli.confirmation import Yes
 from hourglass.cli.context import Context
 from hourglass.cli.keys.files import (
     KeyPair,

@@ -12,7 +12,7 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.operator_keys import KeyChangeStep, OperatorKeys, OperatorKeyState, open_operator_keys
 from hourglass.chain.tables.operator_sets import operator_set_state
 from hourglass.cli.arguments import operator_set_of
-from hourglass.cli.consent import require_consent
+from hourglass.cli.confirmation import require_consent
 from hourglass.cli.context import Context
 from hourglass.cli.output import Format, clock, show_one
 from hourglass.cli.progress import during

@@ -172,7 +172,7 @@ async def _run_schedules(network: "LocalNetwork", served: tuple[str, ...]) -> di
 
 def _moments(every: str) -> str:
     """When a schedule starts executions, for a sentence. `every`: as `hourglass schedule list` has it."""
-    from hourglass.records.sentences import span
+    from hourglass.records.verdict_text import span
     from hourglass.workflow.schedules import seconds_in
 
     if every.startswith(("event of ", "result of ")):

@@ -59,7 +59,7 @@ async def register(
     from hourglass.cli.covered_start import print_fee
     from hourglass.cli.project.changes import review_contracts
     from hourglass.cli.workflow.review import offline_findings, tell
-    from hourglass.cli.workflow.serving import served
+    from hourglass.cli.workflow.serving_operators import served
     from hourglass.client.registering import register
     from hourglass.workflow_files import load_workflow
 

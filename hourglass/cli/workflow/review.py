@@ -20,8 +20,8 @@ from hourglass.cli.network_config import NetworkConfig
 from hourglass.cli.project.changes import review_contracts
 from hourglass.cli.project.settings import unknown_contracts
 from hourglass.cli.screen import err, marked, out
-from hourglass.cli.workflow.checks import Costs, PlannedRegistration, RegistrationReview
-from hourglass.cli.workflow.serving import served
+from hourglass.cli.workflow.network_checks import Costs, PlannedRegistration, RegistrationReview
+from hourglass.cli.workflow.serving_operators import served
 from hourglass.errors import ConfigError, DefinitionError
 from hourglass.workflow.authoring import Workflow
 from hourglass.workflow.code_review.review import review_code

@@ -36,7 +36,7 @@ from hourglass.workflow.identifiers import Digest, ExecutionId, PhaseIndex, Roun
 from hourglass.workflow.trigger_conditions import ChainEvent, DecidedByCode, MultiSig
 from hourglass.workflow.trigger_encoding import decode, encode_log
 from hourglass.workflow.trigger_rules import chain_events, watched_data
-from hourglass.workflow.values import INT, in_int256
+from hourglass.workflow.value_codecs import INT, in_int256
 
 
 @dataclass(frozen=True, slots=True)

@@ -13,8 +13,8 @@ from performer_work import TASK_HASH, phase, task, word
 
 from agent.performers.config import PerformerConfig
 from agent.performers.grpc import EXECUTE_TASK, HEALTH, GrpcPerformer, request_of
+from agent.performers.grpc_server import serving
 from agent.performers.python import PythonPerformer
-from agent.performers.server import serving
 from hourglass.errors import ConfigError, HandlerError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import PhaseIndex, Tick

@@ -17,7 +17,7 @@ from performer_work import phase, task
 from agent.performers.command import GUARD
 from agent.performers.config import PerformerConfig
 from agent.performers.grpc import GrpcPerformer
-from agent.performers.launched_performer import launcher_of, supervised
+from agent.performers.restarts import launcher_of, supervised
 from hourglass.errors import HandlerError
 from hourglass.reasons import Reason
 from hourglass.testing.nats_server import free_port
@@ -30,7 +30,7 @@ Start = Callable[..., Any]
 
 @pytest.fixture
 async def start(monkeypatch: pytest.MonkeyPatch) -> AsyncIterator[Start]:
-    monkeypatch.setattr("agent.performers.launched_performer.FIRST_DELAY_S", 0.2)
+    monkeypatch.setattr("agent.performers.restarts.FIRST_DELAY_S", 0.2)
     async with AsyncExitStack() as stack:
 
         async def started(**settings: Any) -> GrpcPerformer:

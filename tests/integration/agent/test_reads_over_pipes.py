@@ -15,7 +15,7 @@ from hourglass.testing.contract_answers import StubChain, contracts_of
 from hourglass.workflow.chain_reads import ChainReader, ChainReadError
 from hourglass.workflow.identifiers import Address, Attempt, BlockNumber, ChainTime, PhaseIndex, Tick
 from hourglass.workflow.phases import PhaseType
-from hourglass.workflow.values import INT, INTS
+from hourglass.workflow.value_codecs import INT, INTS
 
 TOKEN, DOWN = "0x" + "70" * 20, Address(b"\xdd" * 20)
 SOURCE = f"""

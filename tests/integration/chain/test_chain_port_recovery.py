@@ -46,7 +46,7 @@ from hourglass.workflow.identifiers import Attempt, ChainTime, ExecutionId, Phas
 from hourglass.workflow.phases import PhaseType
 from hourglass.workflow.trigger_encoding import encode
 from hourglass.workflow.triggers import price_above, result_equals
-from hourglass.workflow.values import BOOL
+from hourglass.workflow.value_codecs import BOOL
 
 CONTINUE, FALLBACK = FailurePolicy.CONTINUE, FailurePolicy.FALLBACK
 THIRD, FOURTH = PhaseIndex(2), PhaseIndex(3)

@@ -9,7 +9,7 @@ from event_schedules import event_schedules
 from released_schedules import deployed_beside
 from shared_chain import SharedChain
 
-from agent.starting_events import StartingEvents
+from agent.starting_event_checks import StartingEvents
 from hourglass.chain.client import EvmChain
 from hourglass.chain.schedules import lists
 from hourglass.chain.schedules.client import EvmSchedules, Limits

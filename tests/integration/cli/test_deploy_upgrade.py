@@ -16,7 +16,7 @@ from typer.testing import CliRunner
 
 from hourglass.chain.calls import Account, CallContract
 from hourglass.chain.codec import load_contract
-from hourglass.chain.implementation import VERSIONS
+from hourglass.chain.upgrades import VERSIONS
 from hourglass.cli.app import app
 from hourglass.cli.exit_codes import Exit
 from hourglass.errors import ConfigError

@@ -20,7 +20,7 @@ from hourglass.chain.transactions.measured_gas import (
     submission_gas,
 )
 from hourglass.chain.transactions.storage_costs import USUAL
-from hourglass.cli.workflow.checks import PlannedRegistration, RegistrationReview
+from hourglass.cli.workflow.network_checks import PlannedRegistration, RegistrationReview
 from hourglass.errors import RevertedError
 from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import (

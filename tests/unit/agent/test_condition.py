@@ -14,8 +14,8 @@ from agent.checks import Evidence, Identity, Objection
 from agent.condition import Met, judge
 from agent.event_search import Searched
 from agent.handlers import CodeRun, Handlers
-from agent.other_chains import WatchedChains
 from agent.performers.port import Work
+from agent.remote_deliveries import WatchedChains
 from hourglass.certificate.digests import approval_digest
 from hourglass.certificate.ecdsa import sign_digest
 from hourglass.chain.codec import load_contract

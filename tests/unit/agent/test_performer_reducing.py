@@ -15,7 +15,7 @@ from hourglass.workflow.identifiers import StakeWeight
 from hourglass.workflow.phases import PhaseType
 from hourglass.workflow.reducers import Weighed
 from hourglass.workflow.series import TickValue, encode_continuous
-from hourglass.workflow.values import INT, TEXT, TEXTS
+from hourglass.workflow.value_codecs import INT, TEXT, TEXTS
 
 
 def naming(name: str) -> PhaseDefinition:

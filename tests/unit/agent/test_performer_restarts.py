@@ -3,7 +3,7 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
-from agent.performers.launched_performer import LONGEST_DELAY_S, SETTLED_AFTER_S, Restarts
+from agent.performers.restarts import LONGEST_DELAY_S, SETTLED_AFTER_S, Restarts
 
 
 def test_pauses_double_from_two_seconds_to_half_a_minute_and_never_end() -> None:

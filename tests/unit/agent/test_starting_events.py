@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 from types import SimpleNamespace
 from typing import Any, cast
 
-from agent.starting_events import StartingEvents
+from agent.starting_event_checks import StartingEvents
 from hourglass.chain.codec import load_contract
 from hourglass.chain.port import Block
 from hourglass.errors import ChainError

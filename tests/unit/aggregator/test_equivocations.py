@@ -17,8 +17,8 @@ from aggregator.attempt.session import PhaseSession
 from aggregator.attempt.terms import AttemptTerms
 from aggregator.attempt.timings import StepTimes
 from aggregator.equivocations import MAX_KEPT, Accusations
-from aggregator.report import NodeReport
 from aggregator.session_driver import Driver, Edges
+from aggregator.status_report import NodeReport
 from aggregator.turns import Pace
 from hourglass.certificate.certificates import certify
 from hourglass.certificate.evidence import Equivocation
@@ -143,7 +143,7 @@ def test_evidence_that_is_found_while_others_read_it_stops_nobody(monkeypatch: p
         accusations.keep(by[2])
         return encode_evidence(one)
 
-    monkeypatch.setattr("aggregator.report.encode_evidence", encode_and_find)
+    monkeypatch.setattr("aggregator.status_report.encode_evidence", encode_and_find)
     node = NodeReport(cast(Any, SimpleNamespace(accusations=accusations)))
     assert [len(node.evidence()) for _ in range(2)] == [2, 3]
 
@@ -168,7 +168,7 @@ def test_however_often_somebody_looks_each_piece_is_made_readable_once(
         encoded.append(one)
         return encode_evidence(one)
 
-    monkeypatch.setattr("aggregator.report.encode_evidence", encode)
+    monkeypatch.setattr("aggregator.status_report.encode_evidence", encode)
     accusations.keep(replace(equivocation(), operator=samples.OPERATORS[4]))
     node = NodeReport(cast(Any, SimpleNamespace(accusations=accusations)))
     assert node.evidence() == node.evidence()

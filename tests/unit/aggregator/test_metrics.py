@@ -18,7 +18,7 @@ from aggregator.attempt.timings import AnswerTimes, StepTimes
 from aggregator.metrics import ENOUGH, RECENT
 from aggregator.participation import LATELY_S, participation, tables
 from aggregator.phases_at_risk import of_the_moment
-from aggregator.report import NodeReport
+from aggregator.status_report import NodeReport
 from aggregator.work.phases import MAX_REMEMBERED, REMEMBERED_S, PhaseWork
 from hourglass.certificate.operator_table import OperatorTable
 from hourglass.monitoring.readiness import ANSWER_S

@@ -15,7 +15,7 @@ from hourglass.certificate.certification import verify_any
 from hourglass.certificate.digests import message_hash
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
-from hourglass.shared_checks import SharedChecks
+from hourglass.shared_pairings import SharedChecks
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.identifiers import InputsHash, Round
 from messages.types import Attestation, Refusal, ReportRequest

@@ -18,7 +18,7 @@ from hourglass.workflow.identifiers import (
     Round,
     WorkflowId,
 )
-from hourglass.workflow.values import INT, TEXT
+from hourglass.workflow.value_codecs import INT, TEXT
 
 ORACLE, WHO, FIRST = WorkflowId(bytes(32)), Address(bytes(20)), PhaseIndex(0)
 FRAME = {"here": "executions", "head": None, "has_tasks": False, "has_schedules": False}

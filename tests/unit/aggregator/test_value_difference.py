@@ -5,7 +5,7 @@ from hypothesis import strategies as st
 
 from aggregator.console.attempt_view import compared, distance
 from hourglass.records.result_text import read
-from hourglass.workflow.values import INT
+from hourglass.workflow.value_codecs import INT
 
 
 @given(st.text(max_size=100), st.text(max_size=100))

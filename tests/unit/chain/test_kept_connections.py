@@ -6,7 +6,7 @@ from contextlib import asynccontextmanager, suppress
 
 import pytest
 
-from hourglass.chain.endpoints.kept_connections import HttpAnswer, KeptConnections, ServerDisconnectedError
+from hourglass.chain.endpoints.keep_alive import HttpAnswer, KeptConnections, ServerDisconnectedError
 
 MOST = 100
 OK = b"HTTP/1.1 200 OK\r\n"

@@ -17,9 +17,9 @@ from hourglass.cli.network import (
 )
 from hourglass.cli.network_config import NetworkConfig
 from hourglass.errors import ConfigError
-from hourglass.found_files import trust
 from hourglass.reasons import Reason
 from hourglass.testing.local_network import temporary_folder
+from hourglass.trusted_files import trust
 
 TEXT = "chain: {rpc_url: 'http://127.0.0.1:1', chain_id: 7, state_machine: '0x" + "11" * 20 + "'}\n"
 OPERATOR = "0x3DC1ba7419117Ccb4ACD3ebF774Ca0c7ECE66Baa"

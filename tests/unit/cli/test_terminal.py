@@ -20,7 +20,7 @@ ORDERS = ("\x1b]52;c;cHduZWQ=\x1b\\", "\x9b2J", "\x1b[2J", "\u202e", "\u2028")
 WORKFLOW = Path(__file__).parents[3] / "examples" / "price_agreement" / "workflow.py"
 NODE = """
 import structlog
-from hourglass.cli.logs import set_up_logs
+from hourglass.cli.log_setup import set_up_logs
 
 set_up_logs()
 structlog.get_logger().info("it refuses", detail="a\\x1b[2Jb")

@@ -9,7 +9,7 @@ from samples import OPERATORS, SET, TABLE
 
 from hourglass.bus.memory import MemoryBus, MemoryHub
 from hourglass.certificate.digests import definition_hash
-from hourglass.cli.workflow.serving import judged, who_serves
+from hourglass.cli.workflow.serving_operators import judged, who_serves
 from hourglass.workflow.definition import WorkflowDefinition
 from messages.subjects import PHASES, agent_consumer, serving_notes
 

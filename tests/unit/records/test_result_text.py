@@ -8,7 +8,7 @@ from hourglass.certificate.slots import MAX_TASK_BYTES
 from hourglass.records.result_text import read
 from hourglass.workflow.identifiers import Tick
 from hourglass.workflow.series import Series, TickValue, encode_series
-from hourglass.workflow.values import BYTES_LIST, INT, INTS, TEXTS
+from hourglass.workflow.value_codecs import BYTES_LIST, INT, INTS, TEXTS
 
 
 @pytest.mark.parametrize(

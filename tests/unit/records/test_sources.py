@@ -33,9 +33,9 @@ from hourglass.cli.status import ask_aggregators
 from hourglass.errors import BusError
 from hourglass.reasons import Reason
 from hourglass.records.node_logs import LogReader, read_logs
-from hourglass.records.sentences import VerdictText
 from hourglass.records.sources import MAX_BEHIND_S, Sources
 from hourglass.records.verdict import Verdict
+from hourglass.records.verdict_text import VerdictText
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.execution import PhaseStatus
 from hourglass.workflow.identifiers import ChainTime

@@ -10,14 +10,14 @@ from samples import DEADLINE, EXECUTION, OPERATORS, STARTED_AT, WEIGHTS, phase
 from hourglass.reasons import Reason
 from hourglass.records.answers import NOTHING_KNOWN
 from hourglass.records.attempt import CertifiedResult, PhaseAttempt
-from hourglass.records.sentences import VerdictText, ticks_named
 from hourglass.records.status_answers import answers_of, ticks_of
 from hourglass.records.verdict import Verdict, explain, with_ticks
+from hourglass.records.verdict_text import VerdictText, ticks_named
 from hourglass.workflow.execution import PhaseStatus
 from hourglass.workflow.identifiers import ChainTime, Round, Tick
 from hourglass.workflow.phases import PhaseType
 from hourglass.workflow.series import Series, TickValue, encode_continuous, encode_series
-from hourglass.workflow.values import INT
+from hourglass.workflow.value_codecs import INT
 
 NAMES = {str(who): f"operator-{number}" for number, who in enumerate(OPERATORS, start=1)}
 INTERVAL_S = 60

@@ -51,7 +51,7 @@ from hourglass.workflow.identifiers import (
     WorkflowId,
 )
 from hourglass.workflow.series import TickValue
-from hourglass.workflow.values import INT
+from hourglass.workflow.value_codecs import INT
 
 NAMES = {str(OPERATORS[0]): "operator-1"}
 OTHER = ExecutionId(b"\x0a" * 32)

@@ -22,9 +22,9 @@ from hourglass.records.answers import (
     with_problems,
 )
 from hourglass.records.attempt import CertifiedResult, PhaseAttempt
-from hourglass.records.sentences import VerdictText
 from hourglass.records.status_answers import answers_of
 from hourglass.records.verdict import Verdict, explain
+from hourglass.records.verdict_text import VerdictText
 from hourglass.workflow.ahead import FIRST_ROUND_AHEAD
 from hourglass.workflow.execution import PhaseStatus
 from hourglass.workflow.identifiers import Address, BasisPoints, ChainTime, Digest, Round, StakeWeight
@@ -32,7 +32,7 @@ from hourglass.workflow.phases import PhaseType
 from hourglass.workflow.series import encode_continuous
 from hourglass.workflow.trigger_conditions import Always
 from hourglass.workflow.trigger_encoding import encode
-from hourglass.workflow.values import INT
+from hourglass.workflow.value_codecs import INT
 
 NAMES = {str(who): f"operator-{number}" for number, who in enumerate(OPERATORS, start=1)}
 A, B = "0x" + "aa" * 32, "0x" + "bb" * 32

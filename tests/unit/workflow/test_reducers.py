@@ -29,7 +29,7 @@ from hourglass.workflow.reducers import (
     trimmed_mean,
     union,
 )
-from hourglass.workflow.values import encoded
+from hourglass.workflow.value_codecs import encoded
 from hourglass.workflow.votes import vote_counts, weighted_vote, weighted_vote_with
 
 INTEGERS = st.integers(-(2**255), 2**255 - 1) | st.integers(-3, 3)

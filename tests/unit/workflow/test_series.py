@@ -29,7 +29,7 @@ from hourglass.workflow.series import (
     series_of,
     tick_schedule_of,
 )
-from hourglass.workflow.values import BOOL, BYTES, INT, INTS, TEXT, ValueType
+from hourglass.workflow.value_codecs import BOOL, BYTES, INT, INTS, TEXT, ValueType
 
 SERIES_ABI = ["uint32", "uint32", "bool", "uint256", "bytes[]"]
 

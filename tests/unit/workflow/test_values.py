@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from hourglass.errors import DefinitionError, HandlerError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address
-from hourglass.workflow.values import (
+from hourglass.workflow.value_codecs import (
     BOOL,
     BYTES,
     BYTES_LIST,

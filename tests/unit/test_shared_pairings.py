@@ -8,11 +8,11 @@ from typing import Any
 import pytest
 import samples
 
-from hourglass import shared_checks
+from hourglass import shared_pairings
 from hourglass.bls.signatures import sign
 from hourglass.certificate.certification import AnyCertificate, BadSignatures, certify_together, verify_any
 from hourglass.certificate.ticks import are_all_signed
-from hourglass.shared_checks import SharedChecks
+from hourglass.shared_pairings import SharedChecks
 from hourglass.workflow.identifiers import MessageHash
 
 
@@ -25,7 +25,7 @@ def sizes(monkeypatch: pytest.MonkeyPatch) -> list[int]:
         found.append(len(signed))
         return certify_together(signed, *rest)
 
-    monkeypatch.setattr(shared_checks, "certify_together", counted)
+    monkeypatch.setattr(shared_pairings, "certify_together", counted)
     return found
 
 
@@ -79,7 +79,7 @@ async def test_ticks_share_a_check_and_a_forged_one_fails_alone(monkeypatch: pyt
         sizes.append(len(ticks))
         return are_all_signed(ticks, *rest)
 
-    monkeypatch.setattr(shared_checks, "are_all_signed", counted)
+    monkeypatch.setattr(shared_pairings, "are_all_signed", counted)
     checks = SharedChecks()
     one, two = samples.streamed_tick(1, 7), samples.streamed_tick(2, 7, signers=range(4))
     elsewhere = replace(samples.SCOPE, slot=samples.OBSERVATION_SLOT._replace(phase_index=1))

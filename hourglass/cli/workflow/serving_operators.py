@@ -11,7 +11,7 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.tables.operator_sets import operator_set_state
 from hourglass.cli.network_config import NetworkConfig
 from hourglass.cli.open_records import read_from_bus
-from hourglass.cli.workflow.checks import operator_sets_of
+from hourglass.cli.workflow.network_checks import operator_sets_of
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.definition_warnings import Finding, Severity
 from hourglass.workflow.identifiers import Address, OperatorSetId, PhaseIndex, StakeWeight

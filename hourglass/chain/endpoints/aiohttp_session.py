@@ -10,7 +10,7 @@ from typing import Self
 
 import aiohttp
 
-from hourglass.chain.endpoints.kept_connections import HttpAnswer, LibraryError, ServerDisconnectedError
+from hourglass.chain.endpoints.keep_alive import HttpAnswer, LibraryError, ServerDisconnectedError
 
 JSON = {"Content-Type": "application/json"}
 

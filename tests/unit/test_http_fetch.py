@@ -12,8 +12,8 @@ from urllib.request import Request
 
 import pytest
 
-from hourglass import http_answers
-from hourglass.http_answers import fetch
+from hourglass import http_fetch
+from hourglass.http_fetch import fetch
 from hourglass.monitoring.status_client import ask_readiness, ask_status
 
 TOKEN = "a token of the reader's"
@@ -98,7 +98,7 @@ def test_a_token_goes_nowhere_but_where_it_was_sent() -> None:
 
 
 def test_an_answer_without_end_is_given_up(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(http_answers, "MOST_BYTES", 1_000_000)
+    monkeypatch.setattr(http_fetch, "MOST_BYTES", 1_000_000)
     with serving() as url, pytest.raises(OSError, match="more than"):
         fetch(Request(f"{url}/endless"), 5, 60)
     with serving() as url, pytest.raises(TimeoutError, match="takes too long"):

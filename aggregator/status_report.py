@@ -19,7 +19,7 @@ from aggregator.participation import participation, tables
 from aggregator.phases_at_risk import of_the_moment
 from aggregator.session_driver import Driver
 from aggregator.sources.phases import PhaseSource
-from aggregator.status import AggregatorStatus, AttemptStatus
+from aggregator.status_types import AggregatorStatus, AttemptStatus
 from aggregator.work.deliveries import delivery_families
 from aggregator.work.reports import remote_delivery_families
 from aggregator.work.schedules import Scheduled, schedule_families
