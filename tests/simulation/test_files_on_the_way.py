@@ -16,7 +16,7 @@ ROOT = Path(__file__).parents[2]
 OURS = ("agent", "aggregator", "messages", "hourglass")
 STAND_INS = ("hourglass/testing", "hourglass/chain/memory", "hourglass/bus/memory.py")
 """For the chain and the bus, which are not on the way."""
-CONTRACTS = str(ROOT / "hourglass/chain/memory")
+TWINS = (str(ROOT / "hourglass/chain/memory"), str(ROOT / "hourglass/bus/memory.py"))
 BY_THE_CLOCK = "agent/journal/trusted_time.py"
 """It notes the time every few seconds, on a slow machine also during the phase."""
 MOST = 79
@@ -35,7 +35,7 @@ def files_visited() -> Iterator[set[str]]:
     visited: set[str] = set()
 
     def called(frame: FrameType, event: str, _: object) -> None:
-        if event == "call" and frame.f_code.co_filename not in visited and not is_the_contracts(frame):
+        if event == "call" and frame.f_code.co_filename not in visited and not is_for_a_twin(frame):
             visited.add(frame.f_code.co_filename)
 
     threading.setprofile(called)
@@ -47,9 +47,9 @@ def files_visited() -> Iterator[set[str]]:
         threading.setprofile(None)
 
 
-def is_the_contracts(frame: FrameType) -> bool:
-    """The chain in memory checks certificates by our own code. On a real chain Solidity does that."""
-    return any(one.f_code.co_filename.startswith(CONTRACTS) for one, _ in walk_stack(frame))
+def is_for_a_twin(frame: FrameType) -> bool:
+    """Chain and bus in memory use our code for what contracts and NATS do in a real network."""
+    return any(one.f_code.co_filename.startswith(TWINS) for one, _ in walk_stack(frame))
 
 
 async def test_one_immediate_phase_visits_few_files() -> None:
