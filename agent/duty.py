@@ -47,7 +47,7 @@ from agent.series_checks import (
 from agent.signer.port import SignedBefore, UnsignedAttestation, UnsignedObservation
 from hourglass.certificate.digests import message_hash
 from hourglass.certificate.ecdsa_table import EcdsaOperatorTable
-from hourglass.certificate.phase_certificates import PhaseCertificate
+from hourglass.certificate.phase_certificates import ClaimedResult, PhaseCertificate
 from hourglass.certificate.slots import OBSERVED_AHEAD, ObservationSlot, Slot
 from hourglass.certificate.ticks import CertifiedTick, TickScope
 from hourglass.reasons import NO_NEWS, Reason
@@ -134,8 +134,8 @@ class OperatorIO(Protocol):
         """Keep in mind that a later phase of the execution is worked on these results."""
         ...
 
-    def built_on(self, slot: ObservationSlot) -> PhaseCertificate | None:
-        """The certificate of this phase on which a later one was worked."""
+    def built_on(self, slot: ObservationSlot) -> ClaimedResult | None:
+        """The result of this phase on which a later one was worked."""
         ...
 
     def count_on(self, series: ObservationSlot, count: int) -> None:
@@ -165,13 +165,12 @@ class Duty:
     _looking_at: list[AggregatorMessage] = field(default_factory=list)
     """Messages for which the chain is being read. Who is slow is asked again, and must not get slower by it."""
     _is_working: bool = False
-    _asked_by: set[Address] = field(default_factory=set)
+    _asked_by: tuple[Address, ...] = ()
     _unmet: Objection | None = None
     """Why the condition does not hold, until it is looked at again by itself. Whoever asks meanwhile is told this."""
     _came_late: bool = False
     _worked: UnsignedAttestation | None = None
-    """What the handler gave. Each signature for the same inputs and table is over this: a disk that is full has no
-    handler run again every few seconds, and what was signed ahead of the phase's start is signed after it."""
+    """What the handler gave, until it is signed: a disk that is full has no handler run again every few seconds."""
     _observation: Observation | None = None
     _observed_ahead: Observation | None = None
     """What it saw before the chain had started the phase."""
@@ -228,7 +227,7 @@ class Duty:
             return self._still_working(request.aggregator)
         if self._unmet is not None:
             return self._refusal(self._unmet)
-        self._asked_by = {request.aggregator}
+        self._asked_by = (request.aggregator,)
         return await self._check_and_work(request)
 
     async def _check_and_work(self, request: PhaseRequest) -> Outcome:
@@ -274,7 +273,8 @@ class Duty:
         return await self._sign(self._worked)
 
     def _known_result(self, evidence: Evidence) -> bytes | None:
-        """What the handler has given for the same inputs and table, in this process or before."""
+        """What the handler has given for the same inputs and table, in this process or before. So what was signed ahead
+        of the phase's start is signed after it."""
         view = evidence.view
         given: list[UnsignedAttestation | Attestation] = [*self._attestations.values()]
         if self._worked is not None:
@@ -333,7 +333,7 @@ class Duty:
         if aggregator in self._asked_by:
             return self._refusal(Objection(Reason.STILL_WORKING))
         if len(self._asked_by) < MAX_WAITING:
-            self._asked_by.add(aggregator)
+            self._asked_by += (aggregator,)
         return None
 
     # ── Proposals ─────────────────────────────────────────────────────────────────────────────────────
@@ -383,14 +383,14 @@ class Duty:
 
     def _check_built_on(self, evidence: Evidence, result: bytes) -> Objection | None:
         """Has a later phase been worked on another result for the same inputs and table?"""
-        certificate, view = self.io.built_on(self.slot), evidence.view
-        if certificate is None or certificate.result == result:
+        claimed, view = self.io.built_on(self.slot), evidence.view
+        if claimed is None or claimed.result == result:
             return None
-        slot = self.slot.in_round(certificate.round)
-        about = message_hash(slot, view.operator_set, view.inputs_hash, certificate.result)
-        if certificate.about != (view.reference_timestamp, about):
+        slot = self.slot.in_round(claimed.round)
+        about = message_hash(slot, view.operator_set, view.inputs_hash, claimed.result)
+        if (claimed.reference_timestamp, claimed.message_hash) != (view.reference_timestamp, about):
             return None  # A reorg has started the attempt anew since.
-        return Objection(Reason.BUILT_ON_ANOTHER, f"It was certified in {round_name(certificate.round)}.")
+        return Objection(Reason.BUILT_ON_ANOTHER, f"It was certified in {round_name(claimed.round)}.")
 
     def _check_first(self, proposal: Proposal | SeriesProposal) -> Objection | None:
         """Was nothing else proposed in its round?"""
@@ -476,6 +476,8 @@ class Duty:
         signed = await self.io.attest(unsigned)
         if isinstance(signed, Attestation):
             self._attestations[signed.slot.round] = signed
+            if unsigned is self._worked:
+                self._worked = None
         return signed
 
     async def _say(self, answer: Outcome) -> None:

@@ -28,7 +28,7 @@ from agent.starting_event_checks import StartingEvents
 from agent.tracing import AgentSpans
 from hourglass.bls.signatures import default_backend
 from hourglass.bus.port import Bus
-from hourglass.certificate.phase_certificates import PhaseCertificate
+from hourglass.certificate.phase_certificates import ClaimedResult, PhaseCertificate
 from hourglass.certificate.slots import ObservationSlot
 from hourglass.certificate.ticks import CertifiedTick, TickScope
 from hourglass.chain.port import Chain
@@ -50,7 +50,7 @@ LookLater = Callable[[PhaseRequest, float], None]
 """Brings the request back to its duty after so many seconds."""
 
 MAX_BUILT_ON = 4_096
-"""Certificates. The chain takes most of them with its next block."""
+"""Results. The chain takes most of them with its next block."""
 
 MAX_STREAMS = 4_096
 """Streams whose values are counted."""
@@ -103,10 +103,8 @@ class NodeIO:
     spans: AgentSpans = field(init=False)
     _publishing: set[bytes] = field(default_factory=set)
     """Answers that the bus has not taken yet, encoded."""
-    _built_on: OrderedDict[tuple[ExecutionId, PhaseIndex], PhaseCertificate] = field(
-        default_factory=OrderedDict
-    )
-    """The latest certificates on whose results later phases were worked."""
+    _built_on: OrderedDict[tuple[ExecutionId, PhaseIndex], ClaimedResult] = field(default_factory=OrderedDict)
+    """The latest results on which later phases were worked."""
     _counts: OrderedDict[ObservationSlot, int] = field(default_factory=OrderedDict)
     """How many values the latest streams have had."""
     _searched: Searched = field(init=False)
@@ -246,11 +244,11 @@ class NodeIO:
     def build_on(self, execution: ExecutionId, certified: tuple[PhaseCertificate, ...]) -> None:
         """A restart forgets it: then a forecast may fail, which costs the time until the next block."""
         for one in certified:
-            self._built_on[execution, one.phase_index] = one
+            self._built_on[execution, one.phase_index] = one.claim
         while len(self._built_on) > MAX_BUILT_ON:
             self._built_on.popitem(last=False)
 
-    def built_on(self, slot: ObservationSlot) -> PhaseCertificate | None:
+    def built_on(self, slot: ObservationSlot) -> ClaimedResult | None:
         """What `build_on` was told last."""
         return self._built_on.get((slot.execution_id, slot.phase_index))
 

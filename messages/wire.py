@@ -248,14 +248,16 @@ def unpack(data: bytes, most_values: int, **limits: int) -> Any:
             raise ValueError
         return made
 
+    # Each value takes a byte, and counts twice at most: as a list or map, and as an element. Most messages are short.
+    hook = count if 2 * len(data) > most_values else None
     try:
         return msgpack.unpackb(
             data,
             raw=False,
             strict_map_key=True,
             max_ext_len=0,
-            list_hook=count,
-            object_hook=count,
+            list_hook=hook,
+            object_hook=hook,
             **limits,
         )
     except (ValueError, TypeError, msgpack.UnpackException, RecursionError) as error:

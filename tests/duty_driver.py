@@ -114,7 +114,7 @@ class Operator:
         self.built = certified
 
     def built_on(self, slot):
-        return self.certificate
+        return self.certificate and self.certificate.claim
 
     def count_on(self, series: ObservationSlot, count: int) -> None:
         assert series == self.duty.slot

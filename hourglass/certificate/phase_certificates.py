@@ -7,6 +7,15 @@ from hourglass.workflow.identifiers import MessageHash, PhaseIndex, ReferenceTim
 WORD = 32
 
 
+class ClaimedResult(NamedTuple):
+    """What a phase's certificate claims, without its signatures."""
+
+    round: Round
+    result: bytes
+    reference_timestamp: ReferenceTimestamp
+    message_hash: MessageHash
+
+
 class PhaseCertificate(NamedTuple):
     """A phase's result with its quorum's certificate, as `submitPhaseResult` takes both."""
 
@@ -17,9 +26,11 @@ class PhaseCertificate(NamedTuple):
     """The ABI encoding, unchecked."""
 
     @property
-    def about(self) -> tuple[ReferenceTimestamp, MessageHash]:
-        """The table and the message that it claims to be for: the first two words of either curve's certificate."""
+    def claim(self) -> ClaimedResult:
+        """What it claims. Table and message are the first two words of either curve's certificate."""
         data = self.certificate
         start = int.from_bytes(data[:WORD], "big")
         timestamp = ReferenceTimestamp(int.from_bytes(data[start : start + WORD], "big"))
-        return timestamp, MessageHash(data[start + WORD : start + 2 * WORD])
+        return ClaimedResult(
+            self.round, self.result, timestamp, MessageHash(data[start + WORD : start + 2 * WORD])
+        )

@@ -248,7 +248,7 @@ class Ledger:
         for one in certified:
             with suppress(RevertedError, ValueError, KeyError):
                 workflow = state.workflows[state.executions[which].workflow_id]
-                table = state.table(workflow.operator_set(one.phase_index), one.about[0])
+                table = state.table(workflow.operator_set(one.phase_index), one.claim.reference_timestamp)
                 if table is None:
                     continue
                 certificate = decode_certificate(table, one.certificate)

@@ -47,7 +47,16 @@ from messages.types import (
     SeriesProposal,
     TickCertificate,
 )
-from messages.wire import MAX_MESSAGE_BYTES, MAX_NESTED_LENGTH, MAX_VALUES, TABLES, Message, decode, encode
+from messages.wire import (
+    MAX_MESSAGE_BYTES,
+    MAX_NESTED_LENGTH,
+    MAX_VALUES,
+    TABLES,
+    Message,
+    decode,
+    encode,
+    unpack,
+)
 
 GOLDEN = json.loads((Path(__file__).parent / "golden.json").read_text())
 
@@ -387,3 +396,11 @@ def test_the_largest_request_that_a_contract_can_ask_for_fits_into_one_message()
         trigger_data=bytes(MAX_TRIGGER_DATA_BYTES),
     )
     assert decode(encode(request)) == request
+
+
+@pytest.mark.parametrize("depth", [1, 2, 50])
+def test_the_densest_values_are_counted_however_few_bytes_they_take(depth: int) -> None:
+    nested, values = b"\x91" * (depth - 1) + b"\x90", 2 * depth - 1
+    assert unpack(nested, values) is not None
+    with pytest.raises(ValueError, match="values"):
+        unpack(nested, values - 1)
