@@ -3,6 +3,7 @@
 import json
 import os
 import subprocess
+import time
 import urllib.request
 from dataclasses import dataclass
 from pathlib import Path
@@ -50,7 +51,11 @@ class Author:
 
     def send(self, to: str, function: str, *arguments: object) -> None:
         """A transaction, mined when this returns."""
-        self._ask("eth_sendTransaction", {"from": self.account, "to": to, "data": _data(function, arguments)})
+        call = {"from": self.account, "to": to, "data": _data(function, arguments)}
+        sent, until = self._ask("eth_sendTransaction", call), time.monotonic() + PATIENCE_S
+        while self._ask("eth_getTransactionReceipt", sent) is None:
+            assert time.monotonic() < until, f"{function} was not mined"
+            time.sleep(0.02)
 
     def read(self, to: str, function: str) -> Any:
         """The one word that a view without arguments answers, as a number."""

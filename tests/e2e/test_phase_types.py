@@ -33,8 +33,8 @@ PACE = {"solicit_s": 0.5, "turn_s": 1.0, "gather_any_s": 0.4, "recall_s": 2.0, "
 
 @pytest.fixture
 async def prices() -> AsyncIterator[list[dict[str, str]]]:
-    """Each operator's own feed."""
-    async with serve_prices(FEED_SEED, PRICES_CENTS) as feed:
+    """Each operator's own feed. It stays at the highest price: a handler may run more than once for a phase."""
+    async with serve_prices(FEED_SEED, PRICES_CENTS + PRICES_CENTS[-1:] * 50) as feed:
         yield [{"PRICE_FEED_URL": f"{feed}/operator-{n}"} for n in range(1, 6)]
 
 
