@@ -112,14 +112,24 @@ FOR_NO_STREAM = {"Nats-Expected-Stream": "none"}
 """JetStream stores a message with this header only in the named stream (ADR-22)."""
 ANSWER_S = 5.0
 """A refusal comes at once; the limit allows for a busy server."""
+REFUSALS_S = 0.5
+"""The wait for further refusals after the first answer. What has none by then is permitted: a site's own server refuses
+at once, but never says that nobody listens."""
 
 
 async def forbidden(bus: "NatsBus", access: Access) -> tuple[str, ...]:
     """The subjects of this access that the server forbids. Raises BusError if the server does not answer."""
     inbox = inbox_prefix(bus.config)
     subjects = [_example(subject) for subject in permissions_for(access, inbox).publish]
-    answers = await asyncio.gather(*(_may_publish(bus, subject) for subject in subjects))
-    refused = [subject for subject, may in zip(subjects, answers, strict=True) if not may]
+    asked = {subject: asyncio.create_task(_may_publish(bus, subject)) for subject in subjects}
+    try:
+        await asyncio.wait(asked.values(), return_when=asyncio.FIRST_COMPLETED)
+        await asyncio.wait(asked.values(), timeout=REFUSALS_S)
+        refused = [subject for subject, may in asked.items() if may.done() and not may.result()]
+    finally:
+        for may in asked.values():
+            may.cancel()
+        await asyncio.gather(*asked.values(), return_exceptions=True)
     return tuple(subject for subject in refused if _by_its_other_name(subject, access, inbox) in refused)
 
 
