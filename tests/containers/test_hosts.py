@@ -20,6 +20,8 @@ pytestmark = [pytest.mark.containers, pytest.mark.soak, pytest.mark.timeout(400)
 
 ORACLE = "examples/price_oracle/workflow.py:quick"
 BEAT = "tests/containers/workflows/beat.py:beat"
+CATCH_UP_S = 15
+"""A restarted server has lost the answers, which are in memory. Until it has copied them it counts as down."""
 INTRUDER = (Path(__file__).parent / "intruder.py").read_text("utf-8")
 
 
@@ -71,8 +73,11 @@ async def test_any_server_of_the_bus_may_be_killed(hosts: Hosts, driver: Network
     """One of the three leads the streams."""
     for server in SERVERS:
         hosts.host(server).kill()
-        await completes(driver)
-        hosts.host(server).start()
+        try:
+            await completes(driver)
+        finally:
+            hosts.host(server).start()
+        await asyncio.sleep(CATCH_UP_S)
     await everybody_signs(driver)
 
 
