@@ -13,7 +13,6 @@ from hourglass.chain.endpoints.block_ranges import in_ranges
 from hourglass.chain.port import Chain, ChainLog
 from hourglass.errors import HandlerError
 from hourglass.reasons import Reason
-from hourglass.workflow.definition import FailurePolicy
 from hourglass.workflow.execution import PhaseStatus
 from hourglass.workflow.identifiers import SETTLED_DEPTH, WORD_BYTES, Address, BlockNumber, PhaseIndex
 from hourglass.workflow.trigger_conditions import ChainEvent, Condition, FilteredEvent, ResultDelivered
@@ -124,10 +123,10 @@ class EventSearch:
         while (view := await self.chain.phase(self.code.request.slot.execution_id, index)) is not None:
             if view.status is PhaseStatus.COMPLETED:
                 return index, view.started_block
-            options = None if workflow is None else workflow.definition.phases[index].options
-            if options is None or options.on_failure is not FailurePolicy.FALLBACK:
+            fallback = None if workflow is None else workflow.definition.phases[index].fallback
+            if fallback is None:
                 break
-            index = options.fallback_phase
+            index = fallback
         return None
 
     async def _first(

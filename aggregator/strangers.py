@@ -12,6 +12,7 @@ from typing import Protocol
 from aggregator.sources.chain_cache import ChainCache
 from aggregator.sources.phases import PhaseSource
 from hourglass.chain.calls import Call, CheckPhaseTimeout, SubmitPhaseResult
+from hourglass.chain.codec import SELECTOR_BYTES
 from hourglass.chain.deliveries.port import DeliverResult
 from hourglass.chain.port import ExecutionView
 from hourglass.chain.reports.port import DeliverReport
@@ -23,7 +24,6 @@ from hourglass.workflow.starting_event import StartingEvent, event_in
 
 PATIENCE_S = 1.0
 """For the chain's answer. Without one, a stranger is assumed until the next transaction."""
-SELECTOR_BYTES = 4
 
 
 class Initiators(Protocol):

@@ -97,7 +97,7 @@ class EvmCover(DeployedContract):
         return tuple(sorted(wanted, key=lambda one: (one.premium_bps, one.number)))
 
     async def _page(self, first: int) -> list[CoverOffer]:
-        (page,) = await self.read("offersFrom", first, PAGE)
+        page = await self.read_one("offersFrom", first, PAGE)
         return [_offer(number, fields) for number, fields in enumerate(page, first)]
 
     async def _one_by_one(self, first: int) -> list[CoverOffer]:

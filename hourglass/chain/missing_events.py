@@ -8,7 +8,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from hourglass.chain.port import ExecutionView, LoggedEvent, PhaseView
-from hourglass.workflow.definition import FailurePolicy, TriggerMode, WorkflowDefinition
+from hourglass.workflow.definition import TriggerMode, WorkflowDefinition
 from hourglass.workflow.events import (
     ConditionalTriggerActivated,
     PhaseCompleted,
@@ -93,6 +93,6 @@ def _has_ended(
     status = phases[index].status
     if status is not PhaseStatus.TIMED_OUT:
         return status in (PhaseStatus.COMPLETED, PhaseStatus.FAILED, PhaseStatus.SKIPPED)
-    options = definition.phases[index].options
-    fell_back = options.on_failure is FailurePolicy.FALLBACK and phases[options.fallback_phase].attempt > 0
+    fallback = definition.phases[index].fallback
+    fell_back = fallback is not None and phases[fallback].attempt > 0
     return fell_back or index in execution.resolved

@@ -4,7 +4,7 @@ from hourglass.chain.port import Chain, ExecutionView, PhaseView
 from hourglass.chain.results import result_of
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
-from hourglass.workflow.definition import FailurePolicy, WorkflowDefinition
+from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.events import PhaseStarted
 from hourglass.workflow.execution import OPEN, ExecutionStatus, PhaseStatus
 from hourglass.workflow.identifiers import ExecutionId, PhaseIndex
@@ -46,11 +46,11 @@ async def _result(
         view = await chain.phase(execution_id, index)
         if view is None:
             raise ChainError(Reason.UNKNOWN_EXECUTION, "The endpoint no longer has this execution.")
-        options = definition.phases[index].options
+        fallback = definition.phases[index].fallback
         has_failed = view.status in (PhaseStatus.TIMED_OUT, PhaseStatus.FAILED)
-        if not has_failed or options.on_failure is not FailurePolicy.FALLBACK:
+        if not has_failed or fallback is None:
             break
-        index = options.fallback_phase
+        index = fallback
     if view.status is not PhaseStatus.COMPLETED:
         return None
     found = await result_of(chain, execution_id, index, view)

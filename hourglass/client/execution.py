@@ -22,7 +22,7 @@ from hourglass.records.explanation import Explanation, explain_execution
 from hourglass.workflow.authored_phase import Phase
 from hourglass.workflow.authoring import Workflow
 from hourglass.workflow.context import NoResultError
-from hourglass.workflow.definition import FailurePolicy, RegisteredWorkflow, WorkflowDefinition
+from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
 from hourglass.workflow.events import WorkflowExecutionStarted
 from hourglass.workflow.execution import OPEN, ExecutionStatus, PhaseStatus
 from hourglass.workflow.identifiers import ExecutionId, PhaseIndex
@@ -99,15 +99,15 @@ class Execution:
             return None
         phase = await self._phase(definition, index)
         while phase.status is not PhaseStatus.COMPLETED:
-            options = definition.phases[index].options
+            fallback = definition.phases[index].fallback
             if execution.status is ExecutionStatus.RUNNING and index not in execution.resolved:
                 return None
             if phase.status in OPEN and index in execution.resolved:
                 # An earlier state than the execution's: while anvil mines a block, it may answer as of either.
                 return None
             has_failed = phase.status in (PhaseStatus.TIMED_OUT, PhaseStatus.FAILED)
-            if has_failed and options.on_failure is FailurePolicy.FALLBACK:
-                index = options.fallback_phase
+            if has_failed and fallback is not None:
+                index = fallback
                 phase = await self._phase(definition, index)
                 continue
             if execution.status in (ExecutionStatus.FAILED, ExecutionStatus.CANCELLED):

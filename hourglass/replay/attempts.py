@@ -11,7 +11,7 @@ from hourglass.records.attempt_events import AttemptEvents, attempts_in
 from hourglass.records.participation_record import slot_of
 from hourglass.replay.recording import RecordedEvent, RecordedMessage, Recording
 from hourglass.workflow.ahead import FIRST_ROUND_AHEAD
-from hourglass.workflow.definition import FailurePolicy, WorkflowDefinition
+from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.events import (
     PhaseCompleted,
     PhaseFellBack,
@@ -124,8 +124,7 @@ def _check_events(recording: Recording) -> None:
 
 
 def _is_fallback(event: PhaseFellBack, definition: WorkflowDefinition) -> bool:
-    options = definition.phases[event.phase_index].options
-    return options.on_failure is FailurePolicy.FALLBACK and options.fallback_phase == event.fallback_phase
+    return definition.phases[event.phase_index].fallback == event.fallback_phase
 
 
 # ── What a quorum decided ─────────────────────────────────────────────────────────────────────────────

@@ -117,7 +117,7 @@ class FeeVault(DeployedContract):
 
     async def schedule(self) -> FeeSchedule:
         """The fee schedule in force."""
-        (found,) = await self.read("schedule")
+        found = await self.read_one("schedule")
         token, workflow_fee, pricer, phase_fee, recipient, bps, max_gas_price, bounty, gas_rate = found
         return FeeSchedule(
             _some(token), workflow_fee, _some(pricer), phase_fee, _some(recipient), bps, max_gas_price, bounty, gas_rate

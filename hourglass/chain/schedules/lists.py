@@ -44,7 +44,7 @@ class ContractLists(DeployedContract):
 
     async def timed(self) -> Sequence[Address]:
         """Schedules with fixed times that are worth a look."""
-        (count,) = await self.read("count")
+        count = await self.read_one("count")
         if count <= SHORT:
             return _addresses(await self.read_one("list", 1, SHORT))
         if await self.has_pages():
@@ -55,7 +55,7 @@ class ContractLists(DeployedContract):
     async def for_events(self) -> Sequence[Address]:
         """Schedules for events that are worth a look."""
         if await self.has_pages():
-            (count,) = await self.read("eventCount")
+            count = await self.read_one("eventCount")
             if count > SHORT:
                 return await self._funded(self._for_events.next(count, LONG_PAGE), for_events=True)
         found = await self._whole()
@@ -76,7 +76,7 @@ class ContractLists(DeployedContract):
             while not await self._read_created():
                 pass
             return self._created_for_events()
-        (count,) = await self.read("eventCount")
+        count = await self.read_one("eventCount")
         return await self._funded(range(1, count + 1, LONG_PAGE), for_events=True)
 
     async def _whole(self) -> dict[Address, int] | None:
@@ -121,10 +121,10 @@ class ContractLists(DeployedContract):
 
     async def _read_timed(self) -> None:
         """All schedules with fixed times, which the contract logs alike."""
-        (count,) = await self.read("count")
+        count = await self.read_one("count")
         for _ in range(MOST_PAGES):
             known = max(0, len(self._with_times) - SETTLED_DEPTH)
-            (page,) = await self.read("list", known + 1, LONG_PAGE)
+            page = await self.read_one("list", known + 1, LONG_PAGE)
             self._with_times |= dict.fromkeys(_addresses(page))
             if len(self._with_times) >= count:
                 break

@@ -4,8 +4,9 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from typing import Any
 
-from hourglass.bls.curve import G1_GENERATOR, G2_GENERATOR, G1Point, G2Point
+from hourglass.bls.curve import G1Point, G2Point
 from hourglass.bls.signatures import default_backend
+from hourglass.certificate.certificates import is_one_key
 from hourglass.certificate.operator_table import Operator, OperatorTable
 from hourglass.chain.codec import Contract, load_contract
 from hourglass.errors import ChainError, PointError
@@ -86,4 +87,4 @@ def _halves_match(table: OperatorTable) -> bool:
     ]
     g1 = table.backend.g1_combine([g1 for g1, _ in keys], coefficients)
     g2 = table.backend.g2_combine([g2 for _, g2 in keys], coefficients)
-    return table.backend.pairing_is_one([(g1, G2_GENERATOR), (-G1_GENERATOR, g2)])
+    return is_one_key(g1, g2, table.backend)
