@@ -1,4 +1,4 @@
-"""Which open phases may miss their threshold, by how soon operators have signed the latest phases like them."""
+"""Finds open phases that may miss their threshold, by how soon operators have signed the latest phases like them."""
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import cache, partial

@@ -1,6 +1,6 @@
-"""Who has made a transaction necessary: a workflow's creator, a stranger who pays, or one who does not.
+"""Finds a transaction's cause: a workflow's creator, a stranger who pays, or a stranger who does not.
 
-What is for strangers is sent last (`sending_order.py`), and has a daily limit of its own.
+Transactions for strangers are sent last (`sending_order.py`), and have a daily limit of their own.
 """
 
 import asyncio

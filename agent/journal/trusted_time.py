@@ -1,4 +1,4 @@
-"""Whether a journal can be trusted after a break: it notes the chain's time while in use, and is judged by that."""
+"""A journal notes the chain's time while in use. After a break, that time decides whether it can be trusted."""
 
 import asyncio
 import time

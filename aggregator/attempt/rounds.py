@@ -1,4 +1,4 @@
-"""Which round a slot is in, and in which rounds this aggregator proposes. Pure."""
+"""Computes a slot's current round, and the rounds in which this aggregator proposes. Pure."""
 
 from collections.abc import Callable
 from dataclasses import dataclass

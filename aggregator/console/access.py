@@ -1,4 +1,4 @@
-"""Who may see the console, and what its pages may load. Pure but for the clock.
+"""The console admits visitors, and limits what its pages may load. Pure but for the clock.
 
 Everybody on this machine may see it, and everybody with the token.
 

@@ -1,4 +1,4 @@
-"""What the commands' exit codes mean, and which error ends with which."""
+"""The commands' exit codes, and the code for each error."""
 
 from enum import IntEnum
 

@@ -1,4 +1,4 @@
-"""What a transaction offers for gas, at first and again. Pure."""
+"""Computes a transaction's offer for gas, and the offers of its replacements. Pure."""
 
 from dataclasses import replace
 from enum import Enum

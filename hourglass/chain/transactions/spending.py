@@ -1,4 +1,4 @@
-"""What an account may pay for its transactions, at once and in a day, and what it has paid."""
+"""Limits what an account pays for its transactions, at once and in a day, and counts what it has paid."""
 
 from collections import deque
 from dataclasses import dataclass, field
