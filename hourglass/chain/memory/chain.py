@@ -216,10 +216,18 @@ class MemoryChain:
         return tuple(log for log in logs if matches(log.topics, topics))
 
     async def logs_of(self, tx_hash: TxHash) -> tuple[ChainLog, ...]:
-        """Events of transactions that a test added, one each."""
+        """All logs of a visible transaction, in order. A log that a test added has a transaction without a receipt."""
         await self.before("logs_of")
-        blocks = self._visible(0, self.ledger.head.number)
-        return tuple(log for block in blocks for log in block.logs if log.tx_hash == tx_hash)
+        receipt = self.ledger.receipt(tx_hash)
+        first, last = (0, self.ledger.head.number) if receipt is None else (receipt.block, receipt.block)
+        logs: list[ChainLog] = []
+        for block in self._visible(first, last):
+            logs += [raw_log(self.state_machine, event) for event in block.events if event.tx_hash == tx_hash]
+            logs += [
+                raw_delivery_log(DELIVERIES, event) for event in block.deliveries if event.tx_hash == tx_hash
+            ]
+            logs += [log for log in block.logs if log.tx_hash == tx_hash]
+        return tuple(sorted(logs, key=lambda log: log.log_index))
 
     async def call_at(self, to: Address, data: bytes, block: Block) -> bytes:
         """What `Reports` says as of the block; of any other contract the answer that the test set, at every block."""

@@ -211,7 +211,7 @@ class Ledger:
                 if isinstance(event, ConsumerSet | Delivered):
                     deliveries.append(LoggedDeliveryEvent(*place, index, one.tx_hash, event))
                 elif isinstance(event, ChainLog):
-                    logs.append(replace(event, tx_hash=one.tx_hash))
+                    logs.append(replace(event, tx_hash=one.tx_hash, log_index=index))
                 else:
                     own.append(LoggedEvent(*place, index, one.tx_hash, event))
             events += own
