@@ -2,12 +2,12 @@
 
 import hashlib
 
-from hourglass import Context, TaskContext, Workflow, median
+from hourglass import Context, TaskContext, Workflow, stake_weighted_median
 
 oracle = Workflow("oracle")
 
 
-@oracle.coordination(operator_set=1, threshold="66.67%", timeout=60, reduce=median)
+@oracle.coordination(operator_set=1, threshold="66.67%", timeout=60, reduce=stake_weighted_median)
 async def agree(ctx: Context) -> int:
     """This operator's own view: here, of the payload alone. Read your source instead."""
     return int.from_bytes(hashlib.sha256(ctx.payload).digest()[:4], "big")

@@ -23,6 +23,7 @@ from hourglass.workflow.identifiers import PhaseIndex, StakeWeight, Tick
 from hourglass.workflow.phases import PLANS
 from hourglass.workflow.reducers import Weighed
 from hourglass.workflow.series import Series, TickSchedule, tick_schedule_of
+from hourglass.workflow.stake_tolerance import MovedBy, stake_tolerance
 from hourglass.workflow.trigger_conditions import (
     AllOf,
     AnyOf,
@@ -76,6 +77,7 @@ def review(workflow: Workflow, definition: WorkflowDefinition) -> tuple[Finding,
     for phase, defined in zip(workflow.phases, definition.phases, strict=True):
         for rule, texts in (
             ("any_stake", _any_stake(defined)),
+            ("reducer_any_stake", _reducer_any_stake(phase)),
             ("little_time", _little_time(defined)),
             ("result_may_be_missing", _missing_results(phase, defined, workflow, definition)),
             ("never_one_word", _never_one_word(phase, defined, workflow)),
@@ -150,6 +152,13 @@ def _little_tick_time(schedule: TickSchedule) -> Iterator[str]:
 def _any_stake(phase: PhaseDefinition) -> Iterator[str]:
     if phase.consensus_threshold == 0:
         yield "Its threshold is none: any single operator with stake can decide the result."
+
+
+def _reducer_any_stake(phase: Phase[Any]) -> Iterator[str]:
+    tolerance = stake_tolerance(phase)
+    # `_any_stake` already warns about a phase without a threshold.
+    if tolerance is not None and tolerance.moved_by is MovedBy.ANY_STAKE and phase.settings.threshold:
+        yield tolerance.text
 
 
 # ── Results that are not there, or not what is compared ───────────────────────────────────────────────

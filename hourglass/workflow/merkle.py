@@ -8,10 +8,10 @@ rows, the roots equal that library's.
 from collections.abc import Iterable, Sequence
 
 from hourglass.keccak import keccak
-from hourglass.workflow.reducers import Weighed, reducer, with_stake
+from hourglass.workflow.reducers import Weighed, any_stake_can, built_in, with_stake
 
 
-@reducer("merkle_root")
+@built_in("merkle_root", any_stake_can("add a leaf"))
 def merkle_root(observations: Sequence[Weighed[bytes]]) -> bytes:
     """The root of all values, 32 bytes. One liar can add one leaf.
 

@@ -5,16 +5,18 @@ stake, one person could pose as any number of operators. If no observation has s
 """
 
 from collections.abc import Callable, Hashable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+from fractions import Fraction
 from functools import reduce
 from typing import Any, Generic, TypeVar
 
 from hourglass.errors import DefinitionError
-from hourglass.workflow.identifiers import StakeWeight
+from hourglass.workflow.identifiers import BasisPoints, StakeWeight
 from hourglass.workflow.value_codecs import encoded, in_int256
 
 T = TypeVar("T")
 THIRDS = 3
+ALL_BPS = 10_000
 
 
 @dataclass(frozen=True)  # without slots, so that authors may write Weighed[int](…)
@@ -23,6 +25,30 @@ class Weighed(Generic[T]):
 
     value: T
     weight: StakeWeight
+
+
+@dataclass(frozen=True, slots=True)
+class Tolerance:
+    """The Byzantine stake that a built-in reducer withstands, in the worst case."""
+
+    share: Fraction
+    """A share of the stake in a proposal. Less cannot move the result outside the range of the honest observations;
+    more can. For values without an order, that range is the values that honest operators observed."""
+    weakness: str = ""
+    """For a share of 0: the effect that an arbitrarily small stake can have."""
+
+    def of_all_stake(self, threshold: BasisPoints) -> Fraction:
+        """Return the tolerated share of the operator set's whole stake.
+
+        A proposal needs only the threshold. A Byzantine aggregator includes every Byzantine observation and just
+        enough honest ones.
+        """
+        return self.share * threshold / ALL_BPS
+
+
+def any_stake_can(weakness: str) -> Tolerance:
+    """Return the tolerance of a reducer that withstands no Byzantine stake."""
+    return Tolerance(Fraction(0), weakness)
 
 
 @dataclass(frozen=True)  # without slots, so that authors may write Reducer[int](…)
@@ -38,6 +64,8 @@ class Reducer(Generic[T]):
     name: str
     """Stored in the phase's metadata on-chain, so that agents notice a different rule."""
     reduce: Callable[[Sequence[Weighed[T]]], T]
+    tolerance: Tolerance | None = field(default=None, kw_only=True, repr=False, compare=False)
+    """The Byzantine stake that a built-in reducer withstands; None for your own."""
 
     def __post_init__(self) -> None:
         if not self.name:
@@ -53,6 +81,11 @@ def reducer(name: str) -> Callable[[Callable[[Sequence[Weighed[T]]], T]], Reduce
     return wrap
 
 
+def built_in(name: str, tolerance: Tolerance) -> Callable[[Callable[[Sequence[Weighed[T]]], T]], Reducer[T]]:
+    """Make a function a reducer with a stated tolerance, which the test suite checks from both sides."""
+    return lambda function: Reducer(name, function, tolerance=tolerance)
+
+
 def with_stake(observations: Sequence[Weighed[T]]) -> list[Weighed[T]]:
     """The observations with stake. Raises ValueError if there are none."""
     backed = [observation for observation in observations if observation.weight > 0]
@@ -64,7 +97,7 @@ def with_stake(observations: Sequence[Weighed[T]]) -> list[Weighed[T]]:
 # ── What most of them say ─────────────────────────────────────────────────────────────────────────────
 
 
-@reducer("identical")
+@built_in("identical", Tolerance(Fraction(1)))
 def identical(observations: Sequence[Weighed[Any]]) -> Any:
     """The value, if all observed the same; otherwise ValueError. One liar can prevent a result."""
     ranked = _stake_by_value(observations)
@@ -73,7 +106,7 @@ def identical(observations: Sequence[Weighed[Any]]) -> Any:
     return ranked[0][0]
 
 
-@reducer("mode")
+@built_in("mode", any_stake_can("choose the result if the honest values all differ and each has less stake"))
 def mode(observations: Sequence[Weighed[Any]]) -> Any:
     """The value with the most stake; if several have the same, the smallest.
 
@@ -84,7 +117,7 @@ def mode(observations: Sequence[Weighed[Any]]) -> Any:
     return min(value for value, stake in ranked if stake == most)
 
 
-@reducer("majority")
+@built_in("majority", Tolerance(Fraction(1, 2)))
 def majority(observations: Sequence[Weighed[Any]]) -> Any:
     """The value with more than half of the observing stake; ValueError if there is none.
 
@@ -114,7 +147,7 @@ def _key(value: object) -> Hashable:
 # ── By order ──────────────────────────────────────────────────────────────────────────────────────────
 
 
-@reducer("median")
+@built_in("median", any_stake_can("choose the result by splitting into many operators"))
 def median(observations: Sequence[Weighed[int]]) -> int:
     """The middle value by count; of two middle ones the lower, so that somebody observed it.
 
@@ -125,7 +158,7 @@ def median(observations: Sequence[Weighed[int]]) -> int:
     return values[(len(values) - 1) // 2]
 
 
-@reducer("stake_weighted_median")
+@built_in("stake_weighted_median", Tolerance(Fraction(1, 2)))
 def stake_weighted_median(observations: Sequence[Weighed[int]]) -> int:
     """The lowest value at which at least half of the observing stake is reached.
 
@@ -141,13 +174,13 @@ def stake_weighted_median(observations: Sequence[Weighed[int]]) -> int:
     return observation.value
 
 
-@reducer("minimum")
+@built_in("minimum", any_stake_can("lower the result without limit"))
 def minimum(observations: Sequence[Weighed[Any]]) -> Any:
     """The smallest value. One liar can lower it at will, but not raise it above the others' smallest."""
     return min(observation.value for observation in with_stake(observations))
 
 
-@reducer("maximum")
+@built_in("maximum", any_stake_can("raise the result without limit"))
 def maximum(observations: Sequence[Weighed[Any]]) -> Any:
     """The largest value. One liar can raise it at will, but not lower it below the others' largest."""
     return max(observation.value for observation in with_stake(observations))
@@ -156,26 +189,26 @@ def maximum(observations: Sequence[Weighed[Any]]) -> Any:
 # ── By calculation ────────────────────────────────────────────────────────────────────────────────────
 
 
-@reducer("sum")
+@built_in("sum", any_stake_can("move the result without limit"))
 def total(observations: Sequence[Weighed[int]]) -> int:
     """The sum of all values, regardless of stake. Raises ValueError outside int256. One liar can move it at will."""
     return _checked(sum(observation.value for observation in with_stake(observations)))
 
 
-@reducer("mean")
+@built_in("mean", any_stake_can("move the result without limit"))
 def mean(observations: Sequence[Weighed[int]]) -> int:
     """The mean, where each observation counts once, rounded down. One liar can move it at will."""
     values = [observation.value for observation in with_stake(observations)]
     return _checked(sum(values) // len(values))
 
 
-@reducer("stake_weighted_mean")
+@built_in("stake_weighted_mean", any_stake_can("move the result with an extreme value"))
 def stake_weighted_mean(observations: Sequence[Weighed[int]]) -> int:
     """The mean weighted by stake, rounded down. One liar can move it at will."""
     return _checked(_weighted_mean(with_stake(observations)))
 
 
-@reducer("trimmed_mean")
+@built_in("trimmed_mean", Tolerance(Fraction(1, THIRDS)))
 def trimmed_mean(observations: Sequence[Weighed[int]]) -> int:
     """The stake-weighted mean of the middle third, rounded down: a third of the observing stake is cut from each end.
 
@@ -210,13 +243,13 @@ def _checked(result: int) -> int:
 # ── Of lists ──────────────────────────────────────────────────────────────────────────────────────────
 
 
-@reducer("union")
+@built_in("union", any_stake_can("add items"))
 def union(observations: Sequence[Weighed[list[Any]]]) -> list[Any]:
     """Everything that any operator observed, sorted, each item once. One liar can add items, but not remove any."""
     return sorted(set().union(*_sets(observations)))
 
 
-@reducer("intersection")
+@built_in("intersection", any_stake_can("remove items"))
 def intersection(observations: Sequence[Weighed[list[Any]]]) -> list[Any]:
     """Everything that all operators observed, sorted, each item once; perhaps empty. One liar can remove items, but not
     add any."""
@@ -224,7 +257,7 @@ def intersection(observations: Sequence[Weighed[list[Any]]]) -> list[Any]:
     return sorted(first.intersection(*others))
 
 
-@reducer("concatenation")
+@built_in("concatenation", any_stake_can("add anything"))
 def concatenation(observations: Sequence[Weighed[Any]]) -> Any:
     """All lists, all bytes or all texts, joined in the order of their encoding, with duplicates.
 

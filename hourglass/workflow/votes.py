@@ -6,15 +6,23 @@ how much stake must take part at all; quorums here are shares of that stake.
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from fractions import Fraction
 from types import MappingProxyType
 
 from hourglass.errors import DefinitionError
 from hourglass.workflow.identifiers import BasisPoints, StakeWeight
-from hourglass.workflow.reducers import Reducer, Weighed, reducer, with_stake
+from hourglass.workflow.reducers import (
+    ALL_BPS,
+    Reducer,
+    Tolerance,
+    Weighed,
+    any_stake_can,
+    built_in,
+    with_stake,
+)
 from hourglass.workflow.value_codecs import in_int256
 
 ABSTAIN = "abstain"
-ALL_BPS = 10_000
 HALF_BPS = 5_000
 MAX_CHOICES = 128
 """The stake counts of this many choices, and of abstentions, fit well into a stored result."""
@@ -61,7 +69,14 @@ def tally_votes(observations: Sequence[Weighed[str]]) -> VoteTally:
     )
 
 
-@reducer("weighted_vote")
+def _vote_tolerance(quorum_bps: int, majority_bps: int) -> Tolerance:
+    """In the worst case honest operators abstain, and only the quorum votes."""
+    if quorum_bps == 0:
+        return any_stake_can("decide the vote if the honest operators in the proposal abstain")
+    return Tolerance(Fraction(quorum_bps, ALL_BPS) * Fraction(majority_bps, ALL_BPS))
+
+
+@built_in("weighted_vote", _vote_tolerance(0, HALF_BPS))
 def weighted_vote(observations: Sequence[Weighed[str]]) -> str:
     """The choice with strictly more than half of the stake that did not "abstain"; ValueError if there is none.
 
@@ -84,7 +99,8 @@ def weighted_vote_with(*, quorum_bps: int = 0, majority_bps: int = HALF_BPS) -> 
     def decide(observations: Sequence[Weighed[str]]) -> str:
         return tally_votes(observations).winner(BasisPoints(quorum_bps), BasisPoints(majority_bps))
 
-    return Reducer(f"weighted_vote({quorum_bps},{majority_bps})", decide)
+    tolerance = _vote_tolerance(quorum_bps, majority_bps)
+    return Reducer(f"weighted_vote({quorum_bps},{majority_bps})", decide, tolerance=tolerance)
 
 
 def vote_counts(*, choices: int) -> Reducer[list[int]]:
@@ -109,7 +125,8 @@ def vote_counts(*, choices: int) -> Reducer[list[int]]:
             raise ValueError("a count is outside int256")
         return counts
 
-    return Reducer(f"vote_counts({choices})", count)
+    tolerance = any_stake_can("add its own weight, and no more, to any count")
+    return Reducer(f"vote_counts({choices})", count, tolerance=tolerance)
 
 
 def _check_range(what: str, value: object, least: int, most: int) -> None:

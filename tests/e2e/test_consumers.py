@@ -188,7 +188,9 @@ def test_a_devkit_project_s_results_are_delivered(neighbour: Shell) -> None:
     made = neighbour.ask("deploy", "price-feed", "workflow.py", "--decimals", "0")
     assert "the phase agree in workflow.py" in made["to do"][0]
     text = (neighbour.folder / "workflow.py").read_text("utf-8")
-    changed = text.replace("reduce=median", f"reduce=median, {made['argument']}")
+    changed = text.replace(
+        "reduce=stake_weighted_median", f"reduce=stake_weighted_median, {made['argument']}"
+    )
     neighbour.file("workflow.py", changed)
     neighbour.ask("workflow", "register", "workflow.py")
     neighbour.ask("workflow", "execute", "oracle", "--input", "hello")

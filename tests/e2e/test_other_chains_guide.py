@@ -27,7 +27,9 @@ def test_the_guide_does_what_it_says(tmp_path: Path) -> None:
         named = re.search(r"deliver_to=.*\]", edited)
         assert named is not None
         argument = named[0].replace("0x…", feeds[0], 1).replace("0x…", feeds[1], 1)
-        changed = program.replace("reduce=median)", f"reduce=median, {argument})")
+        changed = program.replace(
+            "reduce=stake_weighted_median)", f"reduce=stake_weighted_median, {argument})"
+        )
         shell.file("prices.py", changed.replace("import Context", "import Consumer, Context"))
         done(shell, register)
         assert "COMPLETED" in done(shell, execute)

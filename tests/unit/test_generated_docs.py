@@ -142,7 +142,7 @@ def test_no_two_reducers_have_one_name_on_chain(generator: Any) -> None:
 def test_every_reducer_says_who_can_move_it(generator: Any) -> None:
     rows = [
         line
-        for line in generator.reducers.page().splitlines()
+        for line in generator.reducers.page().partition("## Values")[2].splitlines()
         if line.startswith("| `") and "import" not in line
     ]
     assert rows

@@ -2,7 +2,7 @@
 
 import linecache
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 from rich.markup import escape
@@ -29,6 +29,7 @@ from hourglass.workflow.definition import TriggerMode, WorkflowDefinition
 from hourglass.workflow.definition_warnings import Finding, Severity, review
 from hourglass.workflow.drawing.diagram import HASH_ONLY
 from hourglass.workflow.identifiers import Address, PhaseIndex
+from hourglass.workflow.stake_tolerance import MovedBy, StakeTolerance, stake_tolerance
 from hourglass.workflow_files import load_workflow
 
 MARKS = {"error": "[red]✗[/red]", "warning": "[yellow]![/yellow]", "fine": "[green]✓[/green]"}
@@ -47,6 +48,8 @@ class WorkflowReview:
     answers: RegistrationReview | None = None
     starts: int = 0
     """How many schedules its file has."""
+    tolerances: Mapping[int, StakeTolerance] = field(default_factory=dict)
+    """The tolerated Byzantine stake of each phase that has a reducer, by phase index."""
 
     def count(self, severity: str) -> int:
         """The number of findings of this severity."""
@@ -66,13 +69,19 @@ async def review_workflow(
         return WorkflowReview(name, None, [Finding(Severity.ERROR, error.rule, error.detail)])
     findings = offline_findings(workflow, definition, triggers)
     starts = len(workflow.schedules) + len(workflow.awaited) + len(workflow.awaited_results)
+    tolerances: dict[int, StakeTolerance] = {
+        phase.index: tolerance for phase in workflow.phases if (tolerance := stake_tolerance(phase))
+    }
+    offline = WorkflowReview(name, definition, findings, starts=starts, tolerances=tolerances)
     if network is None:
-        return WorkflowReview(name, definition, findings, starts=starts)
+        return offline
     who = None if creator is None else address_of(creator)
     if who is None and network.key is not None:
         who = paying_account(network).address
     answers = await _ask(network, definition, triggers, who)
-    return WorkflowReview(name, definition, [*findings, *answers.findings], network, who, answers, starts)
+    return replace(
+        offline, findings=[*findings, *answers.findings], network=network, creator=who, answers=answers
+    )
 
 
 async def _ask(
@@ -200,10 +209,22 @@ def _phases_as_json(report: WorkflowReview) -> list[dict[str, Any]]:
             "consumer": None if phase.consumer is None else str(phase.consumer.account),
             "consumer gas limit": None if phase.consumer is None else phase.consumer.gas_limit,
             "delivery gas": None if answers is None or phase.consumer is None else answers.delivery_gas,
+            "reducer": _tolerance_as_json(report.tolerances.get(index)),
             "findings": [_finding_as_json(one) for one in report.findings if one.phase == index],
         }
         for index, phase in enumerate(report.definition.phases)
     ]
+
+
+def _tolerance_as_json(tolerance: StakeTolerance | None) -> dict[str, Any] | None:
+    if tolerance is None:
+        return None
+    return {
+        "name": tolerance.reducer,
+        "moved by": tolerance.moved_by.value,
+        "tolerated stake bps": tolerance.bps,
+        "text": tolerance.text,
+    }
 
 
 def _finding_as_json(finding: Finding) -> dict[str, str]:
@@ -256,6 +277,9 @@ def print_review(report: WorkflowReview) -> None:
         if phase.hash_only:
             name += f"\n[dim]{HASH_ONLY}[/dim]"
         told = "\n".join(lines) or f"{MARKS['fine']} The contract would accept it."
+        tolerance = report.tolerances.get(index)
+        if tolerance is not None and tolerance.moved_by is not MovedBy.ANY_STAKE:  # that one is a warning
+            told += f"\n{escape(tolerance.text)}"
         table.add_row(marked(name), marked(told))
     out.print(table)
     if report.answers is not None:

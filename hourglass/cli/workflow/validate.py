@@ -32,6 +32,8 @@ async def validate(
     Also checks the handlers' code for what keeps operators from agreeing: clocks, random numbers, network and files in
     phases that must give equal results, and a missing `await`. `# hourglass: ignore` silences a line.
 
+    For each phase with a reducer it prints the share of all stake that can move the result, and warns if any stake can.
+
     With a network it also checks operator sets, who serves the workflow, who may register it, and the costs. It sends
     nothing. ✓ is fine, ! runs but may be a mistake, ✗ would be refused. Exits with 1 if there is any ✗.
     """

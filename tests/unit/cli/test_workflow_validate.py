@@ -35,6 +35,19 @@ TOO_LONG = """
 async def slow(ctx: Context) -> int:
     return 1
 """
+REDUCED = """
+from hourglass import Reducer, maximum, median, stake_weighted_median, trimmed_mean
+async def observe(ctx: Context) -> int:
+    return 1
+def phase(name, threshold, rule):
+    return workflow.coordination(name=name, operator_set=1, threshold=threshold, timeout=60, reduce=rule)(observe)
+parts = [phase("weighted", "51%", stake_weighted_median), phase("trimmed", "66.67%", trimmed_mean)]
+phase("counted", "66.67%", median)
+phase("own", "66.67%", Reducer("stake_weighted_median", lambda observations: 1))
+workflow.continuous(name="ticks", operator_set=1, threshold="90%", timeout=600, interval=60, updates=2)(observe)
+workflow.continuous(name="open", operator_set=1, threshold="none", timeout=600, interval=60, updates=2)(observe)
+workflow.combine("best", of=parts, reduce=maximum, operator_set=1, threshold="66.67%", timeout=60)
+"""
 
 
 class Author:
@@ -113,6 +126,38 @@ def test_a_program_reads_phases_with_their_findings(author: Author) -> None:
     ]
     assert [one["rule"] for one in report["phases"][1]["findings"]] == ["any_stake", "no_trigger_source"]
     assert (report["network"], report["creator"], report["costs"]) == (None, None, None)
+
+
+def test_json_has_the_stake_that_can_move_each_reduced_result(author: Author) -> None:
+    result = author.validates(FINE, REDUCED, output="json")
+    assert result.exit_code == 0
+    plain, *phases = json.loads(result.stdout)["phases"]
+    assert plain["reducer"] is None
+    assert {
+        phase["name"]: (
+            phase["reducer"]["moved by"],
+            phase["reducer"]["tolerated stake bps"],
+            [finding["rule"] for finding in phase["findings"]],
+        )
+        for phase in phases
+    } == {
+        "weighted": ("share of stake", 2_550, []),
+        "trimmed": ("share of stake", 2_222, []),
+        "counted": ("any stake", 0, ["reducer_any_stake"]),
+        "own": ("unknown", None, []),
+        "ticks": ("share of stake", 4_500, []),
+        "open": ("any stake", 0, ["any_stake"]),
+        "best": ("inputs", None, []),
+    }
+
+
+def test_the_table_has_the_stake_that_can_move_each_reduced_result(author: Author) -> None:
+    printed = author.validates(REDUCED).stdout
+    assert "outside the honest operators' range takes 25.5% of all stake" in printed
+    assert printed.count("any stake can choose the result by splitting into many operators") == 1
+    assert "! With the reducer 'median'" in printed
+    assert "The stake that can move the result is unknown" in printed
+    assert "0 errors, 2 warnings." in printed
 
 
 def test_a_phase_says_what_is_stored_of_its_result(author: Author) -> None:

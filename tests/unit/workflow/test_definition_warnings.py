@@ -474,7 +474,7 @@ def test_a_reducer_that_cannot_take_the_handler_s_values_is_named(
     observe.__annotations__["return"] = returns
     workflow = Workflow("w")
     workflow.coordination(operator_set=1, threshold=6_667, timeout=60, reduce=rule)(observe)
-    assert warnings(workflow) == [("unfit_reducer", "observe")]
+    assert warnings(workflow).count(("unfit_reducer", "observe")) == 1
     assert why in text_of(workflow, "unfit_reducer")
 
 
@@ -512,4 +512,4 @@ def test_every_reducer_of_ours_takes_the_values_that_it_is_for() -> None:
             workflow.coordination(
                 operator_set=1, threshold=6_667, timeout=60, reduce=rule, name=f"{returns} {rule.name}"
             )(observe)
-    assert warnings(workflow) == []
+    assert {rule for rule, _ in warnings(workflow)} == {"reducer_any_stake"}

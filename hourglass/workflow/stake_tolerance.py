@@ -1,0 +1,71 @@
+"""The share of an operator set's stake that can move a phase's reduced result."""
+
+from dataclasses import dataclass
+from enum import Enum
+from fractions import Fraction
+from typing import Any
+
+from hourglass.workflow.authored_phase import Phase
+from hourglass.workflow.phases import PLANS
+from hourglass.workflow.reducers import ALL_BPS
+
+
+class MovedBy(Enum):
+    """The kinds of answer. The values appear in the JSON output of `hourglass workflow validate`."""
+
+    SHARE = "share of stake"
+    ANY_STAKE = "any stake"
+    INPUTS = "inputs"
+    """The reducer combines certified results of other phases, not observations."""
+    UNKNOWN = "unknown"
+
+
+@dataclass(frozen=True, slots=True)
+class StakeTolerance:
+    """The Byzantine stake that one phase withstands, given its reducer and its threshold."""
+
+    reducer: str
+    moved_by: MovedBy
+    text: str
+    bps: int | None = None
+    """Basis points of all stake, rounded down: less cannot move the result. None if there is no such number."""
+
+
+def stake_tolerance(phase: Phase[Any]) -> StakeTolerance | None:
+    """Return the phase's tolerance, or None if it has no reducer."""
+    if phase.reducer is None:
+        return None
+    name, tolerance, threshold = phase.reducer.name, phase.reducer.tolerance, phase.settings.threshold
+    quorum = percent(Fraction(threshold, ALL_BPS))
+    if not PLANS[phase.phase_type].observes:
+        text = (
+            f"Its reducer {name!r} combines certified results. Moving the result takes {quorum} of all stake, or the "
+            "stake that moves its inputs."
+        )
+        return StakeTolerance(name, MovedBy.INPUTS, text)
+    if threshold == 0:
+        text = "Any stake can move the result: without a threshold, one observation is a proposal."
+        return StakeTolerance(name, MovedBy.ANY_STAKE, text, 0)
+    if tolerance is None:
+        text = (
+            f"The stake that can move the result is unknown, because {name!r} is not a built-in reducer. An aggregator "
+            f"may propose any observations that have {quorum} of all stake."
+        )
+        return StakeTolerance(name, MovedBy.UNKNOWN, text)
+    if tolerance.share == 0:
+        text = (
+            f"With the reducer {name!r}, any stake can {tolerance.weakness}. Unless that is acceptable, use "
+            "`stake_weighted_median` for numbers, or `majority` for values that honest operators agree on."
+        )
+        return StakeTolerance(name, MovedBy.ANY_STAKE, text, 0)
+    share = tolerance.of_all_stake(threshold)
+    text = (
+        f"Moving the result outside the honest operators' range takes {percent(share)} of all stake: {name!r} yields "
+        f"to {percent(tolerance.share)} of a proposal, which needs {quorum}."
+    )
+    return StakeTolerance(name, MovedBy.SHARE, text, int(share * ALL_BPS))
+
+
+def percent(share: Fraction) -> str:
+    """Format a share, rounded down to a basis point so that no tolerance is overstated."""
+    return f"{int(share * ALL_BPS) / 100:g}%"
