@@ -1,60 +1,144 @@
-"""Refuses events that do not count for the schedule that started the execution.
+"""Binds an execution to the event that it was started for.
 
-Anybody may start an execution for an event, and the schedule can't know whether the event is older than itself.
-The first schedules also take a result twice: as it is logged, and with the topics that name its origin.
+Anybody may start an execution for an event, and no contract can see the event's block. So operators reject an execution
+that started before its event or long after it, and an event that is older than its schedule. The first schedules also
+take a result twice: as it is logged, and with the topics that name its origin.
 """
 
 from collections import OrderedDict
 from dataclasses import dataclass, field
+from functools import partial
 
 from agent.checks import Objection
 from hourglass.chain.codec import load_contract
+from hourglass.chain.endpoints.block_ranges import RangeSize, in_ranges
 from hourglass.chain.port import Block, Chain, ExecutionView
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
+from hourglass.workflow.events import WorkflowExecutionStarted
 from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId
-from hourglass.workflow.starting_event import StartingEvent, is_result
+from hourglass.workflow.starting_event import MAX_EVENT_AGE_S, StartingEvent, is_result
 
 MAX_JUDGED = 1_024
 """Executions whose answer is kept. Beyond it, the oldest are judged again."""
 MAX_RESUMED = 8
 """How often a schedule may have been resumed since it started an execution."""
+MAX_REPLACEMENTS = 64
+"""Predecessors of an execution that are followed. Each listed aggregator can add one."""
+BLOCKS_PER_SECOND = 8
+"""The first range that is searched for a start in its event's second. Base has five."""
 
 
 @dataclass(slots=True)
 class StartingEvents:
-    """Judges each execution once, by its schedule as it was at the start: the owner may pause and resume it later."""
+    """Judges each execution by its schedule as it was at the start: the owner may pause and resume it later."""
 
     chain: Chain
     confirmations: int
-    _judged: OrderedDict[ExecutionId, Objection | None] = field(default_factory=OrderedDict)
+    _judged: OrderedDict[tuple[ExecutionId, Block], Objection | None] = field(default_factory=OrderedDict)
+    """Verdicts by execution and event block. A reorg that changes their order also changes that block's hash."""
 
     async def check(
         self, execution_id: ExecutionId, event: StartingEvent, at: BlockNumber, seen: BlockNumber
     ) -> Objection | None:
-        """None if the event counts. `at`: its block. `seen`: the newest block. Raises ChainError."""
-        if execution_id in self._judged:
-            return self._judged[execution_id]
-        execution, block = await self.chain.execution(execution_id), await self.chain.block(seen)
-        if execution is None or block is None:
-            raise ChainError(Reason.ENDPOINT_LAGS, f"It does not have block {seen} yet.")
-        schedule = execution.initiator
-        if is_result(event.topics) and await _awaits_logs(self.chain, schedule, block):
-            detail = f"Schedule {schedule} awaits the result as it is logged, without its workflow and phase."
-            return self._keep(execution_id, Objection(Reason.EVENT_UNSEEN, detail))
-        since = await _since(self.chain, execution, at, block)
-        if since is None:
-            return self._keep(execution_id, None)
-        detail = f"It stands in block {at}; schedule {schedule} counts events from block {since} on."
-        objection = Objection(Reason.EVENT_UNSEEN, detail)
-        # A reorg may still put the schedule before the event.
-        return self._keep(execution_id, objection) if seen >= since + self.confirmations else objection
+        """Return None if the execution may act on the event. Raises ChainError.
 
-    def _keep(self, execution_id: ExecutionId, objection: Objection | None) -> Objection | None:
-        self._judged[execution_id] = objection
+        `at` is the event's block, `seen` the latest block.
+        """
+        event_block = await _block(self.chain, at)
+        key = execution_id, event_block
+        if key in self._judged:
+            return self._judged[key]
+        execution, head = await self.chain.execution(execution_id), await _block(self.chain, seen)
+        if execution is None:
+            raise ChainError(Reason.ENDPOINT_LAGS, f"It does not have execution 0x{execution_id.hex()} yet.")
+        if await _started_before(self.chain, execution, event_block, head):
+            # Not cached: the verdict may rest on a log that the endpoint has omitted.
+            return Objection(Reason.STARTED_BEFORE_EVENT, f"The event is in block {at}.")
+        if is_result(event.topics) and await _awaits_logs(self.chain, execution.initiator, head):
+            detail = (
+                f"Schedule {execution.initiator} awaits the result as logged, without its workflow and phase."
+            )
+            return self._keep(key, Objection(Reason.EVENT_UNSEEN, detail))
+        objection = await _check_not_late(self.chain, execution, event_block, head)
+        if objection is None or await _replaces_timely_start(self.chain, execution, event_block, head):
+            return self._keep(key, None)
+        # Not cached: a reorg may still move the start, or the schedule's resumption.
+        return objection
+
+    def _keep(self, key: tuple[ExecutionId, Block], objection: Objection | None) -> Objection | None:
+        self._judged[key] = objection
         if len(self._judged) > MAX_JUDGED:
             self._judged.popitem(last=False)
         return objection
+
+
+async def _block(chain: Chain, number: BlockNumber) -> Block:
+    block = await chain.block(number)
+    if block is None:
+        raise ChainError(Reason.ENDPOINT_LAGS, f"It does not have block {number} yet.")
+    return block
+
+
+async def _started_before(chain: Chain, execution: ExecutionView, event_block: Block, head: Block) -> bool:
+    """Return True if the execution started in an earlier block than its event.
+
+    A start in the event's own block is timely: handlers read the state at the end of a block.
+    """
+    if execution.started_at != event_block.timestamp:
+        return execution.started_at < event_block.timestamp
+    # Several blocks may share this second, and the contract stores no start block: retries overwrite those of phases.
+    read, size = partial(chain.events_about, execution.execution_id), RangeSize(BLOCKS_PER_SECOND)
+    async for first, events in in_ranges(read, event_block.number, head.number, size=size):
+        if any(isinstance(logged.event, WorkflowExecutionStarted) for logged in events):
+            return False
+        if (await _block(chain, first)).timestamp > execution.started_at:
+            break
+    return True
+
+
+async def _check_not_late(
+    chain: Chain, execution: ExecutionView, event_block: Block, head: Block
+) -> Objection | None:
+    """Reject an event that was too old when the execution started, by the clock or for its schedule."""
+    age_s = execution.started_at - event_block.timestamp
+    if age_s > MAX_EVENT_AGE_S:
+        workflow = await chain.workflow(execution.workflow_id)
+        if workflow is None or workflow.creator != execution.initiator:
+            detail = (
+                f"It started {age_s} s after block {event_block.number}; the limit is {MAX_EVENT_AGE_S} s."
+            )
+            return Objection(Reason.EVENT_TOO_OLD, detail)
+    since = await _since(chain, execution, event_block.number, head)
+    if since is None:
+        return None
+    detail = f"It is in block {event_block.number}; schedule {execution.initiator} counts events from block {since} on."
+    return Objection(Reason.EVENT_UNSEEN, detail)
+
+
+async def _replaces_timely_start(
+    chain: Chain, execution: ExecutionView, event_block: Block, head: Block
+) -> bool:
+    """Return True if the schedule cancelled a valid, running execution to start this one, directly or through others.
+
+    Otherwise a Byzantine aggregator could void a long-running execution by replacing it once its event is too old.
+    """
+    contract, schedule, payload = load_contract("EventSchedule"), execution.initiator, execution.payload
+    for _ in range(MAX_REPLACEMENTS):
+        call = contract.call("predecessorOf", execution.execution_id)
+        try:
+            (replaced,) = contract.answer("predecessorOf", await chain.call_at(schedule, call, head))
+        except (RevertedError, ValueError):
+            return False
+        predecessor = await chain.execution(ExecutionId(replaced)) if any(replaced) else None
+        if predecessor is None or (predecessor.initiator, predecessor.payload) != (schedule, payload):
+            return False
+        if await _started_before(chain, predecessor, event_block, head):
+            return False
+        if await _check_not_late(chain, predecessor, event_block, head) is None:
+            return True
+        execution = predecessor
+    return False
 
 
 async def _since(

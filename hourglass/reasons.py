@@ -312,6 +312,18 @@ class Reason(Enum):
         "This node's endpoint lags, a reorg removed the event, it never happened, or it is older than the schedule.",
         "Nothing to do: the agent looks again. If other operators see the event, replace this node's chain endpoint.",
     )
+    STARTED_BEFORE_EVENT = (
+        "started_before_event", Fault.USER,
+        "The execution started before its event.",
+        "Its starter knew the transaction's hash in advance, or a reorg moved the event to a later block.",
+        "Nothing to do if a schedule started it: aggregators start another. Otherwise execute the workflow again.",
+    )
+    EVENT_TOO_OLD = (
+        "event_too_old", Fault.USER,
+        "The execution started more than a day after its event.",
+        "Consumers would take the result for an old event as the latest one.",
+        "To act on the event anyway, have the workflow's creator execute the workflow with the same payload.",
+    )
     CONDITION_UNMET = (
         "condition_unmet", Fault.NOBODY,
         "The phase's condition does not hold.",

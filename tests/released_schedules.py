@@ -1,4 +1,4 @@
-"""The first version of the contract `Schedules`, as it is deployed on many chains."""
+"""Released versions of the contract `Schedules`, as they are deployed on many chains."""
 
 from pathlib import Path
 
@@ -10,18 +10,23 @@ from hourglass.testing.deployment import DeploymentScript
 from hourglass.testing.development_chain import DevelopmentChain
 from hourglass.workflow.identifiers import Address
 
-FIXTURE = Path(__file__).parents[1] / "contracts" / "test" / "fixtures" / "schedules-first.json"
+FIXTURES = Path(__file__).parents[1] / "contracts" / "test" / "fixtures"
+FIRST = FIXTURES / "schedules-first.json"
+SECOND = FIXTURES / "schedules-second.json"
+"""Has `restart` for failed executions, but no `replace`."""
 
 
-def released() -> Contract:
+def released(fixture: Path = FIRST) -> Contract:
     """Its constructor and bytecode alone."""
-    return read_contract(FIXTURE.read_text("utf-8"))
+    return read_contract(fixture.read_text("utf-8"))
 
 
-async def deployed_beside(chain: DevelopmentChain, state_machine: Address) -> Address:
+async def deployed_beside(chain: DevelopmentChain, state_machine: Address, fixture: Path = FIRST) -> Address:
     """Deploy it for this state machine."""
     script = await DeploymentScript.by(chain, chain.accounts[0])
-    address = script.create("the first Schedules", released().creation(str(state_machine)), 12_000_000)
+    address = script.create(
+        "a released Schedules", released(fixture).creation(str(state_machine)), 12_000_000
+    )
     await script.run()
     return address
 

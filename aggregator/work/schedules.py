@@ -304,6 +304,8 @@ class StartWork(Work[DueStart]):
     def _not_started(self, one: DueStart, refusal: NotStarted) -> None:
         occurrence, before = one.occurrence, one.progress.error
         if refusal.is_over:
+            if refusal.reason is Reason.EVENT_TOO_OLD and not one.is_started:
+                self.tell(one, "an event starts no execution", refusal.reason, refusal.detail, is_bad=True)
             self._is_started(one, refusal.may_restart)
             return
         self._missed.refused[occurrence.schedule] = occurrence.at, refusal.detail

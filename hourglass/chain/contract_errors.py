@@ -94,6 +94,8 @@ REASONS = {
     "DepositTooSmall": Reason.SCHEDULE_UNPAID,
     "DailyLimitReached": Reason.SCHEDULE_UNPAID,
     "NothingToRestart": Reason.NOT_DUE,
+    "RestartWindowClosed": Reason.EVENT_TOO_OLD,
+    "ReplacementNotAllowed": Reason.UNAUTHORIZED,
     # Cover
     "NotTheUnderwriter": Reason.UNAUTHORIZED,
     "NoDeadline": Reason.INVALID_DEFINITION,

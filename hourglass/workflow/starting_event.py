@@ -76,6 +76,9 @@ MARK = bytes.fromhex("40386f0e33567c0ea4be782fadd75ce2ca5baa8a5504c10ff225c7d6ee
 SHAPE = ("bytes32", "address", "bytes32", "uint32", "bytes32[]", "bytes")
 MAX_DATA_BYTES = MAX_RESULT_BYTES + 7 * WORD_BYTES
 """The most data of an event that starts executions: the longest result, as it is logged."""
+MAX_EVENT_AGE_S = 86_400
+"""Operators reject an execution that started later than this after its event, unless the workflow's creator started it
+directly. It exceeds the 2,000 blocks that aggregators catch up on after an outage: under seven hours on Ethereum."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -30,9 +30,8 @@ from hourglass.workflow.trigger_conditions import ChainEvent
 from hourglass.workflow.triggers import chain_event
 from hourglass.workflow_files import load_workflow
 
-pytestmark = pytest.mark.soak
-
 SHORT = f"{WORKFLOWS / 'short_moved.py'}:moved"
+AUDIT = f"{WORKFLOWS / 'audit.py'}:audit"
 SINGLE = f"{WORKFLOWS / 'single.py'}:single"
 ETHER = 10**18
 LIMITS = Limits(ETHER, 100 * 10**9)
@@ -106,6 +105,31 @@ async def scene(*served: str) -> AsyncIterator[Scene]:
             yield Scene(play, chain, schedules, emitter)
 
 
+async def test_an_early_start_is_replaced_and_the_handler_reads_the_state_after_its_event() -> None:
+    async with scene(AUDIT) as on:
+        waits = await on.waiting(on.me)
+        fees, thief = TransactionPlan(0, 100_000, 50 * 10**9, 10**9), on.play.network.anvil.accounts[6]
+        raw = await thief.sign_transaction(
+            Transaction(on.chain.chain_id, on.emitter, numbers(1), 5 * ETHER, fees)
+        )
+        event = StartingEvent(on.emitter, keccak(raw), 0, on.awaited.topics, (1).to_bytes(32, "big"))
+        early = await on.start_as_stranger(waits, event)
+        # Without the deposit no aggregator can replace the execution before the operator has judged it.
+        await on.me.send(on.schedules.owners_call(waits.address, "withdraw", 2**256 - 1))
+        await on.chain.rpc.request("eth_sendRawTransaction", "0x" + raw.hex())
+
+        async def is_rejected() -> bool:
+            return await on.play.reasons(early.execution_id, 0) == {"operator-1": "started_before_event"}
+
+        await on.play.until("a rejection", is_rejected)
+        await on.me.send(CallContract(waits.address, b"", ETHER))
+        assert await on.play.until_ended(early.execution_id) is ExecutionStatus.CANCELLED
+        _, replacement = await on.started()
+        assert await on.play.until_ended(replacement.execution_id) is ExecutionStatus.COMPLETED
+        assert await on.results() == [5 * ETHER]
+
+
+@pytest.mark.soak
 async def test_an_event_that_was_started_too_early_is_acted_on_and_an_old_one_is_not() -> None:
     async with scene(SHORT) as on:
         receipt = await on.me.send(CallContract(on.emitter, numbers(7)))
@@ -134,6 +158,7 @@ async def test_an_event_that_was_started_too_early_is_acted_on_and_an_old_one_is
         assert len(await on.started()) == 3, "one again, for the event that has happened"
 
 
+@pytest.mark.soak
 @pytest.mark.parametrize("is_released", [False, True], ids=["the present contract", "the released contract"])
 async def test_a_hundred_thousand_empty_schedules_stop_none(
     is_released: bool, monkeypatch: pytest.MonkeyPatch
@@ -158,6 +183,7 @@ async def test_a_hundred_thousand_empty_schedules_stop_none(
         await on.play.until("starts at certain times and for an event", both)
 
 
+@pytest.mark.soak
 async def test_a_stranger_s_schedule_that_never_pays_costs_an_aggregator_a_few_starts(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

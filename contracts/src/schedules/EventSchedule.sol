@@ -10,6 +10,7 @@ import {ScheduleAccount} from "./ScheduleAccount.sol";
 /// @notice Anybody may start an execution for an event, once. No contract can see whether the event happened: operators check it, and
 ///         work for no false one. The schedule therefore pays fee and gas only for its owner and the aggregators that the state machine
 ///         lists, in the same transaction. Everybody else pays for what they start. Nothing is ever owed.
+///         Operators also reject an execution that started before its event's block, or more than a day after it.
 ///         Of the limits on runs only zero has an effect here.
 /// @dev A clone that `Schedules` makes. Its terms are in its code, with `atLeast` behind them, and never change.
 contract EventSchedule is ScheduleAccount {
@@ -40,11 +41,15 @@ contract EventSchedule is ScheduleAccount {
 
     /// @notice The schedule waits for other events: see `terms` and `atLeast`.
     error OtherEvent();
-    /// @notice An execution has been started for this event. If it fails without a result, `restart` starts another.
+    /// @notice An execution has been started for this event. If it ends without a result, `restart` starts another.
     error AlreadyStarted();
-    /// @notice This is not the event's latest execution, or it has not failed, or a phase of it has a result. The event can't be started
-    ///         again now.
+    /// @notice This is not the event's latest execution, or a phase of it has a result, or the caller may not restart an execution with
+    ///         its status: see `restart` and `replace`.
     error NothingToRestart(bytes32 executionId);
+    /// @notice The time in which anybody may restart this event has ended: ask the schedule's owner.
+    error RestartWindowClosed(uint64 closedAt);
+    /// @notice Only the owner may replace a running execution, and each listed aggregator once per event.
+    error ReplacementNotAllowed(address caller);
     /// @notice Schedules pay when an execution starts, and owe nothing afterwards.
     error NothingOwed(bytes32 executionId);
 
@@ -53,6 +58,9 @@ contract EventSchedule is ScheduleAccount {
 
     /// @notice What payloads begin with that tell of an event: operators look whether it happened.
     bytes32 public constant EVENT = keccak256("Hourglass event");
+    /// @notice Seconds after an event's first start in which anybody may restart it. A restart gets the highest execution number, so
+    ///         consumers take its result for the latest.
+    uint64 public constant RESTART_WINDOW = 1 hours;
     /// @dev The chain logs at most four topics. Schedules for results await more: their logs come with workflow and phase.
     uint256 private constant LOGGED_TOPICS = 4;
     /// @dev The state machine's MAX_PAYLOAD_BYTES.
@@ -64,6 +72,12 @@ contract EventSchedule is ScheduleAccount {
     /// @notice Events of earlier blocks are left out: from before the schedule was made, or while it was paused.
     uint64 public since;
     mapping(bytes32 payloadHash => Beginning) private _begun;
+    /// @notice The running execution that `replace` cancelled in order to start this one; zero: none. Operators accept a replacement
+    ///         whenever they accept its predecessor, so that an aggregator cannot void an event by replacing it too late.
+    mapping(bytes32 executionId => bytes32) public predecessorOf;
+    /// @dev Written by the first restart, so that an event with one execution takes one storage slot.
+    mapping(bytes32 payloadHash => uint64) private _firstStartedAt;
+    mapping(bytes32 payloadHash => mapping(address aggregator => bool)) private _hasReplaced;
 
     constructor(IWorkflowStateMachine machine_) ScheduleAccount(machine_) {}
 
@@ -80,24 +94,46 @@ contract EventSchedule is ScheduleAccount {
         if (!_matches(own.topics, log.topics) || !_reaches(least, log.data)) revert OtherEvent();
         bytes memory payload = _payloadOf(own.emitter, log);
         if (_begun[keccak256(payload)].starter != address(0)) revert AlreadyStarted();
-        return _run(own, log.transactionHash, payload, gasAtEntry);
+        return _run(own, log.transactionHash, payload, 0, gasAtEntry);
     }
 
-    /// @notice Starts another execution for an event whose latest one has failed without a result: it may have been started before
+    /// @notice Starts another execution for an event whose latest one has ended without a result: it may have been started before
     ///         the event happened. A deadline that has passed counts also if nobody has told the state machine so.
-    /// Requirements: as for `start`; the execution is the latest for its event, has failed, and no phase of it has completed
-    /// (NothingToRestart).
+    /// Requirements: as for `start`; the execution is the latest for its event, has ended, and no phase of it has completed; if it was
+    /// cancelled, the caller is the owner; if it completed by skipping phases, the owner or a listed aggregator (NothingToRestart).
+    /// Everybody else calls within `RESTART_WINDOW` of the event's first start (RestartWindowClosed).
     function restart(bytes32 executionId) external payable nonReentrant returns (bytes32 again) {
         uint256 gasAtEntry = gasleft();
-        Types.ExecutionView memory failed = machine.getExecution(executionId);
-        bool isLatest = failed.initiator == address(this)
-            && _begun[keccak256(failed.payload)].execution == uint96(uint256(executionId));
-        if (!isLatest || _hasResult(failed) || _runsOn(executionId)) revert NothingToRestart(executionId);
-        if (machine.getExecution(executionId).status != Types.ExecutionStatus.FAILED) {
-            revert NothingToRestart(executionId);
+        (bytes memory payload, uint64 firstStartedAt) = _prepareRestart(executionId);
+        if (_runsOn(executionId)) revert NothingToRestart(executionId);
+        Types.ExecutionStatus status = machine.getExecution(executionId).status;
+        // Only the owner's `cancel` leaves an event's latest execution cancelled. Nobody else may undo that decision.
+        if (status == Types.ExecutionStatus.CANCELLED && msg.sender != owner) revert NothingToRestart(executionId);
+        if (!_isOwnerOrListed()) {
+            // Phases may have been skipped because their conditions did not hold: a third party gets no second try at those.
+            if (status != Types.ExecutionStatus.FAILED) revert NothingToRestart(executionId);
+            uint64 closedAt = firstStartedAt + RESTART_WINDOW;
+            if (block.timestamp > closedAt) revert RestartWindowClosed(closedAt);
         }
-        (,, bytes32 transactionHash) = abi.decode(failed.payload, (bytes32, address, bytes32));
-        return _run(terms(), transactionHash, failed.payload, gasAtEntry);
+        return _runAgain(payload, 0, gasAtEntry);
+    }
+
+    /// @notice Cancels an event's running execution and starts another. Operators reject an execution that started before its event,
+    ///         which would otherwise hold the event up until all its attempts have timed out.
+    /// Requirements: as for `start`; the execution is the latest for its event, still runs, and no phase of it has completed
+    /// (NothingToRestart). The caller is the owner, or a listed aggregator that has not replaced an execution for this event yet
+    /// (ReplacementNotAllowed).
+    function replace(bytes32 executionId) external nonReentrant returns (bytes32 again) {
+        uint256 gasAtEntry = gasleft();
+        (bytes memory payload,) = _prepareRestart(executionId);
+        if (!_runsOn(executionId)) revert NothingToRestart(executionId);
+        if (msg.sender != owner) {
+            mapping(address => bool) storage hasReplaced = _hasReplaced[keccak256(payload)];
+            if (hasReplaced[msg.sender] || !_isOwnerOrListed()) revert ReplacementNotAllowed(msg.sender);
+            hasReplaced[msg.sender] = true;
+        }
+        machine.cancelExecution(executionId);
+        return _runAgain(payload, executionId, gasAtEntry);
     }
 
     /// @notice Always refuses, since nothing is owed.
@@ -129,23 +165,44 @@ contract EventSchedule is ScheduleAccount {
         since = uint64(block.number);
     }
 
-    function _run(Terms memory own, bytes32 transactionHash, bytes memory payload, uint256 gasAtEntry)
-        private
-        returns (bytes32 executionId)
-    {
+    /// @dev Reverts unless the execution is the latest for its event and has no result.
+    function _prepareRestart(bytes32 executionId) private returns (bytes memory payload, uint64 firstStartedAt) {
+        Types.ExecutionView memory execution = machine.getExecution(executionId);
+        payload = execution.payload;
+        bytes32 key = keccak256(payload);
+        bool isLatest = execution.initiator == address(this) && _begun[key].execution == uint96(uint256(executionId));
+        if (!isLatest || _hasResult(execution)) revert NothingToRestart(executionId);
+        if (_firstStartedAt[key] == 0) _firstStartedAt[key] = execution.startedAt;
+        firstStartedAt = _firstStartedAt[key];
+    }
+
+    function _runAgain(bytes memory payload, bytes32 predecessor, uint256 gasAtEntry) private returns (bytes32) {
+        (,, bytes32 transactionHash) = abi.decode(payload, (bytes32, address, bytes32));
+        return _run(terms(), transactionHash, payload, predecessor, gasAtEntry);
+    }
+
+    function _run(
+        Terms memory own,
+        bytes32 transactionHash,
+        bytes memory payload,
+        bytes32 predecessor,
+        uint256 gasAtEntry
+    ) private returns (bytes32 executionId) {
         if (spending.isPaused || limits.runs == 0) revert Paused();
-        bool isPaidFor = msg.sender == owner || _isListed(msg.sender);
+        bool isPaidFor = _isOwnerOrListed();
         uint256 spent;
         (executionId, spent) = _execute(own.creator, own.workflowName, payload, isPaidFor ? address(this) : msg.sender);
         _begun[keccak256(payload)] = Beginning(msg.sender, uint96(uint256(executionId)));
+        if (predecessor != 0) predecessorOf[executionId] = predecessor;
         spent = isPaidFor ? _settle(spent, gasAtEntry) : 0;
         emit Started(uint256(transactionHash), executionId, msg.sender, spent);
     }
 
-    function _isListed(address account) private view returns (bool) {
+    function _isOwnerOrListed() private view returns (bool) {
+        if (msg.sender == owner) return true;
         address[] memory aggregators = machine.aggregators();
         for (uint256 i = 0; i < aggregators.length; ++i) {
-            if (aggregators[i] == account) return true;
+            if (aggregators[i] == msg.sender) return true;
         }
         return false;
     }

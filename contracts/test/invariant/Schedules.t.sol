@@ -26,6 +26,7 @@ contract Starters is Scheduling {
     bytes32[] private _all;
     FeeVault[] private _vaults;
     mapping(address schedule => mapping(uint256 day => uint256)) private _spent;
+    mapping(address aggregator => mapping(uint32 which => bool)) private _hasReplaced;
 
     CallingReceiver private _owner = new CallingReceiver();
     CallingReceiver private _hostile = new CallingReceiver();
@@ -72,6 +73,18 @@ contract Starters is Scheduling {
         // Mostly the latest, which alone may do.
         bytes32 failed = known[execution % 4 == 0 ? execution % known.length : known.length - 1];
         _beginFor(who, value, which, abi.encodeCall(EventSchedule.restart, (failed)));
+    }
+
+    function replace(uint256 who, uint32 which, uint256 execution) external {
+        bytes32[] storage known = _executions[which % EVENTS];
+        uint256 count = known.length;
+        if (count == 0) return;
+        bytes32 running = known[execution % 4 == 0 ? execution % count : count - 1];
+        _beginFor(who, 0, which, abi.encodeCall(EventSchedule.replace, (running)));
+        address caller = _starter(who);
+        if (known.length == count || caller == address(_owner)) return;
+        vm.assertTrue(caller != stranger && !_hasReplaced[caller][which % EVENTS], "once per aggregator and event");
+        _hasReplaced[caller][which % EVENTS] = true;
     }
 
     function startTimed(uint256 who) external {

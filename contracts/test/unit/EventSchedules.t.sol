@@ -3,7 +3,10 @@ pragma solidity ^0.8.30;
 
 import {FeeVault} from "../../src/FeeVault.sol";
 import {Schedules} from "../../src/Schedules.sol";
-import {IWorkflowStateMachineErrors as Errors} from "../../src/interfaces/IWorkflowStateMachine.sol";
+import {
+    IWorkflowStateMachineErrors as Errors,
+    IWorkflowStateMachineTypes as Types
+} from "../../src/interfaces/IWorkflowStateMachine.sol";
 import {EventSchedule} from "../../src/schedules/EventSchedule.sol";
 import {ScheduleAccount} from "../../src/schedules/ScheduleAccount.sol";
 import {Coin} from "../support/Coins.sol";
@@ -35,6 +38,15 @@ contract EventSchedulesTest is Scheduling {
     function _restartAs(address who, bytes32 executionId) private returns (bytes32) {
         vm.prank(who, who);
         return schedule.restart(executionId);
+    }
+
+    function _replaceAs(address who, bytes32 executionId) private returns (bytes32) {
+        vm.prank(who, who);
+        return schedule.replace(executionId);
+    }
+
+    function _expectNothingToRestart(bytes32 executionId) private {
+        vm.expectRevert(abi.encodeWithSelector(EventSchedule.NothingToRestart.selector, executionId));
     }
 
     // ── Once each ────────────────────────────────────────────────────────────────────────────────────
@@ -159,11 +171,55 @@ contract EventSchedulesTest is Scheduling {
         schedule.restart(executionId);
     }
 
-    function test_whatTheOwnerHasCancelledIsNotStartedAgain() external {
+    function test_onlyTheOwnerRestartsACancelledExecution() external {
         bytes32 executionId = _startAs(aggregator, transferOf(5, 0));
         schedule.cancel(executionId);
-        vm.expectRevert(abi.encodeWithSelector(EventSchedule.NothingToRestart.selector, executionId));
-        schedule.restart(executionId);
+        _expectNothingToRestart(executionId);
+        _restartAs(stranger, executionId);
+        _expectNothingToRestart(executionId);
+        _restartAs(aggregator, executionId);
+        _expectNothingToRestart(executionId);
+        _replaceAs(aggregator, executionId);
+        assertExecution(schedule.restart(executionId), Types.ExecutionStatus.RUNNING);
+    }
+
+    function test_aThirdPartyCannotRestartLastQuartersEvent() external {
+        bytes32 failed = _startAs(stranger, transferOf(1_000, 0));
+        vm.warp(START + 90 days);
+        vm.expectRevert(abi.encodeWithSelector(EventSchedule.RestartWindowClosed.selector, START + 1 hours));
+        _restartAs(stranger, failed);
+    }
+
+    function test_restartsDoNotExtendTheRestartWindow() external {
+        bytes32 first = _startAs(stranger, transferOf(5, 0));
+        vm.warp(START + 1 hours);
+        bytes32 second = _restartAs(stranger, first);
+        bytes32 ofAnotherEvent = _startAs(stranger, transferOf(5, 1));
+        expire(second, 0);
+        vm.expectRevert(abi.encodeWithSelector(EventSchedule.RestartWindowClosed.selector, START + 1 hours));
+        _restartAs(stranger, second);
+        _restartAs(stranger, ofAnotherEvent);
+        vm.assertEq(schedule.predecessorOf(_restartAs(aggregator, second)), 0, "a restart is no replacement");
+    }
+
+    function test_anEarlyStartWhosePhasesWereSkippedIsRestarted() external {
+        Types.PhaseOptions[] memory options = new Types.PhaseOptions[](1);
+        (options[0].maxAttempts, options[0].skipIfUnmet) = (1, true);
+        bytes memory priceAbove = abi.encode(uint8(1), abi.encode(uint256(5_000), true));
+        machine.registerWorkflowWithOptions(
+            WORKFLOW_NAME, one(conditional("alarm", priceAbove)), options, 0, new address[](0)
+        );
+        bytes32 early = _startAs(stranger, transferOf(5, 0));
+        expire(early, 0);
+        assertStatus(early, 0, Types.PhaseStatus.SKIPPED);
+        assertExecution(early, Types.ExecutionStatus.COMPLETED);
+
+        _expectNothingToRestart(early);
+        _restartAs(stranger, early);
+        bytes32 again = _restartAs(aggregator, early);
+        complete(again, 0, "acted on");
+        _expectNothingToRestart(again);
+        schedule.restart(again);
     }
 
     function test_anExecutionOfSomebodyElseIsNotStartedAgain() external {
@@ -174,6 +230,57 @@ contract EventSchedulesTest is Scheduling {
         expire(copied, 0);
         vm.expectRevert(abi.encodeWithSelector(EventSchedule.NothingToRestart.selector, copied));
         schedule.restart(copied);
+    }
+
+    // ── In place of a running execution ──────────────────────────────────────────────────────────────
+
+    function test_replaceCancelsARunningExecutionAndStartsAnother() external {
+        bytes32 early = _startAs(stranger, transferOf(5, 0));
+        vm.expectRevert(abi.encodeWithSelector(EventSchedule.ReplacementNotAllowed.selector, stranger));
+        _replaceAs(stranger, early);
+        uint256 before = aggregator.balance;
+        bytes32 again = _replaceAs(aggregator, early);
+        vm.assertTrue(aggregator.balance > before, "gas reimbursed");
+        assertExecution(early, Types.ExecutionStatus.CANCELLED);
+        assertExecution(again, Types.ExecutionStatus.RUNNING);
+        vm.assertEq(machine.getExecution(again).payload, machine.getExecution(early).payload, "of the same event");
+        vm.assertEq(schedule.predecessorOf(again), early, "predecessor");
+        _expectNothingToRestart(early);
+        schedule.restart(early);
+    }
+
+    function test_eachAggregatorReplacesOncePerEventAndTheOwnerAnyNumberOfTimes() external {
+        address[] memory listed = new address[](2);
+        (listed[0], listed[1]) = (aggregator, named("second aggregator"));
+        machine.setAggregators(listed);
+        for (uint32 index = 0; index < 2; ++index) {
+            bytes32 latest = _startAs(stranger, transferOf(5, index));
+            for (uint256 i = 0; i < listed.length; ++i) {
+                latest = _replaceAs(listed[i], latest);
+                vm.expectRevert(abi.encodeWithSelector(EventSchedule.ReplacementNotAllowed.selector, listed[i]));
+                _replaceAs(listed[i], latest);
+            }
+            schedule.replace(schedule.replace(latest));
+        }
+    }
+
+    function test_anExecutionThatHasAResultOrHasEndedIsNotReplaced() external {
+        bytes32 running = _startAs(aggregator, transferOf(5, 0));
+        complete(running, 0, "acted on");
+        _expectNothingToRestart(running);
+        schedule.replace(running);
+        bytes32 overdue = _startAs(aggregator, transferOf(5, 1));
+        pastDeadline(overdue, 0);
+        _expectNothingToRestart(overdue);
+        schedule.replace(overdue);
+    }
+
+    function test_aReplacementThatCannotStartCancelsNothing() external {
+        bytes32 running = _startAs(aggregator, transferOf(5, 0));
+        schedule.setPaused(true);
+        vm.expectRevert(ScheduleAccount.Paused.selector);
+        _replaceAs(aggregator, running);
+        assertExecution(running, Types.ExecutionStatus.RUNNING);
     }
 
     // ── Money ────────────────────────────────────────────────────────────────────────────────────────

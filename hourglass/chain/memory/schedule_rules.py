@@ -37,6 +37,7 @@ from hourglass.workflow.starting_event import StartingEvent, event_in, payload_o
 PAID_GAS = 205_000
 """Gas of a start, as a schedule counts it: measured on the real contracts."""
 DAY_S = 86_400
+RESTART_WINDOW_S = 3_600
 LOGGED_TOPICS = 4
 """What the chain logs with an event, at most."""
 UINT256_MAX = 2**256 - 1
@@ -73,6 +74,8 @@ class ScheduleCall:
                 self._start_for(told)
             case "restart", (execution_id,):
                 self._restart(ExecutionId(execution_id))
+            case "replace", (execution_id,):
+                self._replace(ExecutionId(execution_id))
             case "pay", (execution_id, _):
                 raise refusal("NothingOwed", execution_id)
             case _:
@@ -178,33 +181,67 @@ class ScheduleCall:
         payload = payload_of(StartingEvent(kind.emitter, transaction_hash, index, tuple(topics), data))
         if payload in kind.begun:
             raise refusal("AlreadyStarted")
-        self._run(payload, transaction_hash)
+        self._run(payload)
 
     def _restart(self, execution_id: ExecutionId) -> None:
-        """Start another execution for an event whose latest one has failed without a result."""
-        failed = self.progress.execution(execution_id)
-        latest = self._events.begun.get(failed.payload)
-        has_result = any(one.status is PhaseStatus.COMPLETED for one in failed.phases.values())
-        is_latest = latest is not None and latest.execution == execution_id
-        if not is_latest or has_result or self._runs_on(execution_id):
+        """Start another execution for an event whose latest one has ended without a result."""
+        payload, latest = self._restartable(execution_id)
+        if self._runs_on(execution_id):
             raise refusal("NothingToRestart", execution_id)
-        if self.progress.execution(execution_id).status is not ExecutionStatus.FAILED:
+        status = self.progress.execution(execution_id).status
+        if status is ExecutionStatus.CANCELLED and self.progress.sender != self._own.owner:
             raise refusal("NothingToRestart", execution_id)
-        event = event_in(failed.payload)
-        assert event is not None
-        self._run(failed.payload, event.transaction_hash)
+        if not self._is_owner_or_listed:
+            if status is not ExecutionStatus.FAILED:
+                raise refusal("NothingToRestart", execution_id)
+            closed_at = latest.first_started_at + RESTART_WINDOW_S
+            if self.progress.now > closed_at:
+                raise refusal("RestartWindowClosed", closed_at)
+        self._run(payload, latest)
 
-    def _run(self, payload: bytes, transaction_hash: bytes) -> None:
+    def _replace(self, execution_id: ExecutionId) -> None:
+        """Cancel an event's running execution and start another."""
+        payload, latest = self._restartable(execution_id)
+        if not self._runs_on(execution_id):
+            raise refusal("NothingToRestart", execution_id)
+        sender = self.progress.sender
+        if sender != self._own.owner:
+            if sender in latest.replaced_by or not self._is_owner_or_listed:
+                raise refusal("ReplacementNotAllowed", str(sender).lower())
+            latest = replace(latest, replaced_by=latest.replaced_by | {sender})
+        self.perform(self.address, CancelExecution(execution_id))
+        again = self._run(payload, latest)
+        predecessors = {**self._events.predecessors, again: execution_id}
+        self._keep(kind=replace(self._events, predecessors=predecessors))
+
+    def _restartable(self, execution_id: ExecutionId) -> tuple[bytes, Beginning]:
+        """Return the payload and the record of an event's latest execution, which must have no result."""
+        execution = self.progress.execution(execution_id)
+        latest = self._events.begun.get(execution.payload)
+        has_result = any(phase.status is PhaseStatus.COMPLETED for phase in execution.phases.values())
+        if latest is None or latest.execution != execution_id or has_result:
+            raise refusal("NothingToRestart", execution_id)
+        return execution.payload, latest
+
+    def _run(self, payload: bytes, previous: Beginning | None = None) -> ExecutionId:
         """Start an execution. The schedule pays for its owner and for listed aggregators."""
-        own, sender = self._own, self.progress.sender
+        own, sender, event = self._own, self.progress.sender, event_in(payload)
+        assert event is not None
         if own.is_paused or own.limits.runs == 0:
             raise refusal("Paused")
         execution_id = self._executed(payload)
-        begun = {**self._events.begun, payload: Beginning(sender, execution_id)}
-        self._keep(kind=replace(self._events, begun=begun))
-        is_paid_for = sender == own.owner or sender in self.progress.state.aggregators
-        spent = self._settle() if is_paid_for else 0
-        self._log_started(int.from_bytes(transaction_hash, "big"), execution_id, spent)
+        if previous is None:
+            latest = Beginning(sender, execution_id, self.progress.now)
+        else:
+            latest = replace(previous, starter=sender, execution=execution_id)
+        self._keep(kind=replace(self._events, begun={**self._events.begun, payload: latest}))
+        spent = self._settle() if self._is_owner_or_listed else 0
+        self._log_started(int.from_bytes(event.transaction_hash, "big"), execution_id, spent)
+        return execution_id
+
+    @property
+    def _is_owner_or_listed(self) -> bool:
+        return self.progress.sender in (self._own.owner, *self.progress.state.aggregators)
 
     @property
     def _events(self) -> Events:

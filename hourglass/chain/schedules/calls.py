@@ -77,5 +77,10 @@ def start(occurrence: Occurrence) -> bytes:
 
 
 def restart(execution_id: ExecutionId) -> bytes:
-    """Calldata for a schedule for events: start another execution for the event whose latest one has failed."""
+    """Calldata for a schedule for events: start another execution after one that ended without a result."""
     return load_contract("EventSchedule").call("restart", execution_id)
+
+
+def replacement(execution_id: ExecutionId) -> bytes:
+    """Calldata for a schedule for events: cancel this running execution and start another for its event."""
+    return load_contract("EventSchedule").call("replace", execution_id)

@@ -8,7 +8,9 @@ from hourglass.reasons import Reason
 
 RAISED_BY = ("TimedSchedule", "EventSchedule", "WorkflowStateMachine")
 """A schedule, or the state machine that it calls."""
-OVER = frozenset({"NotDue", "AlreadyStarted", "OtherEvent", "NothingToRestart", "PayloadTooLarge"})
+OVER = frozenset(
+    {"NotDue", "AlreadyStarted", "OtherEvent", "NothingToRestart", "RestartWindowClosed", "PayloadTooLarge"}
+)
 
 
 def not_started(data: bytes) -> NotStarted:

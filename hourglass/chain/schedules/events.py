@@ -22,10 +22,11 @@ from hourglass.chain.schedules.port import (
     StartOccurrence,
 )
 from hourglass.chain.schedules.restarts import EventRestarts
+from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber, ExecutionId, TxHash
-from hourglass.workflow.starting_event import LOGGED_TOPICS, StartingEvent, is_result
+from hourglass.workflow.starting_event import LOGGED_TOPICS, MAX_EVENT_AGE_S, StartingEvent, is_result
 
 MAX_RESULTS = 10_000
 """Results whose workflow and phase are remembered."""
@@ -33,6 +34,8 @@ MANY = 200
 """Events of one schedule after which a read ends."""
 FIRST_BLOCKS = 64
 """Read at once before it is known how many events they have."""
+MINING_MARGIN_S = 1_800
+"""Time that a start may spend in the mempool."""
 ALREADY_STARTED = "AlreadyStarted("
 
 
@@ -80,6 +83,14 @@ class LoggedSchedules(ABC):
 
     async def prepare(self, occurrence: Occurrence, sender: Address) -> StartOccurrence | NotStarted:
         """See `Schedules.prepare`."""
+        found = await self._start_or_restart(occurrence, sender)
+        if occurrence.event is None or (isinstance(found, NotStarted) and found.is_over):
+            return found
+        return await self._too_old(occurrence) or found
+
+    async def _start_or_restart(
+        self, occurrence: Occurrence, sender: Address
+    ) -> StartOccurrence | NotStarted:
         simulated = partial(self.simulated, sender, occurrence.schedule)
         found = await simulated(start(occurrence))
         if occurrence.event is None or (isinstance(found, NotStarted) and not found.is_over):
@@ -89,6 +100,17 @@ class LoggedSchedules(ABC):
         if isinstance(found, NotStarted) and found.detail.startswith(ALREADY_STARTED):
             return await self._restarts.prepared(self.chain, occurrence, simulated)
         return found
+
+    async def _too_old(self, occurrence: Occurrence) -> NotStarted | None:
+        """Return a rejection if operators would find the event too old by the time that a start is mined."""
+        head, block = await self.chain.head(), await self.chain.block(BlockNumber(occurrence.at))
+        if block is None:
+            raise ChainError(Reason.ENDPOINT_LAGS, f"It does not have block {occurrence.at} yet.")
+        age_s = head.timestamp - block.timestamp
+        if age_s <= MAX_EVENT_AGE_S - MINING_MARGIN_S:
+            return None
+        detail = f"The event in block {block.number} is {age_s} s old; the limit is {MAX_EVENT_AGE_S} s."
+        return NotStarted(Reason.EVENT_TOO_OLD, detail, is_over=True)
 
     async def happened(self, waiting: Iterable[EventSchedule], since: BlockNumber | None) -> Happened:
         """See `Schedules.happened`."""

@@ -191,6 +191,6 @@ class Schedules(Protocol):
         ...
 
     async def prepare(self, occurrence: Occurrence, sender: Address) -> StartOccurrence | NotStarted:
-        """Simulate the start: the call to send, or why it would fail. For an event whose execution has failed without a
-        result, another start."""
+        """Simulate the start: the call to send, or why it would fail. For an event whose execution ended without a
+        result or started before it, another start. Starts that operators would reject are not prepared."""
         ...

@@ -1,6 +1,6 @@
-"""Starts an execution for an event again if the one before has failed without a result.
+"""Starts another execution for an event whose latest one has no result and cannot get one.
 
-Operators may have been down. Or a stranger had started it before the event happened, so that they refused it.
+Operators may have been down. Or the execution started before its event, so that operators reject it.
 """
 
 from collections.abc import Awaitable, Callable
@@ -8,14 +8,14 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 
 from hourglass.chain.codec import load_contract
-from hourglass.chain.endpoints.block_ranges import in_ranges, wide_ranges
-from hourglass.chain.port import Chain, ChainLog
-from hourglass.chain.schedules.calls import restart
+from hourglass.chain.endpoints.block_ranges import Read, in_ranges, wide_ranges
+from hourglass.chain.port import Chain, ChainLog, ExecutionView
+from hourglass.chain.schedules.calls import replacement, restart
 from hourglass.chain.schedules.listing import drop_oldest
 from hourglass.chain.schedules.port import NotStarted, Occurrence, StartOccurrence
 from hourglass.reasons import Reason
-from hourglass.workflow.execution import ExecutionStatus
-from hourglass.workflow.identifiers import BlockNumber, ExecutionId
+from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
+from hourglass.workflow.identifiers import BlockNumber, ExecutionId, PhaseIndex
 from hourglass.workflow.starting_event import StartingEvent, event_in, shortened
 
 MOST_STARTS = 3
@@ -24,7 +24,7 @@ work for them."""
 FIRST_PAUSE_S = 60
 """From an execution's start to the next, and ten times as long after each further one."""
 MOST_PAGES = 50
-"""Ranges of blocks that are searched for an execution from before the event."""
+"""Ranges of blocks that are searched at a time for an execution from before the event."""
 MAX_REMEMBERED = 10_000
 
 Simulate = Callable[[bytes], Awaitable[StartOccurrence | NotStarted]]
@@ -37,50 +37,65 @@ class EventRestarts:
 
     _events: dict[ExecutionId, StartingEvent | None] = field(default_factory=dict)
     """The events for which executions were started."""
+    _searched_to: dict[Occurrence, BlockNumber] = field(default_factory=dict)
+    """The block at which the backward search for an early start continues."""
 
     async def prepared(
         self, chain: Chain, occurrence: Occurrence, simulated: Simulate
     ) -> StartOccurrence | NotStarted:
         """The restart for an event for which an execution was started. Raises ChainError."""
         over = NotStarted(Reason.CALL_REFUSED, "AlreadyStarted()", is_over=True)
-        fair, latest = await self._started(chain, occurrence)
+        pending = replace(over, may_restart=True)
+        starts = await self._starts_since_event(chain, occurrence)
+        latest = ExecutionId(starts[-1].topics[2]) if starts else await self._early_start(chain, occurrence)
         execution = None if latest is None else await chain.execution(latest)
         if execution is None:
-            return replace(over, may_restart=True)
+            return pending
+        is_early, paid = not starts, sum(map(_is_paid_for, starts))
         is_running = execution.status is ExecutionStatus.RUNNING
-        if fair >= MOST_STARTS or not (is_running or execution.status is ExecutionStatus.FAILED):
+        if paid >= MOST_STARTS or not (is_running or await _deserves_restart(chain, execution, is_early)):
             return replace(over, may_restart=is_running)
-        if fair and execution.as_of < execution.started_at + FIRST_PAUSE_S * 10 ** (fair - 1):
-            return replace(over, may_restart=True)
+        if paid and execution.as_of < execution.started_at + FIRST_PAUSE_S * 10 ** (paid - 1):
+            return pending
+        # A running execution may be past its deadline: aggregators time out third parties' executions last.
         ready = await simulated(restart(execution.execution_id))
-        # One that runs may be past its deadline: aggregators end strangers' executions last.
-        return replace(over, may_restart=True) if is_running and isinstance(ready, NotStarted) else ready
+        if not is_running or isinstance(ready, StartOccurrence):
+            return ready
+        if is_early:
+            # Schedules of earlier releases revert here, and are restarted once the execution has failed.
+            ready = await simulated(replacement(execution.execution_id))
+            if isinstance(ready, StartOccurrence) or ready.reason is Reason.SCHEDULE_UNPAID:
+                return ready
+        return pending
 
-    async def _started(self, chain: Chain, occurrence: Occurrence) -> tuple[int, ExecutionId | None]:
-        """The number of executions that the schedule has paid for since the event happened, and the latest of all."""
-        event = occurrence.event
-        assert event is not None
-        topics = load_contract("EventSchedule").topic("Started"), event.transaction_hash
-        read = partial(chain.logs_matching, occurrence.schedule, topics)
-        happened, head = BlockNumber(occurrence.at), (await chain.head()).number
+    async def _starts_since_event(self, chain: Chain, occurrence: Occurrence) -> list[ChainLog]:
+        """Return the schedule's `Started` logs for the event, from the event's block on."""
+        read, head = _starts_reader(chain, occurrence), (await chain.head()).number
         found: list[ChainLog] = []
-        async for _, logs in in_ranges(read, happened, head, size=wide_ranges()):
-            found += [log for log in logs if await self._is_for(chain, ExecutionId(log.topics[2]), event)]
-        if found:
-            return sum(map(_is_paid_for, found)), ExecutionId(found[-1].topics[2])
-        first, pages = await chain.start_block(), 0
-        before = in_ranges(read, first, BlockNumber(happened - 1), newest_first=True, size=wide_ranges())
-        async for _, logs in before:
+        async for _, logs in in_ranges(read, BlockNumber(occurrence.at), head, size=wide_ranges()):
+            found += [log for log in logs if await self._is_for(chain, log, occurrence)]
+        return found
+
+    async def _early_start(self, chain: Chain, occurrence: Occurrence) -> ExecutionId | None:
+        """Return the latest execution from before the event's block, or None if it has not been found yet."""
+        read, pages = _starts_reader(chain, occurrence), 0
+        first = await chain.start_block()
+        last = self._searched_to.pop(occurrence, BlockNumber(occurrence.at - 1))
+        async for start, logs in in_ranges(read, first, last, newest_first=True, size=wide_ranges()):
             for log in reversed(logs):
-                if await self._is_for(chain, which := ExecutionId(log.topics[2]), event):
-                    return 0, which
+                if await self._is_for(chain, log, occurrence):
+                    return ExecutionId(log.topics[2])
             pages += 1
             if pages == MOST_PAGES:
+                self._searched_to[occurrence] = BlockNumber(start - 1)
+                drop_oldest(self._searched_to, MAX_REMEMBERED)
                 break
-        return 0, None
+        return None
 
-    async def _is_for(self, chain: Chain, which: ExecutionId, event: StartingEvent) -> bool:
+    async def _is_for(self, chain: Chain, started: ChainLog, occurrence: Occurrence) -> bool:
         """A transaction may have many events."""
+        which, event = ExecutionId(started.topics[2]), occurrence.event
+        assert event is not None
         if which not in self._events:
             execution = await chain.execution(which)
             if execution is None:
@@ -88,6 +103,28 @@ class EventRestarts:
             self._events[which] = event_in(execution.payload)
             drop_oldest(self._events, MAX_REMEMBERED)
         return self._events[which] == shortened(event)
+
+
+def _starts_reader(chain: Chain, occurrence: Occurrence) -> Read[tuple[ChainLog, ...]]:
+    assert occurrence.event is not None
+    topics = load_contract("EventSchedule").topic("Started"), occurrence.event.transaction_hash
+    return partial(chain.logs_matching, occurrence.schedule, topics)
+
+
+async def _deserves_restart(chain: Chain, ended: ExecutionView, is_early: bool) -> bool:
+    """Return False if the owner cancelled the execution, or if it completed as its workflow intends."""
+    if ended.status is not ExecutionStatus.COMPLETED:
+        return ended.status is ExecutionStatus.FAILED
+    if is_early:
+        return True
+    # With `on_failure="continue"` an execution completes although operators were down. A skipped phase is an answer.
+    has_timed_out = False
+    for index in range(ended.phase_count):
+        phase = await chain.phase(ended.execution_id, PhaseIndex(index))
+        if phase is None or phase.status is PhaseStatus.COMPLETED:
+            return False
+        has_timed_out |= phase.status is PhaseStatus.TIMED_OUT
+    return has_timed_out
 
 
 def _is_paid_for(started: ChainLog) -> bool:

@@ -11,7 +11,7 @@ from hourglass.chain.memory.schedule_rules import DAY_S
 from hourglass.chain.memory.schedule_state import Events, KeptSchedule, Times
 from hourglass.chain.schedules.restarts import MOST_STARTS
 from hourglass.workflow.execution import ExecutionState, ExecutionStatus, PhaseStatus
-from hourglass.workflow.identifiers import Address, ExecutionId
+from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId
 from hourglass.workflow.schedules import Overlap
 from hourglass.workflow.starting_event import StartingEvent, event_in, shortened
 
@@ -60,8 +60,8 @@ class ScheduleChecker:
                 started = self._started_by(address)
                 found += [
                     f"the event {_named(event)}"
-                    for happened_at, event in self._events_for(one)
-                    if not self._is_acted_on(started.get(event, []), happened_at)
+                    for block, event in self._events_for(one)
+                    if not self._is_acted_on(started.get(event, []), block)
                 ]
         return found
 
@@ -159,23 +159,26 @@ class ScheduleChecker:
             started.setdefault(event_in(execution.payload), []).append(execution)
         return started
 
-    def _is_acted_on(self, executions: list[ExecutionState], happened_at: int) -> bool:
-        """Whether an event has an execution that lasts, or as many as are tried once it has happened."""
-        spans = self.ledger.newest.state.spans
-        tried = sum(spans[one.execution_id].started_at >= happened_at for one in executions)
-        return tried >= MOST_STARTS or any(not _may_be_followed(one) for one in executions)
+    def _is_acted_on(self, executions: list[ExecutionState], event_block: BlockNumber) -> bool:
+        """Return True if an execution from the event's block on lasts, or if all tries are used up."""
+        before = self.ledger.mined(event_block - 1)
+        assert before is not None
+        timely = [
+            execution for execution in executions if execution.execution_id not in before.state.executions
+        ]
+        return len(timely) >= MOST_STARTS or not all(map(_may_be_followed, timely))
 
     def _executions_of(self, schedule: Address) -> list[ExecutionState]:
         executions = self.ledger.newest.state.executions.values()
         return [one for one in executions if one.initiator == schedule]
 
-    def _events_for(self, one: KeptSchedule) -> list[tuple[int, StartingEvent]]:
-        """The matching events on the chain, each with its block's time."""
+    def _events_for(self, one: KeptSchedule) -> list[tuple[BlockNumber, StartingEvent]]:
+        """The matching events on the chain, each with its block."""
         assert isinstance(one.kind, Events)
         since, emitter = one.kind.since, one.kind.emitter
         blocks = (mined for mined in self._blocks() if mined.header.number >= since)
         return [
-            (mined.header.timestamp, shortened(event))
+            (mined.header.number, shortened(event))
             for mined in blocks
             for event in _events_in(mined)
             if event.emitter == emitter
@@ -206,9 +209,9 @@ def _is_poor(one: KeptSchedule) -> bool:
 
 
 def _may_be_followed(execution: ExecutionState) -> bool:
-    """Whether it has failed without a result: then another may be started for its event."""
+    """Whether it has ended without a result: then another may be started for its event."""
     has_result = any(one.status is PhaseStatus.COMPLETED for one in execution.phases.values())
-    return execution.status is ExecutionStatus.FAILED and not has_result
+    return execution.status is not ExecutionStatus.RUNNING and not has_result
 
 
 def _runs(mined: Mined | None, execution: ExecutionId | None) -> bool:

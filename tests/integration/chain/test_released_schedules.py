@@ -1,25 +1,37 @@
-"""Schedules of the first version stay where they are deployed, and go on working."""
+"""Schedules of released versions stay where they are deployed, and go on working."""
 
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import replace
+from pathlib import Path
 
 import pytest
 from event_schedules import event_schedules
+from released_schedules import FIRST as FIRST_VERSION
+from released_schedules import SECOND as SECOND_VERSION
 from released_schedules import deployed_beside
 from shared_chain import SharedChain
 
 from agent.starting_event_checks import StartingEvents
+from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
 from hourglass.chain.schedules import lists
+from hourglass.chain.schedules.calls import restart, start
 from hourglass.chain.schedules.client import EvmSchedules, Limits
 from hourglass.chain.schedules.port import Begun, EventSchedule, NotStarted, Occurrence, StartOccurrence
-from hourglass.testing.chain_under_test import FIRST, ONE_PHASE, ChainUnderTest, chain_with_contracts
+from hourglass.reasons import Reason
+from hourglass.testing.chain_under_test import (
+    FIRST,
+    ONE_PHASE,
+    TIMEOUT_S,
+    ChainUnderTest,
+    chain_with_contracts,
+)
 from hourglass.testing.development_chain import DevelopmentChain
 from hourglass.workflow.events import WorkflowExecutionStarted
-from hourglass.workflow.identifiers import Address, BlockNumber
+from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId
 from hourglass.workflow.schedules import schedule
-from hourglass.workflow.starting_event import COMPLETED, StartingEvent, origin_topics
+from hourglass.workflow.starting_event import COMPLETED, MAX_EVENT_AGE_S, StartingEvent, origin_topics
 from hourglass.workflow.trigger_conditions import ChainEvent
 
 ETHER, GWEI = 10**18, 10**9
@@ -29,11 +41,11 @@ EMITTER, MOVED = Address(b"\x07" * 20), b"\x4d" * 32
 
 @asynccontextmanager
 async def released(
-    shared: SharedChain,
+    shared: SharedChain, version: Path = FIRST_VERSION
 ) -> AsyncIterator[tuple[DevelopmentChain, ChainUnderTest, EvmSchedules]]:
     async with shared.as_deployed() as (anvil, deployed), chain_with_contracts(anvil, deployed) as world:
         assert isinstance(world.chain, EvmChain)
-        address = await deployed_beside(anvil, deployed.state_machine)
+        address = await deployed_beside(anvil, deployed.state_machine, version)
         await world.registered(ONE_PHASE)
         yield anvil, world, EvmSchedules(world.chain, address)
 
@@ -119,3 +131,32 @@ async def test_a_result_that_it_takes_in_two_forms_is_worked_for_in_one(shared_c
             seen = (await world.chain.head()).number
             found = await judge.check(started.execution_id, event, BlockNumber(logged.at), seen)
             assert (found is not None) == is_refused
+
+
+async def test_second_version_restarts_an_early_start_once_it_has_failed_and_operators_check_its_age(
+    shared_chain: SharedChain,
+) -> None:
+    async with released(shared_chain, SECOND_VERSION) as (_, world, schedules):
+        made, me = await waiting(world, schedules), world.admin.address
+        event = StartingEvent(EMITTER, b"\x05" * 32, 0, (MOVED,), b"")
+        await world.send(CallContract(made.address, start(Occurrence(made.address, 0, event))))
+        await world.advance(1)
+        happened = Occurrence(made.address, (await world.chain.head()).number, event)
+        running = await schedules.prepare(happened, me)
+        assert isinstance(running, NotStarted)
+        assert (running.is_over, running.may_restart) == (True, True)
+
+        async def verdict(call: CallContract) -> tuple[ExecutionId, Reason | None]:
+            events = (logged.event for logged in (await world.send(call)).events)
+            (started,) = (e.execution_id for e in events if isinstance(e, WorkflowExecutionStarted))
+            seen = (await world.chain.head()).number
+            found = await StartingEvents(world.chain, 0).check(started, event, BlockNumber(happened.at), seen)
+            return started, None if found is None else found.reason
+
+        await world.advance(TIMEOUT_S + 1)
+        ready = await schedules.prepare(happened, me)
+        assert isinstance(ready, StartOccurrence)
+        timely, reason = await verdict(ready)
+        assert reason is None
+        await world.advance(MAX_EVENT_AGE_S)
+        assert (await verdict(CallContract(made.address, restart(timely))))[1] is Reason.EVENT_TOO_OLD

@@ -2,18 +2,23 @@
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from dataclasses import dataclass, replace
+from typing import Any
 
 import pytest
 from event_schedules import due_occurrences, event_schedules
 from shared_chain import SharedChain
 
+from agent.starting_event_checks import StartingEvents
+from hourglass import Context, Workflow, at_time
 from hourglass.certificate.ecdsa import address_of
 from hourglass.chain.calls import Account, CallContract, CheckPhaseTimeout, Receipt
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
+from hourglass.chain.endpoints.block_ranges import RangeSize
 from hourglass.chain.memory.chain import MemoryChain
 from hourglass.chain.memory.schedules import MemorySchedules
-from hourglass.chain.schedules.calls import creation, creation_for_events, restart
+from hourglass.chain.schedules import restarts
+from hourglass.chain.schedules.calls import creation, creation_for_events, replacement, restart, start
 from hourglass.chain.schedules.client import EvmSchedules
 from hourglass.chain.schedules.port import (
     Begun,
@@ -30,8 +35,10 @@ from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import (
     FIRST,
     ONE_PHASE,
+    SECOND,
     STRANGER,
     TIMEOUT_S,
+    TWO_PHASES,
     ChainUnderTest,
     chain_in_memory,
     chain_with_contracts,
@@ -42,7 +49,13 @@ from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId
 from hourglass.workflow.occurrences import following
 from hourglass.workflow.schedules import Schedule, schedule
 from hourglass.workflow.start_rules import LargeEvent
-from hourglass.workflow.starting_event import MAX_DATA_BYTES, StartingEvent, event_in, payload_of
+from hourglass.workflow.starting_event import (
+    MAX_DATA_BYTES,
+    MAX_EVENT_AGE_S,
+    StartingEvent,
+    event_in,
+    payload_of,
+)
 
 ETHER = 10**18
 GWEI = 10**9
@@ -487,3 +500,152 @@ async def test_an_event_is_acted_on_again_if_its_execution_fails_without_a_resul
     assert isinstance(waits, NotStarted)
     assert isinstance(ready, NotStarted), "three are the most"
     assert (ready.is_over, ready.may_restart) == (True, False)
+
+
+# ── Bound to the event's block ────────────────────────────────────────────────────────────────────────
+
+
+async def sent(scene: Scene, schedule: Address, data: bytes, sender: Account) -> ExecutionId:
+    started = begun_by(await scene.world.send(CallContract(schedule, data), sender))
+    assert started is not None
+    return started
+
+
+async def started_early(scene: Scene) -> tuple[ExecutionId, Occurrence]:
+    """Return a third party's execution, and its event, which counts as being in the latest block."""
+    occurrence = moved(await waiting_for(scene, Address(b"\x07" * 20), (MOVED,)))
+    await scene.world.send(CallContract(UNLISTED.address, b"", ETHER))
+    early = await sent(scene, occurrence.schedule, start(occurrence), UNLISTED)
+    await scene.world.advance(1)
+    return early, replace(occurrence, at=(await scene.world.chain.head()).number)
+
+
+async def rejection(scene: Scene, execution: ExecutionId, occurrence: Occurrence) -> Reason | None:
+    """Return an operator's reason not to sign."""
+    assert occurrence.event is not None
+    chain = scene.world.chain
+    seen = (await chain.head()).number
+    found = await StartingEvents(chain, 0).check(
+        execution, occurrence.event, BlockNumber(occurrence.at), seen
+    )
+    return None if found is None else found.reason
+
+
+def register_alarm(scene: Scene, is_skipped: bool, timeout_s: int = TIMEOUT_S) -> Awaitable[object]:
+    """Register a version whose executions complete even if their only phase gets no result."""
+    workflow = Workflow(ONE_PHASE.name)
+
+    async def alarm(ctx: Context) -> bool:
+        return True
+
+    common: dict[str, Any] = {"operator_set": 1, "threshold": "51%", "timeout": timeout_s}
+    if is_skipped:
+        workflow.conditional(**common, when=at_time(2**31), skip_if_unmet=True)(alarm)
+    else:
+        workflow.immediate(**common, on_failure="continue")(alarm)
+    return scene.world.registered(workflow.compile())
+
+
+async def test_an_early_start_is_rejected_and_replaced_at_once(scene: Scene) -> None:
+    early, occurrence = await started_early(scene)
+    assert await rejection(scene, early, occurrence) is Reason.STARTED_BEFORE_EVENT
+    with pytest.raises(RevertedError, match="ReplacementNotAllowed"):
+        await sent(scene, occurrence.schedule, replacement(early), UNLISTED)
+    again = await scene.start(occurrence)
+    assert again is not None
+    assert await rejection(scene, again, occurrence) is None
+    cancelled = await scene.world.chain.execution(early)
+    assert cancelled is not None
+    assert cancelled.status is ExecutionStatus.CANCELLED
+    assert (await scene.refusal(occurrence)).is_over, "a timely execution is left alone"
+    with pytest.raises(RevertedError, match="ReplacementNotAllowed"):
+        await sent(scene, occurrence.schedule, replacement(again), STRANGER)
+
+
+async def test_an_early_start_with_a_result_is_rejected_and_never_repeated(scene: Scene) -> None:
+    """Agents of earlier releases sign early starts."""
+    await scene.world.registered(replace(TWO_PHASES, name=ONE_PHASE.name))
+    early, occurrence = await started_early(scene)
+    await scene.complete(early)
+    assert await rejection(scene, early, occurrence) is Reason.STARTED_BEFORE_EVENT
+    assert (await scene.refusal(occurrence)).is_over
+    await scene.world.advance(HOUR)
+    await scene.world.send(CheckPhaseTimeout(early, SECOND))
+    refused = await scene.refusal(occurrence)
+    assert (refused.is_over, refused.may_restart) == (True, False)
+
+
+@pytest.mark.parametrize("is_skipped", [True, False], ids=["skipped", "continued after a timeout"])
+async def test_an_early_start_that_completed_without_a_result_is_restarted(
+    scene: Scene, is_skipped: bool
+) -> None:
+    await register_alarm(scene, is_skipped)
+    early, occurrence = await started_early(scene)
+    await scene.world.advance(TIMEOUT_S + 1)
+    await scene.world.send(CheckPhaseTimeout(early, FIRST))
+    with pytest.raises(RevertedError, match="NothingToRestart"):
+        await sent(scene, occurrence.schedule, restart(early), UNLISTED)
+    timely = await scene.start(occurrence)
+    assert timely is not None
+    assert await rejection(scene, timely, occurrence) is None
+
+    await scene.world.advance(TIMEOUT_S + 1)
+    await scene.world.send(CheckPhaseTimeout(timely, FIRST))
+    ready = await scene.schedules.prepare(occurrence, STRANGER.address)
+    assert isinstance(ready, NotStarted) == is_skipped, "an unmet condition is final, an outage is not"
+
+
+async def test_an_early_start_is_found_however_many_blocks_before_its_event(
+    scene: Scene, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(restarts, "MOST_PAGES", 1)
+    monkeypatch.setattr(restarts, "wide_ranges", lambda: RangeSize(1))
+    _, occurrence = await started_early(scene)
+    await scene.world.advance(1)
+    occurrence = replace(occurrence, at=occurrence.at + 1)
+    assert (await scene.refusal(occurrence)).may_restart
+    assert await scene.start(occurrence) is not None
+
+
+async def test_an_old_event_is_neither_restarted_by_a_third_party_nor_paid_for_nor_signed(
+    scene: Scene,
+) -> None:
+    made = await waiting_for(scene, Address(b"\x07" * 20), (MOVED,))
+    failed, missed = moved(made, 1), moved(made, 2)
+    first = await scene.start(failed)
+    assert first is not None
+    await scene.world.send(CallContract(UNLISTED.address, b"", ETHER))
+    await scene.world.advance(90 * MAX_EVENT_AGE_S)
+    with pytest.raises(RevertedError, match="RestartWindowClosed"):
+        await sent(scene, made.address, restart(first), UNLISTED)
+    for occurrence, data, sender in ((failed, restart(first), STRANGER), (missed, start(missed), UNLISTED)):
+        refused = await scene.refusal(occurrence)
+        assert (refused.reason, refused.is_over, refused.may_restart) == (Reason.EVENT_TOO_OLD, True, False)
+        late = await sent(scene, made.address, data, sender)
+        assert await rejection(scene, late, occurrence) is Reason.EVENT_TOO_OLD
+
+
+async def test_a_late_replacement_is_accepted_only_in_place_of_a_timely_execution(scene: Scene) -> None:
+    await register_alarm(scene, is_skipped=True, timeout_s=3 * MAX_EVENT_AGE_S)
+    early, first = await started_early(scene)
+    assert first.event is not None
+    second = replace(first, event=replace(first.event, index=4))
+    timely = await scene.start(second)
+    assert timely is not None
+    await scene.world.advance(MAX_EVENT_AGE_S + 1)
+    for execution, occurrence, expected in ((early, first, Reason.EVENT_TOO_OLD), (timely, second, None)):
+        latest = execution
+        for sender in (STRANGER, scene.world.admin):
+            latest = await sent(scene, occurrence.schedule, replacement(latest), sender)
+            assert await rejection(scene, latest, occurrence) is expected
+
+
+async def test_an_aggregator_leaves_an_execution_that_the_owner_cancelled(scene: Scene) -> None:
+    early, occurrence = await started_early(scene)
+    await scene.by_owner(occurrence.schedule, "cancel", early)
+    refused = await scene.refusal(occurrence)
+    assert (refused.is_over, refused.may_restart) == (True, False)
+    with pytest.raises(RevertedError, match="NothingToRestart"):
+        await sent(scene, occurrence.schedule, restart(early), STRANGER)
+    again = await sent(scene, occurrence.schedule, restart(early), scene.world.admin)
+    assert await rejection(scene, again, occurrence) is None

@@ -1,9 +1,11 @@
-"""An operator works for no event that is older than the schedule that started the execution, and for none twice."""
+"""An operator signs only for an execution that started soon after its event, and for no event twice."""
 
 from collections import Counter
 from dataclasses import dataclass, field
 from types import SimpleNamespace
 from typing import Any, cast
+
+import pytest
 
 from agent.starting_event_checks import StartingEvents
 from hourglass.chain.codec import load_contract
@@ -11,10 +13,12 @@ from hourglass.chain.port import Block
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.workflow import abi
-from hourglass.workflow.identifiers import Address, BlockNumber, ChainTime, ExecutionId
-from hourglass.workflow.starting_event import COMPLETED, StartingEvent, origin_topics
+from hourglass.workflow.events import WorkflowExecutionStarted
+from hourglass.workflow.identifiers import Address, BlockNumber, ChainTime, ExecutionId, WorkflowId
+from hourglass.workflow.starting_event import COMPLETED, MAX_EVENT_AGE_S, StartingEvent, origin_topics
 
 SCHEDULE, EXECUTION = Address(b"\3" * 20), ExecutionId(b"\5" * 32)
+CREATOR, WORKFLOW = Address(b"\4" * 20), WorkflowId(b"\6" * 32)
 BLOCK_S = 12
 CONFIRMATIONS = 6
 CONTRACT = load_contract("EventSchedule")
@@ -31,14 +35,33 @@ class Chain:
     resumed: int | None = None
     has_old_states: bool = True
     awaits: tuple[bytes, ...] = ()
+    blocks_per_tick: int = 1
+    """Blocks that share a timestamp."""
+    creator: Address = CREATOR
+    fork: bytes = bytes(32)
     asked: Counter[str] = field(default_factory=Counter)
 
     async def execution(self, _: ExecutionId) -> Any:
         self.asked["execution"] += 1
-        return SimpleNamespace(initiator=SCHEDULE, started_at=ChainTime(self.started * BLOCK_S))
+        started_at = (await self.block(BlockNumber(self.started))).timestamp
+        return SimpleNamespace(
+            execution_id=EXECUTION,
+            workflow_id=WORKFLOW,
+            initiator=SCHEDULE,
+            started_at=started_at,
+            payload=b"",
+        )
+
+    async def workflow(self, _: WorkflowId) -> Any:
+        return SimpleNamespace(creator=self.creator)
 
     async def block(self, number: BlockNumber) -> Block:
-        return Block(number, bytes(32), bytes(32), ChainTime(number * BLOCK_S))
+        return Block(number, self.fork, self.fork, ChainTime(number // self.blocks_per_tick * BLOCK_S))
+
+    async def events_about(self, _: ExecutionId, first: int, last: int) -> tuple[Any, ...]:
+        self.asked["events"] += 1
+        started = SimpleNamespace(event=WorkflowExecutionStarted(EXECUTION, WORKFLOW, SCHEDULE, b""))
+        return (started,) if first <= self.started <= last else ()
 
     async def schedule_since(self, account: Address, block: Block) -> int | None:
         assert account == SCHEDULE
@@ -49,7 +72,9 @@ class Chain:
         return self.since
 
     async def call_at(self, to: Address, data: bytes, block: Block) -> bytes:
-        assert (to, data) == (SCHEDULE, CONTRACT.call("terms"))
+        assert to == SCHEDULE
+        if data != CONTRACT.call("terms"):
+            return b""
         return abi.encode(["(address,string,address,bytes32[])"], [(SCHEDULE, "desk", SCHEDULE, self.awaits)])
 
 
@@ -70,7 +95,7 @@ async def test_an_event_from_before_the_schedule_is_refused_and_one_of_its_own_b
     assert not await refused(judge(chain), 100)
 
 
-async def test_what_another_account_has_started_may_be_for_an_event_of_any_age() -> None:
+async def test_an_initiator_that_is_no_schedule_has_no_first_block() -> None:
     assert not await refused(judge(Chain(since=None, started=110)), 1)
 
 
@@ -104,3 +129,39 @@ async def test_a_result_counts_in_the_form_in_which_its_schedule_awaits_it() -> 
         assert await refused(judge(chain), 105, topics=WITH_ORIGIN) == is_refused
     assert not await refused(judge(Chain(since=100, started=110, awaits=LOGGED)), 105, topics=LOGGED)
     assert not await refused(judge(Chain(since=None, started=110)), 105, topics=WITH_ORIGIN)
+
+
+async def reason(judging: StartingEvents, at: int, seen: int = 100_000) -> Reason | None:
+    event = StartingEvent(SCHEDULE, bytes(32), 0, (), b"")
+    found = await judging.check(EXECUTION, event, BlockNumber(at), BlockNumber(seen))
+    return None if found is None else found.reason
+
+
+@pytest.mark.parametrize("blocks_per_tick", [1, 5, 100])
+@pytest.mark.parametrize("since", [None, 0], ids=["account", "schedule"])
+async def test_a_start_is_early_by_block_number_even_within_one_second(
+    blocks_per_tick: int, since: int | None
+) -> None:
+    for started in range(95, 205):
+        chain = Chain(since, started, blocks_per_tick=blocks_per_tick, creator=SCHEDULE)
+        assert await reason(judge(chain), 102) is (Reason.STARTED_BEFORE_EVENT if started < 102 else None)
+        assert chain.asked["events"] <= 5, "the search ends with the event's second"
+
+
+async def test_an_accepted_start_is_judged_again_after_a_reorg() -> None:
+    chain = Chain(since=0, started=110)
+    judging = judge(chain)
+    assert await reason(judging, 105) is None
+    assert await reason(judging, 111) is Reason.STARTED_BEFORE_EVENT, "the event moved"
+    chain.started, chain.fork = 104, b"\1" * 32
+    assert await reason(judging, 105) is Reason.STARTED_BEFORE_EVENT, "the start moved"
+    chain.started, chain.fork = 105, b"\2" * 32
+    assert await reason(judging, 105) is None
+
+
+@pytest.mark.parametrize("since", [None, 0], ids=["account", "schedule"])
+async def test_only_the_creator_starts_more_than_a_day_after_the_event(since: int | None) -> None:
+    last = 100 + MAX_EVENT_AGE_S // BLOCK_S
+    assert await reason(judge(Chain(since, last)), 100) is None
+    assert await reason(judge(Chain(since, last + 1)), 100) is Reason.EVENT_TOO_OLD
+    assert await reason(judge(Chain(since, last + 1, creator=SCHEDULE)), 100) is None
