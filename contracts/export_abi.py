@@ -32,6 +32,7 @@ EXPORTED = (
     "CoverAccount",
     "PriceFeed",
     "StreamFeed",
+    "StreamFeedWithLimits",
     "FixedCall",
     "RemotePriceFeed",
     "RemoteFixedCall",

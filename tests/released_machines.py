@@ -3,13 +3,14 @@
 import json
 from pathlib import Path
 
+from hourglass.chain.codec import load_contract
 from hourglass.testing.deployment import SETUP_GAS, Deployment, DeploymentScript
 from hourglass.testing.development_chain import DevelopmentChain
 from hourglass.workflow.abi import encode
 from hourglass.workflow.identifiers import Address
 
 FIXTURES = Path(__file__).parents[1] / "contracts" / "test" / "fixtures"
-VERSIONS = ("0.3.0", "0.4.0")
+VERSIONS = ("0.3.0", "0.4.0", "0.5.0")
 GAS = 12_000_000
 
 
@@ -27,3 +28,13 @@ async def put_behind_proxy(chain: DevelopmentChain, deployed: Deployment, versio
     script.call(*machine, SETUP_GAS, "upgradeToAndCall", str(made), b"")
     await script.run()
     return made
+
+
+async def deploy_released(chain: DevelopmentChain, name: str, *arguments: object) -> Address:
+    """Deploy a contract as it was released beside state machine 0.5.0. Its constructor is still the same."""
+    current = load_contract(name)
+    code = bytes.fromhex(json.loads((FIXTURES / "release-0.5.0.json").read_text("utf-8"))[name][2:])
+    script = await DeploymentScript.by(chain, chain.accounts[0])
+    address = script.create(name, code + current.creation(*arguments).removeprefix(current.bytecode), GAS)
+    await script.run()
+    return address

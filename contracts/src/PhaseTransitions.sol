@@ -193,7 +193,9 @@ abstract contract PhaseTransitions is IWorkflowStateMachineEvents, PhaseConditio
     ) private view returns (uint32 referenceTimestamp, bytes memory refusal) {
         (referenceTimestamp, refusal) = _newestTable(weighing, config, operatorSet);
         if (refusal.length == 0) {
-            refusal = StakeTables.checkFresh(_verifierOf(config), operatorSet, referenceTimestamp, deadline);
+            refusal = StakeTables.checkFresh(
+                _verifierOf(config), operatorSet, referenceTimestamp, deadline, _state().maxTableAge
+            );
         }
     }
 }

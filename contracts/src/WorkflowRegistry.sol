@@ -9,6 +9,7 @@ import {ITriggerConditions} from "./interfaces/ITriggerConditions.sol";
 import {IWorkflowExecutions, IWorkflowRegistry} from "./interfaces/IWorkflowStateMachine.sol";
 import {PhaseDigests} from "./libraries/PhaseDigests.sol";
 import {PhaseSets} from "./libraries/PhaseSets.sol";
+import {Quorum} from "./libraries/Quorum.sol";
 import {StakeTables} from "./libraries/StakeTables.sol";
 import {TickPlans} from "./libraries/TickPlans.sol";
 import {WorkflowDefinitions} from "./libraries/WorkflowDefinitions.sol";
@@ -68,6 +69,7 @@ contract WorkflowRegistry is IWorkflowRegistry, WorkflowRecords {
         State storage state = _state();
         state.verifier = verifier_;
         state.avs = avs_;
+        state.maxTableAge = Quorum.MAX_TABLE_AGE;
         state.startBlock = uint64(block.number);
         _setAggregators(aggregators_);
     }
@@ -413,9 +415,9 @@ contract WorkflowRegistry is IWorkflowRegistry, WorkflowRecords {
     }
 
     function _rises(uint32[] calldata indices) private pure returns (bool) {
-        uint32 last = 0;
+        uint256 last = 0;
         for (uint256 i = 0; i < indices.length; ++i) {
-            uint32 next = indices[i];
+            uint256 next = indices[i];
             if (next < last) return false;
             last = next;
         }
@@ -442,10 +444,9 @@ contract WorkflowRegistry is IWorkflowRegistry, WorkflowRecords {
         OperatorSet memory operatorSet = _operatorSet(workflow, config, index);
         bool ecdsa = _hasEcdsaKeys(operatorSet);
         if (ecdsa) config.flags |= FLAG_ECDSA;
-        ICertificateVerifier verifier_ = _verifierOf(config);
         (, bytes memory refusal) = _newestTable(weighing, config, operatorSet);
         StakeTables.demandNone(refusal);
-        uint32 maxStaleness = verifier_.maxOperatorTableStaleness(operatorSet);
+        uint32 maxStaleness = _verifierOf(config).maxOperatorTableStaleness(operatorSet);
         if (maxStaleness != 0 && config.timeout > maxStaleness) {
             revert TimeoutExceedsStaleness(index, maxStaleness, config.timeout);
         }

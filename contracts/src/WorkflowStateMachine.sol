@@ -15,6 +15,7 @@ import {BN254} from "./libraries/BN254.sol";
 import {PhaseDigests} from "./libraries/PhaseDigests.sol";
 import {PhaseResults} from "./libraries/PhaseResults.sol";
 import {PhaseSets} from "./libraries/PhaseSets.sol";
+import {Quorum} from "./libraries/Quorum.sol";
 import {StakeTables} from "./libraries/StakeTables.sol";
 
 /// @title The state machine of multi-phase workflows
@@ -47,7 +48,8 @@ contract WorkflowStateMachine is ExecutionViews, PhaseTransitions, UUPSUpgradeab
     ///         could inflate.
     uint256 public constant UNMEASURED_GAS = 32_000;
 
-    uint256 private constant BASIS_POINTS = 10_000;
+    /// @dev Each aggregator proposes in one speculative round, and WorkflowRegistry lists MAX_AGGREGATORS at most.
+    uint32 private constant ROUNDS_AHEAD = 32;
     /// @dev For each call of a batch, beside its limit: the way in through the proxy, and telling of its error.
     uint256 private constant BATCHED_CALL_GAS = 10_000;
     /// @dev More than any error of this contract has.
@@ -95,10 +97,22 @@ contract WorkflowStateMachine is ExecutionViews, PhaseTransitions, UUPSUpgradeab
 
     /// @inheritdoc IWorkflowExecutions
     function version() external pure returns (string memory) {
-        return "0.5.0";
+        return "0.6.0";
     }
 
     function _authorizeUpgrade(address) internal override onlyRole(UPGRADER_ROLE) {}
+
+    /// @inheritdoc IWorkflowExecutions
+    function setMaxTableAge(uint32 age) external onlyRole(DEFAULT_ADMIN_ROLE) {
+        if (age > Quorum.MAX_TABLE_AGE) revert Quorum.TableAgeOutOfRange(Quorum.MAX_TABLE_AGE, age);
+        _state().maxTableAge = age;
+        emit MaxTableAgeSet(age);
+    }
+
+    /// @inheritdoc IWorkflowExecutions
+    function maxTableAge() external view returns (uint32) {
+        return _state().maxTableAge;
+    }
 
     // ── Beginning and end ────────────────────────────────────────────────────────────────────────────
 
@@ -198,7 +212,7 @@ contract WorkflowStateMachine is ExecutionViews, PhaseTransitions, UUPSUpgradeab
         PhaseConfig storage config = _config(workflow, phaseIndex);
         _requireInTime(_deadlineFrom(phase.startedAt, workflow, execution, config));
         if (result.length > MAX_RESULT_BYTES) revert ResultTooLarge(MAX_RESULT_BYTES, result.length);
-        if (round != 0 && round < FIRST_ROUND_AHEAD && !_hasRounds(config.phaseType)) revert InvalidRound(0, round);
+        if (!_isValidRound(config.phaseType, round)) revert InvalidRound(0, round);
 
         IBN254CertificateVerifierTypes.BN254Certificate calldata cert = _certificateIn(certificate);
         OperatorSet memory operatorSet = _operatorSet(workflow, config, phaseIndex);
@@ -225,8 +239,6 @@ contract WorkflowStateMachine is ExecutionViews, PhaseTransitions, UUPSUpgradeab
         if (ecdsa) (weights, signers) = _verifyEcdsa(operatorSet, certificate);
         else weights = IBN254CertificateVerifier(_state().verifier).verifyCertificate(operatorSet, cert);
         (uint256 signed, uint256 total) = _requireQuorum(config, operatorSet, cert.referenceTimestamp, weights);
-        // A table is not weighed at the start of its phase if weighing others took too much gas: see StakeTables.
-        if (total < _requiredStake(config)) revert RequiredStakeNotMet(config.requiredStake, total);
         emit PhaseCompleted(executionId, phaseIndex, attempt, round, result, signed, total, msg.sender);
         StakeTables.Weighing memory weighing;
         _advance(weighing, executionId, execution, workflow, freed);
@@ -347,9 +359,11 @@ contract WorkflowStateMachine is ExecutionViews, PhaseTransitions, UUPSUpgradeab
         }
     }
 
-    /// @dev Whether proposals decide the phase's bytes, so that they come in rounds.
-    function _hasRounds(PhaseType phaseType) private pure returns (bool) {
-        return phaseType == PhaseType.COORDINATION || phaseType == PhaseType.CONTINUOUS;
+    /// @dev Phases that proposals decide have regular rounds and a speculative round per aggregator; the others have one of each.
+    function _isValidRound(PhaseType phaseType, uint32 round) private pure returns (bool) {
+        if (round == 0 || round == FIRST_ROUND_AHEAD) return true;
+        bool hasRounds = phaseType == PhaseType.COORDINATION || phaseType == PhaseType.CONTINUOUS;
+        return hasRounds && round < FIRST_ROUND_AHEAD + ROUNDS_AHEAD;
     }
 
     /// @dev Whether a deadline means that the condition did not hold, in a phase that may go without. Where operators judge
@@ -422,8 +436,8 @@ contract WorkflowStateMachine is ExecutionViews, PhaseTransitions, UUPSUpgradeab
         return IECDSACertificateVerifier(_state().ecdsaVerifier).verifyCertificate(operatorSet, cert);
     }
 
-    /// @dev Compares exactly, where a verifier's own comparison rounds down. Under a threshold of 0 any stake in the first
-    ///      column will do, and under no threshold will none.
+    /// @dev The table's age needs no check here: an attempt starts only if its table lasts until its deadline. The required stake
+    ///      does, because a table is not weighed at the start if weighing others took too much gas: see StakeTables.
     /// @return signed The first column's stake that signed.
     /// @return total The first column's stake.
     function _requireQuorum(
@@ -432,17 +446,8 @@ contract WorkflowStateMachine is ExecutionViews, PhaseTransitions, UUPSUpgradeab
         uint32 referenceTimestamp,
         uint256[] memory weights
     ) private view returns (uint256 signed, uint256 total) {
-        uint16 threshold = config.consensusThreshold;
         uint256[] memory totals = _verifierOf(config).getTotalStakeWeights(operatorSet, referenceTimestamp);
-        if (weights.length == 0 || weights.length != totals.length) {
-            revert WeightColumnsMismatch(totals.length, weights.length);
-        }
-        if (weights[0] == 0) revert NoStakeSigned();
-        for (uint256 column = 0; column < weights.length; ++column) {
-            if (weights[column] * BASIS_POINTS < threshold * totals[column]) {
-                revert ThresholdNotMet(column, weights[column], totals[column], threshold);
-            }
-        }
+        Quorum.requireStake(weights, totals, config.consensusThreshold, _requiredStake(config));
         return (weights[0], totals[0]);
     }
 

@@ -88,6 +88,7 @@ abstract contract WorkflowStateMachineStorage is IWorkflowStateMachineTypes {
         uint32 bn254End; //           256: the last second of keys on BN254; 0: they have no end
         address avs; //               160
         uint64 executionCount; //     224
+        uint32 maxTableAge; //        256: seconds for which a table counts; 0: the verifier alone decides
         address[] aggregators;
         mapping(bytes32 workflowId => Workflow) workflows;
         mapping(address creator => mapping(bytes32 nameHash => uint32)) versions;

@@ -88,6 +88,11 @@ SECTIONS = (
         ),
     ),
     Section(
+        "Quorum limits",
+        "Of every contract that verifies a certificate.",
+        ("libraries/Quorum.sol",),
+    ),
+    Section(
         "Streams",
         "Of `StreamFeed`, and of contracts that call `StreamProofs`. The verifiers' own pass through `update`.",
         ("libraries/StreamProofs.sol", "consumers/StreamFeed.sol", "interfaces/IPriceById.sol"),

@@ -56,13 +56,25 @@ class OperatorSetState:
     """Has EigenLayer disabled the newest table's root?"""
     renewed_every_s: int = 0
     """How often EigenLayer publishes tables on this chain; 0: unknown."""
+    max_table_age_s: int = 0
+    """The state machine's own limit on a table's age; 0: none."""
+
+    @property
+    def lifetime_s(self) -> int:
+        """How long tables stay usable under both limits; 0: forever."""
+        return table_lifetime(self.max_staleness_s, self.max_table_age_s)
 
     @property
     def fresh_until(self) -> ChainTime | None:
         """The last second at which the newest table may be used; None: forever."""
-        if self.reference_timestamp is None or not self.max_staleness_s:
+        if self.reference_timestamp is None or not self.lifetime_s:
             return None
-        return ChainTime(self.reference_timestamp + self.max_staleness_s)
+        return ChainTime(self.reference_timestamp + self.lifetime_s)
+
+
+def table_lifetime(staleness_s: int, max_table_age_s: int) -> int:
+    """Return the shorter of the verifier's and the state machine's limit, in seconds. 0 means no limit."""
+    return min((limit for limit in (staleness_s, max_table_age_s) if limit), default=0)
 
 
 def least_operators(weights: Sequence[Sequence[int]], threshold: BasisPoints) -> int:
@@ -151,19 +163,19 @@ def _stake(phase: PhaseDefinition, state: OperatorSetState) -> Iterator[Finding]
 def _freshness(
     phase: PhaseDefinition, state: OperatorSetState, now: ChainTime, starts_at_once: bool, ends_s: int
 ) -> Iterator[Finding]:
-    limit_s, fresh_until = state.max_staleness_s, state.fresh_until
+    limit_s, fresh_until = state.lifetime_s, state.fresh_until
     if limit_s and phase.timeout_s > limit_s:
         yield Finding(
             Severity.ERROR,
             "TimeoutExceedsStaleness",
             f"Its timeout is {phase.timeout_s} s, and tables of its operator set last {limit_s} s.",
         )
-    elif fresh_until is not None and fresh_until > MAX_CLOCK:
+    elif state.reference_timestamp and state.reference_timestamp + state.max_staleness_s > MAX_CLOCK:
         yield Finding(
             Severity.ERROR,
             "staleness_overflows",
-            f"Tables of its operator set last {limit_s} s, more than EigenLayer's verifier can count. It refuses "
-            "every result. The set's owner can set 0, which means forever.",
+            f"Tables of its operator set last {state.max_staleness_s} s, more than EigenLayer's verifier can count. "
+            "It refuses every result. The set's owner can set 0, which means forever.",
         )
     elif fresh_until is None:
         if state.reference_timestamp is not None:
@@ -188,17 +200,22 @@ def _freshness(
 
 def _renewal(phase: PhaseDefinition, state: OperatorSetState) -> Iterator[Finding]:
     """A phase needs a table that stays fresh until its deadline, also in the last hours before the next one."""
-    lasts_s, every_s = state.max_staleness_s, state.renewed_every_s
+    lasts_s, every_s = state.lifetime_s, state.renewed_every_s
     left_s = lasts_s - phase.timeout_s
     if not lasts_s or not every_s or not 0 <= left_s < every_s:
         return
     when = f"in the last {_hours(every_s - left_s)} before each new table" if left_s else "at all"
+    remedy = (
+        "shorten the timeout: the state machine's `maxTableAge` is the limit"
+        if lasts_s == state.max_table_age_s
+        else f"have the set's owner let tables last {_hours(every_s + phase.timeout_s)}"
+    )
     yield Finding(
         Severity.WARNING if left_s else Severity.ERROR,
         "table_too_short",
         f"It can't start {when}: it may take {_hours(phase.timeout_s)}, tables of its operator set last "
         f"{_hours(lasts_s)}, and EigenLayer publishes new ones every {_hours(every_s)}. Allow several shorter "
-        f"`attempts`, or have the set's owner let tables last {_hours(every_s + phase.timeout_s)}.",
+        f"`attempts`, or {remedy}.",
     )
 
 

@@ -12,6 +12,7 @@ from hourglass.chain.calls import (
     ExecuteWorkflow,
     RegisterWorkflow,
     SetBn254End,
+    SetMaxTableAge,
     SetPaused,
     StoreHashesOnly,
     SubmitPhaseResult,
@@ -44,6 +45,8 @@ def calldata(machine: Contract, call: Call) -> bytes:
             return machine.call("cancelExecution", execution_id)
         case SetPaused(paused):
             return machine.call("pause" if paused else "unpause")
+        case SetMaxTableAge(age_s):
+            return machine.call("setMaxTableAge", age_s)
         case SetBn254End(last_second):
             return machine.call("setBn254End", last_second)
         case CallContract(data=data):

@@ -129,6 +129,13 @@ class SetPaused:
 
 
 @dataclass(frozen=True, slots=True)
+class SetMaxTableAge:
+    """`setMaxTableAge`: the age at which operator tables expire, 0 for never; for the admin."""
+
+    age_s: int
+
+
+@dataclass(frozen=True, slots=True)
 class SetBn254End:
     """`setBn254End`: the last time at which BN254 keys are accepted; for the admin."""
 
@@ -167,6 +174,7 @@ Call = (
     | CancelExecution
     | SetPaused
     | SetBn254End
+    | SetMaxTableAge
     | CallContract
     | Batch
 )

@@ -117,6 +117,7 @@ REASONS = {
     "WeightColumnsMismatch": Reason.CERTIFICATE_REJECTED,
     # The certificate verifiers
     "CertificateStale": Reason.TABLE_STALE,
+    "TableExpired": Reason.TABLE_STALE,
     "ReferenceTimestampDoesNotExist": Reason.TABLE_UNAVAILABLE,
     "RootDisabled": Reason.TABLE_DISABLED,
     "OperatorCountZero": Reason.TABLE_UNAVAILABLE,

@@ -10,8 +10,3 @@ DEFAULT_TABLE_AGE_S = 10 * DAY_S
 def default_min_stake(total_stake: int) -> int:
     """Return half of an operator set's stake, rounded up."""
     return total_stake - total_stake // 2
-
-
-def table_lifetime(staleness_s: int, max_table_age_s: int) -> int:
-    """Return the shorter of the verifier's and the state machine's limit, in seconds. 0 means no limit."""
-    return min((limit for limit in (staleness_s, max_table_age_s) if limit), default=0)

@@ -21,9 +21,9 @@ SLOT = int.from_bytes(keccak(b"eip1967.proxy.implementation"), "big") - 1
 MACHINE, PARTS = "WorkflowStateMachine", ("WorkflowRegistry", "TriggerConditions")
 """The implementation, and the contracts that it calls."""
 TRUE = (1).to_bytes(WORD_BYTES, "big")
-VERSIONS = ("0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0")
+VERSIONS = ("0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0")
 """All that `version()` has ever answered. Each reads what those before it have stored, not the reverse."""
-STORED_AS = {"0.5.0": "0.4.0"}
+STORED_AS = {"0.5.0": "0.4.0", "0.6.0": "0.4.0"}
 """Versions that store everything as an earlier one did, so that both read each other's."""
 WITH_NUMBERED_VAULTS = "0.4.0"
 """From this version on, `setFeeVault` gives a vault a number, which saves each execution storage."""

@@ -6,6 +6,7 @@ share of it has to sign.
 
 import asyncio
 import json
+import time
 from collections.abc import AsyncGenerator
 from dataclasses import dataclass, field
 from datetime import datetime
@@ -21,7 +22,7 @@ from hourglass.errors import ConfigError, HourglassError, RefusedError
 from hourglass.logger import Logger
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import RegisteredWorkflow
-from hourglass.workflow.identifiers import Attempt, ExecutionId, PhaseIndex
+from hourglass.workflow.identifiers import Attempt, ChainTime, ExecutionId, PhaseIndex
 from hourglass.workflow.streams import MAX_STREAM_PAYLOAD_BYTES
 
 if TYPE_CHECKING:
@@ -36,6 +37,8 @@ MAX_LINE_BYTES = 256 * 1024
 """The longest line of an aggregator's answer."""
 DATA = b"data:"
 """Before what an event says."""
+LEAD_S = 60
+"""How far a value's time may be ahead of the clock, as in `StreamFeed`."""
 MOST_KNOWN = 64
 """Executions of which it is remembered who signs."""
 
@@ -78,6 +81,24 @@ class StreamChecks:
         view = await self._view(execution, proof.attempt)
         table = await chain.operator_table(view.operator_set, view.reference_timestamp)
         await asyncio.to_thread(proof.check, source, table, view.consensus_threshold, default_backend())
+        required, total = workflow.definition.phases[index].required_stake, table.total_weights[0]
+        if total < required:
+            detail = f"Its operator table holds {total:,} stake, and the phase requires {required:,}."
+            raise RefusedError(Reason.CERTIFICATE_REJECTED, detail)
+        await self._check_time(proof.signed.time, view)
+
+    async def _check_time(self, signed_at: ChainTime, view: PhaseView) -> None:
+        """Reject a time after the attempt's deadline, or in the future.
+
+        The state machine pins a table only if it lasts until the deadline, so operators who have left cannot sign a
+        current value in an old execution. Readers take only later values, so a future time would block honest ones.
+        """
+        if signed_at > view.deadline:
+            detail = f"Its time {signed_at} is after its execution's deadline, {view.deadline}."
+            raise RefusedError(Reason.CERTIFICATE_REJECTED, detail)
+        # A local chain's clock may have been moved forward.
+        if signed_at > time.time() + LEAD_S and signed_at > (await self.chain.head()).timestamp + LEAD_S:
+            raise RefusedError(Reason.CERTIFICATE_REJECTED, f"Its time {signed_at} is in the future.")
 
     async def _view(self, execution: ExecutionId, attempt: Attempt) -> PhaseView:
         """The attempt as the contract has pinned it: nothing in it changes."""

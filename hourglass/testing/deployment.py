@@ -118,6 +118,8 @@ async def deploy_local(
     machine = script.deploy("ERC1967Proxy", str(implementation), initialize)
     ecdsa_table = script.deploy("EcdsaOperatorTable", str(admin.address))
     script.call("WorkflowStateMachine", machine, SETUP_GAS, "setEcdsaVerifier", str(ecdsa_table))
+    # No transporter renews a local network's tables.
+    script.call("WorkflowStateMachine", machine, SETUP_GAS, "setMaxTableAge", 0)
     registrar = script.deploy("KeyRegistrar", str(table), str(ecdsa_table))
     judge = script.deploy("EquivocationJudge", str(machine), str(registrar), str(table))
     script.call(TABLE, table, SETUP_GAS, "setJudge", str(judge))

@@ -11,6 +11,8 @@ from hourglass.workflow.trigger_rules import chain_events, decided
 FIRST_ROUND_AHEAD = Round(2**31)
 """In this round operators sign what the chain has yet to start. What they have signed there in vain leaves round 0
 free. The state machine has the same constant."""
+ROUNDS_AHEAD = 32
+"""The number of speculative rounds that the state machine accepts: one for each aggregator that it can list."""
 AHEAD_OF_START = "ahead of its start"
 """What people read of what was said about a phase before the chain had started it."""
 

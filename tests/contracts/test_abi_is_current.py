@@ -38,6 +38,7 @@ EXPORTED = (
     "Reports",
     "Schedules",
     "StreamFeed",
+    "StreamFeedWithLimits",
     "TaskMailbox",
     "TimedSchedule",
     "TransportedTables",
@@ -86,7 +87,9 @@ def test_projects_get_the_sources_as_they_are(compiled: ModuleType) -> None:
         path.relative_to(compiled.FOR_PROJECTS).as_posix(): path.read_text("utf-8")
         for path in compiled.FOR_PROJECTS.rglob("*.*")
     }
-    assert committed == compiled.for_projects(), "hourglass/templates/contracts is out of date: run `make abi`"
+    assert committed == compiled.for_projects(), (
+        "hourglass/templates/contracts is out of date: run `make abi`"
+    )
 
 
 def test_nothing_else_is_committed_beside_them(export_abi: ModuleType) -> None:

@@ -5,11 +5,13 @@ import {IAggregator} from "../interfaces/IAggregator.sol";
 import {IAggregatorV3} from "../interfaces/IAggregatorV3.sol";
 import {ICertificateVerifier, OperatorSet} from "../interfaces/ICertificateVerifier.sol";
 import {IPriceById} from "../interfaces/IPriceById.sol";
+import {Quorum} from "../libraries/Quorum.sol";
 import {StreamProofs} from "../libraries/StreamProofs.sol";
 
 /// @title A price feed whose latest answer is a stream's: whoever needs a newer one brings it
 /// @notice Anybody may. Nobody is paid for it, and nobody can bring anything but what the operators have signed, nor go back in time.
 ///         Readers of Chainlink's feeds and of Pyth's contract need no change. All that it trusts is fixed when it is deployed.
+///         This constructor derives the minimum stake and the maximum table age; StreamFeedWithLimits takes them as an argument.
 contract StreamFeed is IAggregatorV3, IAggregator, IPriceById {
     /// @notice The value is not one word, or a number beyond 192 bits: have the phase return an int.
     error NotAPrice(bytes value);
@@ -28,6 +30,8 @@ contract StreamFeed is IAggregatorV3, IAggregator, IPriceById {
 
     /// @dev How far a value may be ahead of the newest block. Operators do not wait for blocks, and gas is estimated by an old one.
     uint256 private constant LEAD = 60;
+    /// @dev The minimum time for which the latest answer's version excludes earlier versions.
+    uint256 private constant VERSION_HOLD = 1 days;
 
     // Immutables, since each word read from storage costs 2,100 gas.
     uint256 public immutable homeChain;
@@ -47,13 +51,17 @@ contract StreamFeed is IAggregatorV3, IAggregator, IPriceById {
     uint8 public immutable decimals;
     /// @notice The id under which readers of Pyth's contract ask for the price.
     bytes32 public immutable priceId;
+    /// @notice The earliest version of the workflow that ever counts.
+    uint32 public immutable firstVersion;
+    uint256 private immutable DEFAULT_MIN_STAKE;
     string public description;
 
     /// @dev One slot: it is written with each update.
     int192 private _answer;
     uint32 private _time;
-    /// @notice The workflow's version that the latest answer is of. Earlier ones don't count any more: what was corrected in a later
-    ///         one, anybody could still have operators say who run the old code.
+    /// @notice The workflow version of the latest answer. It excludes earlier versions, whose code may have been corrected since,
+    ///         until the feed has had no update for a day and a newer operator table exists. The feed cannot check that a version
+    ///         is registered, so a permanent floor would let one false value block it for ever.
     uint32 public workflowVersion;
 
     /// @param version_ The first version of the workflow that counts.
@@ -75,25 +83,29 @@ contract StreamFeed is IAggregatorV3, IAggregator, IPriceById {
         (verifier, isEcdsa, threshold) = (source.verifier, source.isEcdsa, source.threshold);
         (tableOverlap, maxAge, decimals) = (source.tableOverlap, maxAge_, decimals_);
         (priceId, description) = (priceId_, description_);
-        workflowVersion = version_;
+        (firstVersion, workflowVersion) = (version_, version_);
+        DEFAULT_MIN_STAKE = _defaultMinStake(source);
     }
 
     // ── What happens ─────────────────────────────────────────────────────────────────────────────────
 
     /// @notice Takes a stream's value, as an aggregator's API gives its proof. Anybody may, in the transaction that reads it.
     /// Requirements: the value is a number (NotAPrice), no older than `maxAge` (TooOld) and not of the future (TooEarly); a quorum of
-    /// the operator set has signed it for this stream (StreamProofs' errors, and the verifier's), in no earlier version of the workflow
-    /// than the latest answer's (OldVersion).
+    /// the operator set has signed it for this stream (StreamProofs' errors, and the verifier's), under a table that holds `minStake`
+    /// (RequiredStakeNotMet) and is no older than `maxTableAge` (TableExpired); `workflowVersion` does not exclude its version
+    /// (OldVersion).
     /// One that is no newer than the latest has no effect: somebody was quicker, and whoever needed it can go on.
     function update(bytes calldata proof) public {
         StreamProofs.Proof memory told = abi.decode(proof, (StreamProofs.Proof));
         if (told.time <= _time) return;
         if (told.time > block.timestamp + LEAD) revert TooEarly(told.time);
         if (told.time + maxAge < block.timestamp) revert TooOld(told.time);
-        if (told.version < workflowVersion) revert OldVersion(workflowVersion, told.version);
         int256 answer = told.value.length == 32 ? int256(uint256(bytes32(told.value))) : int256(0);
         if (told.value.length != 32 || answer != int192(answer)) revert NotAPrice(told.value);
-        StreamProofs.verify(_source(), told);
+        uint32 referenceTimestamp = StreamProofs.verify(_source(), told, Quorum.Limits(minStake(), maxTableAge()));
+        if (told.version < workflowVersion && !_mayRollBack(told, referenceTimestamp)) {
+            revert OldVersion(workflowVersion, told.version);
+        }
         (_answer, _time, workflowVersion) = (int192(answer), uint32(told.time), told.version);
         emit AnswerUpdated(answer, told.time, told.time);
     }
@@ -103,6 +115,19 @@ contract StreamFeed is IAggregatorV3, IAggregator, IPriceById {
         for (uint256 i = 0; i < updateData.length; ++i) {
             update(updateData[i]);
         }
+    }
+
+    // ── Limits ───────────────────────────────────────────────────────────────────────────────────────
+
+    /// @notice The stake that an operator table must hold in its first weight column. By default, half of the operator set's
+    ///         stake at deployment.
+    function minStake() public view virtual returns (uint256) {
+        return DEFAULT_MIN_STAKE;
+    }
+
+    /// @notice Seconds after its reference timestamp for which an operator table counts. By default, 10 days.
+    function maxTableAge() public view virtual returns (uint32) {
+        return Quorum.DEFAULT_TABLE_AGE;
     }
 
     // ── Chainlink's readers ──────────────────────────────────────────────────────────────────────────
@@ -160,6 +185,16 @@ contract StreamFeed is IAggregatorV3, IAggregator, IPriceById {
     }
 
     // ── Internals ────────────────────────────────────────────────────────────────────────────────────
+
+    function _defaultMinStake(StreamProofs.Source memory source) internal view virtual returns (uint256) {
+        return Quorum.defaultLimits(source.verifier, source.operatorSet).minStake;
+    }
+
+    /// @dev A table newer than the latest answer means that the value's execution started after that answer. So an execution of an
+    ///      earlier version that is still running can never take the feed back.
+    function _mayRollBack(StreamProofs.Proof memory proof, uint32 referenceTimestamp) private view returns (bool) {
+        return proof.version >= firstVersion && referenceTimestamp > _time && proof.time > _time + VERSION_HOLD;
+    }
 
     function _source() private view returns (StreamProofs.Source memory) {
         return StreamProofs.Source(

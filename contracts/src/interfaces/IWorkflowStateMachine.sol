@@ -244,6 +244,7 @@ interface IWorkflowStateMachineEvents is IWorkflowStateMachineTypes {
     event FeeVaultSet(address feeVault);
     event EcdsaVerifierSet(address verifier);
     event Bn254EndSet(uint32 lastSecond);
+    event MaxTableAgeSet(uint32 age);
     /// @notice A call of a batch reverted, and the others stand.
     /// @param index Its place in the batch, from 0.
     /// @param reason The encoded error; of a longer one the first 256 bytes.
@@ -398,8 +399,8 @@ interface IWorkflowStateMachineErrors is
     error DeadlineNotPassed(uint64 deadline, uint64 actual);
     /// @notice The result is too long: keep the data elsewhere, and sign its hash.
     error ResultTooLarge(uint256 maximum, uint256 actual);
-    /// @notice The phase's type has no proposals, so its only round is 0, beside those ahead of its start: sign and submit
-    ///         that one.
+    /// @notice The phase has no such round. A type without proposals has only round 0 and FIRST_ROUND_AHEAD, and the others end
+    ///         31 rounds after FIRST_ROUND_AHEAD: sign and submit a valid round.
     error InvalidRound(uint32 expected, uint32 actual);
     /// @notice The certificate is by another table than the attempt pinned: certify by the expected one.
     error InvalidReferenceTimestamp(uint32 expected, uint32 actual);
@@ -566,7 +567,7 @@ interface IWorkflowExecutions is IWorkflowStateMachineEvents, IWorkflowStateMach
     /// @dev A later phase that can't start, for want of a usable operator table, fails, and its definition says what
     ///      follows; the result is kept all the same. A certificate that does not decode reverts, perhaps without data.
     /// Requirements: not paused; the phase is active (PhaseNotActive) in a running execution (ExecutionNotRunning), within
-    /// its deadline (DeadlinePassed); at most MAX_RESULT_BYTES (ResultTooLarge); the certificate is for the pinned
+    /// its deadline (DeadlinePassed); at most MAX_RESULT_BYTES (ResultTooLarge); the phase has this round (InvalidRound); the certificate is for the pinned
     /// table (InvalidReferenceTimestamp) and this very result (InvalidMessageHash), by keys
     /// that count (Bn254Ended), is signed at all (EmptyCertificate), if the curve is BN254 with a point on it (InvalidPoint), verifies (the verifier's errors), and in
     /// every weight column signed · 10,000 >= threshold · total (ThresholdNotMet), which is more than nothing (NoStakeSigned);
@@ -620,6 +621,15 @@ interface IWorkflowExecutions is IWorkflowStateMachineEvents, IWorkflowStateMach
     function triggerConditions() external view returns (address);
 
     function version() external view returns (string memory);
+
+    /// @notice Limits the age of operator tables, whatever the verifier's staleness period: an attempt starts only if its deadline
+    ///         is at most `age` seconds after its table's reference timestamp (TableStale). Open attempts keep their deadline.
+    ///         0 removes the limit, for networks whose tables are not EigenLayer's.
+    /// Requirements: the caller has DEFAULT_ADMIN_ROLE; at most 13 days (TableAgeOutOfRange).
+    function setMaxTableAge(uint32 age) external;
+
+    /// @notice In seconds; 0: no limit. `initialize` sets 13 days. A proxy upgraded from a version before 0.6.0 has 0.
+    function maxTableAge() external view returns (uint32);
 }
 
 /// @title A contract that runs multi-phase workflows of an AVS, each phase on a quorum of stake

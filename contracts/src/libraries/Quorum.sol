@@ -65,7 +65,12 @@ library Quorum {
             if (outcome == Tally.NO_STAKE_SIGNED) revert Errors.NoStakeSigned();
             revert Errors.ThresholdNotMet(column, signed[column], totals[column], threshold);
         }
-        if (totals[0] < minStake) revert Errors.RequiredStakeNotMet(minStake, totals[0]);
+        requireMinStake(totals[0], minStake);
+    }
+
+    /// @notice Reverts if `total`, the table's first weight column, is below the minimum.
+    function requireMinStake(uint256 total, uint256 minStake) internal pure {
+        if (total < minStake) revert Errors.RequiredStakeNotMet(minStake, total);
     }
 
     /// @notice Reverts if the table is older than `maxTableAge` seconds.

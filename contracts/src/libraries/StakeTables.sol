@@ -53,13 +53,16 @@ library StakeTables {
     }
 
     /// @notice Whether the table may still be used at the deadline.
+    /// @param maxTableAge Applies where it is shorter than the verifier's staleness period. For both, 0 means no limit.
     function checkFresh(
         ICertificateVerifier verifier,
         OperatorSet memory operatorSet,
         uint32 referenceTimestamp,
-        uint64 deadline
+        uint64 deadline,
+        uint32 maxTableAge
     ) internal view returns (bytes memory refusal) {
         uint64 maxStaleness = verifier.maxOperatorTableStaleness(operatorSet);
+        if (maxStaleness == 0 || (maxTableAge != 0 && maxTableAge < maxStaleness)) maxStaleness = maxTableAge;
         uint64 freshUntil = referenceTimestamp + maxStaleness;
         if (maxStaleness != 0 && deadline > freshUntil) {
             refusal = abi.encodeWithSelector(IWorkflowStateMachineErrors.TableStale.selector, deadline, freshUntil);

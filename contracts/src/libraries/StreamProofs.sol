@@ -5,6 +5,7 @@ import {IBN254CertificateVerifier, IBN254CertificateVerifierTypes} from "../inte
 import {ICertificateVerifier, OperatorSet} from "../interfaces/ICertificateVerifier.sol";
 import {IECDSACertificateVerifier, IECDSACertificateVerifierTypes} from "../interfaces/IECDSACertificateVerifier.sol";
 import {PhaseDigests} from "./PhaseDigests.sol";
+import {Quorum} from "./Quorum.sol";
 
 /// @title Verifies one value of a stream, which whoever needs it brings along
 /// @notice A stream is a phase that keeps the latest value. Operators sign each value together with the second that it is of. So an
@@ -22,7 +23,6 @@ library StreamProofs {
     /// @notice The threshold is a share of the stake, from 1 to 10,000 hundredths of a percent.
     error NotAThreshold(uint16 actual);
 
-    uint256 private constant BASIS_POINTS = 10_000;
     /// @dev What a stream's signed value begins with. Those of other phases begin with 0 or 1.
     uint8 private constant STREAM_VALUE = 2;
 
@@ -67,13 +67,24 @@ library StreamProofs {
         bytes certificate;
     }
 
-    /// @notice Reverts unless a quorum of the source's stake has signed the value for this time. Whether that is recent enough, and
-    ///         later than what the caller has, is the caller's to judge.
+    /// @notice Verifies with the longest permitted table age and no minimum stake, so one wei is a quorum once the other operators
+    ///         have left. Kept for contracts written against it; pass limits instead.
     function verify(Source memory source, Proof memory proof) internal {
-        if (source.threshold == 0 || source.threshold > BASIS_POINTS) revert NotAThreshold(source.threshold);
+        verify(source, proof, Quorum.Limits(0, Quorum.MAX_TABLE_AGE));
+    }
+
+    /// @notice Reverts unless a quorum has signed the value for its time, under a table within `limits`. The caller checks the
+    ///         value's age, order and version, and validates the limits once with `Quorum.validate`.
+    /// @return referenceTimestamp The timestamp of the operator table that certified the value.
+    function verify(Source memory source, Proof memory proof, Quorum.Limits memory limits)
+        internal
+        returns (uint32 referenceTimestamp)
+    {
+        if (source.threshold == 0 || source.threshold > Quorum.BASIS_POINTS) {
+            revert NotAThreshold(source.threshold);
+        }
         if (proof.tick == 0) revert NotATick();
         bytes32 about = messageHash(source, proof);
-        uint32 referenceTimestamp;
         uint256[] memory weights;
         if (source.isEcdsa) {
             IECDSACertificateVerifierTypes.ECDSACertificate memory cert =
@@ -89,7 +100,8 @@ library StreamProofs {
             weights = IBN254CertificateVerifier(address(source.verifier)).verifyCertificate(source.operatorSet, cert);
         }
         _requireCurrent(source, referenceTimestamp);
-        _requireQuorum(source, weights, referenceTimestamp);
+        Quorum.requireUnexpired(referenceTimestamp, limits.maxTableAge);
+        _requireQuorum(source, weights, referenceTimestamp, limits.minStake);
     }
 
     /// @notice What operators sign for this value: as for a phase's result on the state machine's chain.
@@ -132,14 +144,15 @@ library StreamProofs {
         if (uint256(referenceTimestamp) + source.tableOverlap < newest) revert OldTable(newest, referenceTimestamp);
     }
 
-    /// @dev Exactly, where a verifier's own comparison rounds down.
-    function _requireQuorum(Source memory source, uint256[] memory weights, uint32 referenceTimestamp) private view {
+    /// @dev Reports a missed threshold as TooLittleStake, which callers of this library catch.
+    function _requireQuorum(Source memory source, uint256[] memory weights, uint32 referenceTimestamp, uint256 minStake)
+        private
+        view
+    {
         uint256[] memory totals = source.verifier.getTotalStakeWeights(source.operatorSet, referenceTimestamp);
-        if (weights.length == 0 || weights.length != totals.length || weights[0] == 0) revert TooLittleStake(0, 0, 0);
-        for (uint256 column = 0; column < weights.length; ++column) {
-            if (weights[column] * BASIS_POINTS < source.threshold * totals[column]) {
-                revert TooLittleStake(column, weights[column], totals[column]);
-            }
-        }
+        (Quorum.Tally outcome, uint256 column) = Quorum.tally(weights, totals, source.threshold);
+        if (outcome == Quorum.Tally.BELOW_THRESHOLD) revert TooLittleStake(column, weights[column], totals[column]);
+        if (outcome != Quorum.Tally.MET) revert TooLittleStake(0, 0, 0);
+        Quorum.requireMinStake(totals[0], minStake);
     }
 }

@@ -21,7 +21,13 @@ abstract contract Machines is Operators {
         machine = deployMachine(address(table));
     }
 
-    function deployMachine(address verifier) internal returns (IWorkflowStateMachine) {
+    /// @dev As on a local network, whose tables are published once: they do not expire.
+    function deployMachine(address verifier) internal returns (IWorkflowStateMachine created) {
+        created = deployMachineWithDefaults(verifier);
+        created.setMaxTableAge(0);
+    }
+
+    function deployMachineWithDefaults(address verifier) internal returns (IWorkflowStateMachine) {
         address[] memory aggregators = new address[](1);
         aggregators[0] = named("aggregator");
         bytes memory call = abi.encodeCall(IWorkflowRegistry.initialize, (address(this), verifier, AVS, aggregators));

@@ -2,8 +2,12 @@
 pragma solidity ^0.8.30;
 
 import {StreamFeed} from "../../src/consumers/StreamFeed.sol";
+import {StreamFeedWithLimits} from "../../src/consumers/StreamFeedWithLimits.sol";
 import {ICertificateVerifier} from "../../src/interfaces/ICertificateVerifier.sol";
+import {IEcdsaOperatorTable} from "../../src/interfaces/IEcdsaOperatorTable.sol";
 import {IPriceById} from "../../src/interfaces/IPriceById.sol";
+import {IWorkflowStateMachineErrors as Errors} from "../../src/interfaces/IWorkflowStateMachine.sol";
+import {Quorum} from "../../src/libraries/Quorum.sol";
 import {StreamProofs} from "../../src/libraries/StreamProofs.sol";
 import {Streamed} from "../support/Streamed.sol";
 
@@ -232,6 +236,150 @@ contract StreamFeedTest is Streamed {
 
     function makeFeed() external {
         new StreamFeed(source, 1, MAX_AGE, 2, ID, "");
+    }
+
+    // ── Minimum stake and table age ──────────────────────────────────────────────────────────────────
+
+    function _feedWith(uint256 minStake, uint32 maxTableAge) private returns (StreamFeed) {
+        bytes memory arguments =
+            abi.encode(source, uint32(1), MAX_AGE, uint8(2), ID, "", Quorum.Limits(minStake, maxTableAge));
+        return StreamFeed(deployed("StreamFeedWithLimits", arguments));
+    }
+
+    function test_aTableWithOneWeiSetsNoPrice() external {
+        (source.operatorSet, source.isEcdsa) = (keyed, true);
+        source.verifier = ICertificateVerifier(address(ecdsaTable));
+        uint256 total = ecdsaTable.getTotalStakeWeights(keyed, uint32(START))[0];
+        StreamFeed[2] memory feeds = [_feed(), _feedWith(300, 10 days)];
+        uint256[2] memory minimums = [(total + 1) / 2, 300];
+
+        vm.warp(START + 30 days);
+        IEcdsaOperatorTable.EcdsaOperatorEntry[] memory entries = rows(1);
+        entries[0].weights = new uint256[](1);
+        entries[0].weights[0] = 1;
+        uint32 latest = ecdsaTable.publishTable(keyed, entries);
+        StreamProofs.Proof memory proof = valueAt(_now(), 666);
+        proof.certificate = abi.encode(ecdsaCertificate(latest, StreamProofs.messageHash(source, proof), inOrder(1)));
+        for (uint256 i = 0; i < 2; ++i) {
+            vm.expectRevert(abi.encodeWithSelector(Errors.RequiredStakeNotMet.selector, minimums[i], 1));
+            feeds[i].update(abi.encode(proof));
+        }
+    }
+
+    function test_theMinimumAppliesToTheTableNotToTheSigners() external {
+        feed = _feedWith(stakeOf(EVERYBODY) + 1, 10 days);
+        _refuses(signedBy(EVERYBODY, valueAt(_now(), 7)), Errors.RequiredStakeNotMet.selector);
+        feed = _feedWith(stakeOf(EVERYBODY), 10 days);
+        _bring(signedBy(FOUR_OF_FIVE, valueAt(_now(), 7)));
+        vm.assertTrue(feed.latestAnswer() == 7, "answer");
+    }
+
+    /// @dev Tables come weekly, and the verifier's staleness period is 0.
+    function test_aTableExpiresWhileItsStakeIsStillSlashable() external {
+        StreamFeed[2] memory feeds = [feed, _feedWith(1, 13 days)];
+        uint256[2] memory lastSeconds = [START + 10 days, START + 13 days];
+        vm.warp(START + 7 days);
+        table.publishTable(five);
+        for (uint256 i = 0; i < 2; ++i) {
+            vm.warp(lastSeconds[i]);
+            feeds[i].update(signedUnder(uint32(START), EVERYBODY, valueAt(_now(), 1)));
+            vm.warp(lastSeconds[i] + 1);
+            bytes memory proof = signedUnder(uint32(START), EVERYBODY, valueAt(_now(), 666));
+            vm.expectRevert(abi.encodeWithSelector(Quorum.TableExpired.selector, START, lastSeconds[i]));
+            feeds[i].update(proof);
+            feeds[i].update(signedBy(EVERYBODY, valueAt(_now(), 2)));
+            vm.assertTrue(feeds[i].latestAnswer() == 2, "the newer table counts");
+        }
+    }
+
+    function test_theLatestTableExpiresToo() external {
+        vm.warp(START + 10 days + 1);
+        _refuses(signedBy(EVERYBODY, valueAt(_now(), 7)), Quorum.TableExpired.selector);
+    }
+
+    function test_aContractThatPassesNoLimitsGetsTheLongestTableAge() external {
+        StreamProofs.Proof memory proof = valueAt(_now(), 7);
+        signedBy(EVERYBODY, proof);
+        vm.warp(START + 13 days);
+        this.verifyWithoutLimits(proof);
+        vm.warp(START + 13 days + 1);
+        vm.expectPartialRevert(Quorum.TableExpired.selector);
+        this.verifyWithoutLimits(proof);
+    }
+
+    function verifyWithoutLimits(StreamProofs.Proof memory proof) external {
+        StreamProofs.verify(source, proof);
+    }
+
+    function test_limitsThatProtectNothingAreRejected() external {
+        vm.expectRevert(Quorum.NoMinimumStake.selector);
+        this.makeFeedWith(0, 10 days);
+        vm.expectRevert(abi.encodeWithSelector(Quorum.TableAgeOutOfRange.selector, 13 days, 0));
+        this.makeFeedWith(1, 0);
+        vm.expectRevert(abi.encodeWithSelector(Quorum.TableAgeOutOfRange.selector, 13 days, 13 days + 1));
+        this.makeFeedWith(1, 13 days + 1);
+    }
+
+    function test_onlyTheDefaultLimitsNeedATableAtDeployment() external {
+        source.operatorSet.id = 999;
+        vm.expectPartialRevert(Errors.TableMissing.selector);
+        this.makeFeed();
+        vm.assertEq(_feedWith(5, 1 days).minStake(), 5, "minimum stake");
+    }
+
+    function makeFeedWith(uint256 minStake, uint32 maxTableAge) external {
+        new StreamFeedWithLimits(source, 1, MAX_AGE, 2, ID, "", Quorum.Limits(minStake, maxTableAge));
+    }
+
+    // ── Signed counters ──────────────────────────────────────────────────────────────────────────────
+
+    function _ofVersion(uint32 version, int256 value) private view returns (StreamProofs.Proof memory proof) {
+        proof = valueAt(_now(), value);
+        proof.version = version;
+    }
+
+    function test_aFalseVersionBlocksTheFeedOnlyUntilTheNextTable() external {
+        _bring(signedBy(EVERYBODY, _ofVersion(type(uint32).max, 666)));
+        vm.warp(START + 7 days);
+        table.publishTable(five);
+        _bring(signedBy(EVERYBODY, _ofVersion(1, 500_100)));
+        vm.assertTrue(feed.latestAnswer() == 500_100 && feed.workflowVersion() == 1, "recovered");
+    }
+
+    function test_aRunningExecutionOfAnEarlierVersionNeverTakesOver() external {
+        _bring(signedBy(EVERYBODY, _ofVersion(2, 2)));
+        vm.warp(START + 7 days);
+        table.publishTable(five);
+        bytes memory proof = signedUnder(uint32(START), EVERYBODY, _ofVersion(1, 1));
+        vm.expectRevert(abi.encodeWithSelector(StreamFeed.OldVersion.selector, 2, 1));
+        _bring(proof);
+    }
+
+    function test_aNewTableAdmitsNoEarlierVersionWithinADayOfAnUpdate() external {
+        _bring(signedBy(EVERYBODY, _ofVersion(2, 2)));
+        vm.warp(START + 1 days);
+        table.publishTable(five);
+        bytes memory proof = signedBy(EVERYBODY, _ofVersion(1, 1));
+        vm.expectRevert(abi.encodeWithSelector(StreamFeed.OldVersion.selector, 2, 1));
+        _bring(proof);
+    }
+
+    function test_aVersionBeforeTheFirstNeverCounts() external {
+        feed = StreamFeed(deployed("StreamFeed", abi.encode(source, uint32(2), MAX_AGE, uint8(2), ID, "")));
+        vm.warp(START + 7 days);
+        table.publishTable(five);
+        _refuses(signedBy(EVERYBODY, _ofVersion(1, 1)), StreamFeed.OldVersion.selector);
+    }
+
+    function test_aFalseTimeBlocksTheFeedForAMinuteAtMost() external {
+        _refuses(signedBy(EVERYBODY, valueAt(type(uint32).max, 666)), StreamFeed.TooEarly.selector);
+        _refuses(signedBy(EVERYBODY, valueAt(type(uint64).max, 666)), StreamFeed.TooEarly.selector);
+        StreamProofs.Proof memory proof = valueAt(_now() + 60, 666);
+        (proof.executionNumber, proof.tick, proof.count) = (type(uint64).max, type(uint32).max, type(uint32).max);
+        _bring(signedBy(EVERYBODY, proof));
+        vm.warp(START + 61);
+        _bring(signedBy(EVERYBODY, valueAt(_now(), 7)));
+        vm.assertTrue(feed.latestAnswer() == 7, "answer");
     }
 
     // ── The same bytes as elsewhere ──────────────────────────────────────────────────────────────────

@@ -117,6 +117,7 @@ contract SubmitPhaseResultTest is Machines {
     }
 
     function testFuzz_takesAnyRoundOfWhatIsProposed(uint32 round, bool series) external {
+        round = uint32(bound(round, 0, 2 ** 31 + 31));
         if (series) executionId = started(one(continuous("watch", 60, 10)));
         bytes memory certificate = certificateFor(executionId, 0, round, RESULT, EVERYBODY);
         machine.submitPhaseResult(executionId, 0, round, RESULT, certificate);
@@ -217,6 +218,31 @@ contract SubmitPhaseResultTest is Machines {
             machine.submitPhaseResult(executionId, 0, ahead, RESULT, certificate);
             vm.assertEq(uint8(machine.getPhase(executionId, 0).status), uint8(Types.PhaseStatus.COMPLETED), "status");
         }
+    }
+
+    function test_aTypeWithoutRoundsHasOneSpeculativeRound() external {
+        uint32[3] memory rounds = [uint32(2 ** 31 + 1), 2 ** 31 + 12_345, type(uint32).max];
+        Types.PhaseDefinition[3] memory roundless =
+            [immediate("a"), aggregation("b"), conditional("c", abi.encode(uint8(0), ""))];
+        for (uint256 i = 0; i < 3; ++i) {
+            executionId = started(one(roundless[i]));
+            for (uint256 j = 0; j < 3; ++j) {
+                vm.expectRevert(abi.encodeWithSelector(Errors.InvalidRound.selector, 0, rounds[j]));
+                machine.submitPhaseResult(executionId, 0, rounds[j], RESULT, "");
+            }
+        }
+    }
+
+    function test_aTypeWithRoundsHasOneSpeculativeRoundPerAggregator() external {
+        (, bytes memory most) = address(machine).staticcall(abi.encodeWithSignature("MAX_AGGREGATORS()"));
+        uint32 beyond = 2 ** 31 + abi.decode(most, (uint32));
+        executionId = started(one(coordination("a")));
+        bytes memory certificate = certificateFor(executionId, 0, beyond, RESULT, EVERYBODY);
+        vm.expectRevert(abi.encodeWithSelector(Errors.InvalidRound.selector, 0, beyond));
+        machine.submitPhaseResult(executionId, 0, beyond, RESULT, certificate);
+        certificate = certificateFor(executionId, 0, beyond - 1, RESULT, EVERYBODY);
+        machine.submitPhaseResult(executionId, 0, beyond - 1, RESULT, certificate);
+        assertStatus(executionId, 0, Types.PhaseStatus.COMPLETED);
     }
 
     function test_refusesAnUndecodableCertificate() external {

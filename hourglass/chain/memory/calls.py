@@ -28,6 +28,7 @@ from hourglass.chain.calls import (
     RegisterWorkflow,
     RevertedCall,
     SetBn254End,
+    SetMaxTableAge,
     SetPaused,
     StoreHashesOnly,
     SubmitPhaseResult,
@@ -52,8 +53,9 @@ from hourglass.chain.memory.schedule_rules import ScheduleCall
 from hourglass.chain.memory.schedule_state import SCHEDULES
 from hourglass.chain.memory.task_rules import answered
 from hourglass.chain.memory.transitions import Progress
+from hourglass.chain.quorum_limits import MAX_TABLE_AGE_S
 from hourglass.errors import DefinitionError, RevertedError
-from hourglass.workflow.ahead import FIRST_ROUND_AHEAD
+from hourglass.workflow.ahead import FIRST_ROUND_AHEAD, ROUNDS_AHEAD
 from hourglass.workflow.definition import (
     MAX_PAYLOAD_BYTES,
     MAX_RESULT_BYTES,
@@ -129,6 +131,8 @@ class Performance(Progress):
                 self._cancel(execution)
             case SetPaused(paused):
                 self._set_paused(paused)
+            case SetMaxTableAge(age_s):
+                self._set_max_table_age(age_s)
             case SetBn254End(last_second):
                 self._set_bn254_end(last_second)
             case CallContract(to=to, data=data) if to == DELIVERIES:
@@ -246,6 +250,13 @@ class Performance(Progress):
         require_bn254(self.state, self.now)
         self.state = replace(self.state, bn254_end=last_second)
 
+    def _set_max_table_age(self, age_s: int) -> None:
+        if self.sender != self.home.admin:
+            raise refusal("AccessControlUnauthorizedAccount", self.sender, "DEFAULT_ADMIN_ROLE")
+        if age_s > MAX_TABLE_AGE_S:
+            raise refusal("TableAgeOutOfRange", MAX_TABLE_AGE_S, age_s)
+        self.state = replace(self.state, max_table_age_s=age_s)
+
     def _require_tables(self, workflow: RegisteredWorkflow, lasting: bool) -> None:
         """Check that every phase's operator set has a table with enough stake; `lasting`: one that could last its
         timeout."""
@@ -266,8 +277,8 @@ class Performance(Progress):
             raise refusal("DeadlinePassed", started.deadline, self.now)
         if len(call.result) > MAX_RESULT_BYTES:
             raise refusal("ResultTooLarge", MAX_RESULT_BYTES, len(call.result))
-        has_rounds = PLANS[definition.phase_type].rounds or call.round >= FIRST_ROUND_AHEAD
-        if call.round != ONLY_ROUND and not has_rounds:
+        is_proposed = PLANS[definition.phase_type].rounds and call.round < FIRST_ROUND_AHEAD + ROUNDS_AHEAD
+        if call.round not in (ONLY_ROUND, FIRST_ROUND_AHEAD) and not is_proposed:
             raise refusal("InvalidRound", ONLY_ROUND, call.round)
         slot = self._slot(call.execution_id, call.phase_index, started.attempt).in_round(call.round)
         expected = phase_message_hash(slot, started.operator_set, started.inputs_hash, call.result)

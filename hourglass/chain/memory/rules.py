@@ -11,6 +11,7 @@ from hourglass.bls.curve import Backend
 from hourglass.bls.signatures import default_backend
 from hourglass.certificate.certificates import Certificate
 from hourglass.certificate.certification import AnyCertificate, AnyTable, verify_any
+from hourglass.certificate.operator_set_checks import table_lifetime
 from hourglass.certificate.operator_table import CurveType
 from hourglass.certificate.stake_tally import FULL
 from hourglass.chain.contract_errors import reason_of
@@ -94,6 +95,8 @@ class ContractState:
     paused: bool = False
     bn254_end: ChainTime = ChainTime(0)
     """The last second at which BN254 keys are accepted; 0: no end."""
+    max_table_age_s: int = 0
+    """The age at which tables expire; 0: never, as on every local network."""
     workflows: Mapping[WorkflowId, RegisteredWorkflow] = field(default_factory=dict)
     hash_only: Mapping[WorkflowId, frozenset[PhaseIndex]] = field(default_factory=dict)
     """Phases whose results beyond 32 bytes are stored as hashes only."""
@@ -160,10 +163,11 @@ def require_bn254(state: ContractState, now: ChainTime) -> None:
         raise refusal("Bn254Ended", state.bn254_end, now)
 
 
-def require_fresh(table: AnyTable, deadline: ChainTime) -> None:
+def require_fresh(state: ContractState, table: AnyTable, deadline: ChainTime) -> None:
     """Raises RevertedError if the table goes stale before the deadline."""
-    fresh_until = table.reference_timestamp + table.max_staleness_s
-    if table.max_staleness_s and deadline > fresh_until:
+    lifetime_s = table_lifetime(table.max_staleness_s, state.max_table_age_s)
+    fresh_until = table.reference_timestamp + lifetime_s
+    if lifetime_s and deadline > fresh_until:
         raise refusal("TableStale", deadline, fresh_until)
 
 

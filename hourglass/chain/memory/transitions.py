@@ -96,7 +96,7 @@ class Progress:
         before = execution.phase(index)
         deadline = self._deadline(which, phase.timeout_s)
         table = table_to_pin(self.state, operator_set, phase.required_stake, self.now)
-        require_fresh(table, deadline)
+        require_fresh(self.state, table, deadline)
         if before.started is None:
             inputs = inputs_hash(execution.payload, execution.results(phase.dependencies))
         else:

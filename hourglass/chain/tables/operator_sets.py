@@ -3,6 +3,7 @@
 from typing import TYPE_CHECKING
 
 from hourglass.chain.codec import load_contract
+from hourglass.chain.quorum_limits import DAY_S
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address, ChainTime, OperatorSetId, ReferenceTimestamp
@@ -14,7 +15,6 @@ if TYPE_CHECKING:
     from hourglass.chain.view_calls import ContractCalls
     from hourglass.workflow.definition import RegisteredWorkflow
 
-DAY_S = 86_400
 TABLES_EVERY_S = {1: 7 * DAY_S, 8_453: 7 * DAY_S, 11_155_111: DAY_S, 84_532: DAY_S}
 """How often EigenLayer publishes stake tables, by chain: Ethereum, Base and their test networks. Changes of an operator
 set or of its stake by slashing bring others in between."""
@@ -41,6 +41,7 @@ async def operator_set_state(chain: "EvmChain", operator_set: OperatorSetId) -> 
         keys_end,
         await root_is_disabled(chain, verifier, timestamp),
         TABLES_EVERY_S.get(chain.chain_id, 0),
+        await max_table_age(chain) or 0,
     )
 
 
@@ -75,6 +76,15 @@ async def bn254_end(chain: "EvmChain") -> ChainTime | None:
     except RevertedError:
         return None
     return ChainTime(last_second) if last_second else None
+
+
+async def max_table_age(chain: "EvmChain") -> int | None:
+    """Return the state machine's limit on a table's age in seconds: 0 if it is off, None before version 0.6.0."""
+    try:
+        (age_s,) = await chain.view(chain.machine, chain.state_machine, "maxTableAge")
+    except RevertedError:
+        return None
+    return int(age_s)
 
 
 async def _newest(chain: "EvmChain", operator_set: OperatorSetId) -> tuple[Address, int, bool]:

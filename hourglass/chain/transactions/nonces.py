@@ -19,6 +19,7 @@ from hourglass.chain.calls import (
     Receipt,
     RegisterWorkflow,
     SetBn254End,
+    SetMaxTableAge,
     StoreHashesOnly,
     SubmitPhaseResult,
     SubmitTaskResult,
@@ -332,7 +333,9 @@ def happens_once(call: Call) -> bool:
     """Does the contract refuse the same a second time?"""
     if isinstance(call, DeliverResult | StartOccurrence):
         return True
-    repeatable = RegisterWorkflow | StoreHashesOnly | ExecuteWorkflow | SetBn254End | CallContract
+    repeatable = (
+        RegisterWorkflow | StoreHashesOnly | ExecuteWorkflow | SetBn254End | SetMaxTableAge | CallContract
+    )
     return not isinstance(call, repeatable)
 
 

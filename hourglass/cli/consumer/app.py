@@ -7,6 +7,7 @@ import typer
 
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
+from hourglass.chain.quorum_limits import DAY_S
 from hourglass.chain.reports.remote import EvmRemoteDeliveries
 from hourglass.cli.arguments import address_of
 from hourglass.cli.consumer.deploying import ether_missing, permission_missing
@@ -99,7 +100,12 @@ async def _stream_feed(chain: EvmChain, feed: Address) -> dict[str, Any]:
     names = "threshold", "avs", "operatorSetId"
     threshold, avs, number = [await _answer(chain, STREAM, feed, name) for name in names]
     believes = f"{threshold / 100:g} % of operator set {OperatorSetId(avs, number)}"
-    return await _feed(chain, feed) | {"believes": believes}
+    min_stake, age_s = [await _answer(chain, STREAM, feed, name) for name in ("minStake", "maxTableAge")]
+    limits = {
+        "min stake": str(min_stake or 0),
+        "max table age": f"{age_s / DAY_S:g} days" if age_s else "none",
+    }
+    return await _feed(chain, feed) | {"believes": believes} | limits
 
 
 async def _call(chain: EvmChain, guard: Address) -> dict[str, Any]:

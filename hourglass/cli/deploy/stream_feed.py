@@ -4,7 +4,10 @@ from typing import Annotated
 
 import typer
 
+from hourglass.certificate.operator_set_checks import OperatorSetState
 from hourglass.chain.codec import load_contract
+from hourglass.chain.quorum_limits import DAY_S, DEFAULT_TABLE_AGE_S, MAX_TABLE_AGE_S, default_min_stake
+from hourglass.chain.tables.operator_sets import operator_set_state
 from hourglass.cli.arguments import (
     DeployOnChain,
     FeedDescription,
@@ -14,17 +17,21 @@ from hourglass.cli.arguments import (
     hexadecimal,
     payload_of,
     phase_of,
+    span_of,
 )
 from hourglass.cli.context import Context
 from hourglass.cli.deploy.other_chains import require_verifier, verifier_of
 from hourglass.cli.output import Format, Output, show_one
 from hourglass.cli.refusals import invalid_config
+from hourglass.cli.screen import note
 from hourglass.keccak import keccak
-from hourglass.workflow.definition import WorkflowDefinition
-from hourglass.workflow.identifiers import WORD_BYTES, PhaseIndex
+from hourglass.workflow.definition import PhaseDefinition, WorkflowDefinition
+from hourglass.workflow.identifiers import WORD_BYTES, ChainTime, PhaseIndex
 
 TABLE_OVERLAP_S = 8 * 86_400
 """EigenLayer brings a new table each week."""
+TRANSPORT_DELAY_S = DAY_S
+"""The default table age tolerates a table that arrives this late."""
 
 
 async def stream_feed(
@@ -42,6 +49,22 @@ async def stream_feed(
     max_age: Annotated[
         int, typer.Option(min=1, max=2**32 - 1, help="The oldest value that it takes, in seconds.")
     ] = 60,
+    min_stake: Annotated[
+        int | None,
+        typer.Option(
+            min=1,
+            max=2**256 - 1,
+            help="The feed rejects operator tables with less total stake, in the table's units. Default: half of "
+            "today's stake, or the phase's required stake if that is more.",
+        ),
+    ] = None,
+    max_table_age: Annotated[
+        str | None,
+        typer.Option(
+            help="The feed rejects older operator tables; at most 13d. Default: 10d, or more if the stream's "
+            "timeout needs it."
+        ),
+    ] = None,
     payload: StreamInput = "",
     on_chain: DeployOnChain = None,
     output: Output = Format.table,
@@ -49,7 +72,8 @@ async def stream_feed(
     """Deploy a price feed for a stream: whoever needs a new value brings it, and pays its gas.
 
     Contracts read it like Chainlink's feeds and Pyth's contract. All that it trusts is fixed for ever: creator, name
-    and phase, the payload, the operator set, its threshold, and EigenLayer's verifier.
+    and phase, the payload, the operator set, its threshold, the minimum stake, the maximum table age, and
+    EigenLayer's verifier.
     """
     home = await context.chain()
     found = await context.workflow(workflow)
@@ -61,6 +85,10 @@ async def stream_feed(
     raw_id = hexadecimal(price_id)
     if raw_id is None or len(raw_id) not in (0, WORD_BYTES):
         raise invalid_config(f"--price-id {price_id}: an id is 0x and 64 hexadecimal digits.")
+    state = await operator_set_state(home, operator_set)
+    limits = _min_stake(min_stake, one, state), table_age(max_table_age, one, state)
+    if warning := expiry_warning(limits[1], one, state, (await home.head()).timestamp):
+        note(f"! {warning}")
     payer = await context.payer(on_chain)
     await require_verifier(payer.chain, verifier)
     source = (
@@ -77,7 +105,8 @@ async def stream_feed(
         TABLE_OVERLAP_S,
     )
     rest = found.version, max_age, decimals, raw_id or bytes(WORD_BYTES), description or found.definition.name
-    address, gas_used = await payer.deploy("StreamFeed", load_contract("StreamFeed").creation(source, *rest))
+    code = load_contract("StreamFeedWithLimits").creation(source, *rest, limits)
+    address, gas_used = await payer.deploy("StreamFeed", code)
     fields = {
         "contract": "StreamFeed",
         "feed": str(address),
@@ -85,9 +114,48 @@ async def stream_feed(
         "creator": str(found.creator),
         "phase": one.name,
         "chain id": payer.chain.chain_id,
+        "min stake": str(limits[0]),
+        "max table age": f"{limits[1] / DAY_S:g} days",
         "gas used": gas_used,
     }
     show_one(output, fields)
+
+
+def _min_stake(given: int | None, phase: PhaseDefinition, state: OperatorSetState) -> int:
+    total = state.total_weights[0]
+    minimum = given or max(default_min_stake(total), phase.required_stake, 1)
+    if minimum > total:
+        raise invalid_config(
+            f"The minimum stake is {minimum:,}, but operator set {state.operator_set} holds {total:,}: the feed "
+            "would reject every value. Lower --min-stake, or have more stake allocated."
+        )
+    return minimum
+
+
+def table_age(given: str | None, phase: PhaseDefinition, state: OperatorSetState) -> int:
+    """Parse --max-table-age, or choose an age that covers the stream's executions. Raises ConfigError."""
+    if given is None:
+        needed_s = state.renewed_every_s + phase.timeout_s + TRANSPORT_DELAY_S
+        return min(max(DEFAULT_TABLE_AGE_S, needed_s), MAX_TABLE_AGE_S)
+    age_s = span_of(given, "--max-table-age")
+    if not 0 < age_s <= MAX_TABLE_AGE_S:
+        raise invalid_config(
+            f"--max-table-age {given}: choose 1m to 13d. Stake stops being slashable 14 days after an operator leaves."
+        )
+    return age_s
+
+
+def expiry_warning(age_s: int, phase: PhaseDefinition, state: OperatorSetState, now: ChainTime) -> str:
+    """Explain why the feed would reject honest values; empty if it would not."""
+    limit = f"The feed accepts an operator table for {age_s / DAY_S:g} days"
+    if state.reference_timestamp is not None and now > state.reference_timestamp + age_s:
+        return f"{limit}, and the latest one is older. It accepts no value until a new table is published."
+    if state.renewed_every_s + phase.timeout_s > age_s:
+        return (
+            f"{limit}, but an execution may use one for {(state.renewed_every_s + phase.timeout_s) / DAY_S:.3g} "
+            "days. Shorten the stream's timeout, or start a new execution every day."
+        )
+    return ""
 
 
 def stream_in(definition: WorkflowDefinition, named: str | None) -> PhaseIndex:

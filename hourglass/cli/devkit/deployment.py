@@ -63,6 +63,9 @@ async def deploy_l2(context: DevkitContext, project: ProjectSettings) -> dict[st
         )
         proxy = await wallet.create("ERC1967Proxy", str(implementation), initialize)
         await wallet.call(MACHINE, proxy, "setEcdsaVerifier", str(ecdsa))
+        if project.workflow.verifier == "local":
+            # No transporter renews these tables.
+            await wallet.call(MACHINE, proxy, "setMaxTableAge", 0)
         if app != wallet.address:
             await wallet.call(MACHINE, proxy, "authorizeWorkflowCreator", str(app), True)
         deliveries = await wallet.create("Deliveries", str(proxy))

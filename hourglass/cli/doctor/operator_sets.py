@@ -91,7 +91,7 @@ def freshness(state: OperatorSetState, head: Block) -> CheckResult | None:
     left_s = state.fresh_until - head.timestamp
     if left_s < 0:
         return fails(f"Its table went stale {-left_s / 3_600:.1f} h ago.", Reason.TABLE_STALE)
-    if left_s < min(STALE_SOON_S, state.max_staleness_s / 4):
+    if left_s < min(STALE_SOON_S, state.lifetime_s / 4):
         return warns(f"Its table goes stale in {left_s / 3_600:.1f} h.", Reason.TABLE_STALE, TRANSPORT)
     return None
 

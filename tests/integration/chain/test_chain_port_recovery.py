@@ -12,8 +12,10 @@ from hourglass.chain.calls import (
     ExecuteWorkflow,
     RegisterWorkflow,
     SetBn254End,
+    SetMaxTableAge,
     SetPaused,
 )
+from hourglass.chain.quorum_limits import DAY_S, MAX_TABLE_AGE_S
 from hourglass.errors import RevertedError
 from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import (
@@ -423,6 +425,24 @@ async def test_after_the_end_of_bn254_its_keys_complete_and_start_nothing(world:
     await world.advance(TIMEOUT_S)
     events = await told(world, first, FIRST)
     assert events[1:] == [PhaseFailed(first, FIRST, TWO, "Bn254Ended"), WorkflowFailed(first, FIRST)]
+
+
+async def test_no_phase_starts_under_an_expired_table(world: ChainUnderTest) -> None:
+    workflow = await world.registered(ONE_PHASE)
+    for call, sender, error in (
+        (SetMaxTableAge(DAY_S), (STRANGER,), "AccessControlUnauthorizedAccount"),
+        (SetMaxTableAge(MAX_TABLE_AGE_S + 1), (), "TableAgeOutOfRange"),
+    ):
+        with pytest.raises(RevertedError) as rejected:
+            await world.send(call, *sender)
+        assert rejected.value.error_name == error
+    await world.advance(MAX_TABLE_AGE_S)
+    running = await world.executed(workflow, b"")
+    await world.send(SetMaxTableAge(MAX_TABLE_AGE_S))
+    with pytest.raises(RevertedError) as rejected:
+        await world.send(ExecuteWorkflow(workflow, b""))
+    assert rejected.value.reason is Reason.TABLE_STALE
+    assert (await submitted(world, running, FIRST))[-1] == WorkflowCompleted(running)
 
 
 async def test_an_end_of_bn254_in_the_past_holds_at_once(world: ChainUnderTest) -> None:

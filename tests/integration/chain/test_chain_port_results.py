@@ -195,6 +195,11 @@ FORGERIES: dict[str, tuple[Callable[[SubmitPhaseResult], SubmitPhaseResult], Rea
         Reason.CERTIFICATE_REJECTED,
         "InvalidRound",
     ),
+    "a second speculative round without rounds": (
+        lambda c: replace(c, round=Round(2**31 + 1)),
+        Reason.CERTIFICATE_REJECTED,
+        "InvalidRound",
+    ),
     "too large": (
         lambda c: replace(c, result=bytes(MAX_RESULT_BYTES + 1)),
         Reason.RESULT_TOO_LARGE,

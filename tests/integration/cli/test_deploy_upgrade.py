@@ -98,7 +98,7 @@ async def test_a_running_execution_goes_on_with_the_new_code_and_the_way_back_is
         again = await it.run("--yes")
         assert again["way back"] == told["way back"]
         assert "transaction" not in again
-        if version == "0.4.0":
+        if version in ("0.4.0", "0.5.0"):
             back = await it.run("--to", str(it.code), "--yes")
             assert str(it.code) in back["implementation then"]
         else:

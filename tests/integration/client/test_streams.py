@@ -4,6 +4,7 @@ import json
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, aclosing, asynccontextmanager
 from dataclasses import dataclass, field, replace
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -21,8 +22,8 @@ from hourglass.certificate.digests import certificate_digest, workflow_id
 from hourglass.certificate.stream_proofs import StreamProof, StreamSource
 from hourglass.chain.port import ExecutionView, PhaseView
 from hourglass.client.connection import Connection
-from hourglass.client.streaming import proofs
-from hourglass.errors import ConfigError
+from hourglass.client.streaming import StreamChecks, proofs
+from hourglass.errors import ConfigError, RefusedError
 from hourglass.records.sources import Sources
 from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
 from hourglass.workflow.execution import ExecutionStatus
@@ -83,6 +84,9 @@ class OneExecution:
 
     async def operator_table(self, *_: object) -> Any:
         return samples.TABLE
+
+    async def head(self) -> Any:
+        return SimpleNamespace(timestamp=samples.STARTED_AT)
 
 
 async def number_of(_: ExecutionId) -> int:
@@ -170,6 +174,30 @@ async def test_an_aggregator_that_lies_is_passed_over(said: bytes) -> None:
         lies = await stack.enter_async_context(listening(liar(said)))
         _, tells = await stack.enter_async_context(telling(proof_at(1)))
         assert await followed(lies, tells) == [proof_at(1)]
+
+
+def checks_of(workflow: RegisteredWorkflow = WORKFLOW) -> StreamChecks:
+    return StreamChecks(OneExecution(), workflow, PHASE, PAYLOAD)  # type: ignore[arg-type]
+
+
+async def test_operators_of_a_past_execution_cannot_sign_a_later_value() -> None:
+    await checks_of().check(proof_at(samples.TIMEOUT_S))
+    with pytest.raises(RefusedError, match="after its execution's deadline"):
+        await checks_of().check(proof_at(samples.TIMEOUT_S + 1))
+
+
+async def test_a_signed_future_time_is_rejected(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("hourglass.client.streaming.time", SimpleNamespace(time=lambda: samples.STARTED_AT))
+    await checks_of().check(proof_at(60))
+    with pytest.raises(RefusedError, match="in the future"):
+        await checks_of().check(proof_at(61))
+
+
+async def test_a_table_below_the_required_stake_is_rejected() -> None:
+    stream = samples.streaming(required_stake=samples.TABLE.total_weights[0] + 1)
+    workflow = replace(WORKFLOW, definition=WorkflowDefinition("ticker", (stream,)))
+    with pytest.raises(RefusedError, match="the phase requires"):
+        await checks_of(workflow).check(proof_at(1))
 
 
 async def test_without_an_aggregator_or_a_stream_the_cause_is_named() -> None:

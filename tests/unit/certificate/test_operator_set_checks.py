@@ -170,6 +170,14 @@ def test_a_phase_that_starts_later_needs_a_table_that_is_fresh_when_it_may_end(
     assert found == ([("warning", 1, "table_ages")] if warned else [])
 
 
+def test_the_state_machines_limit_applies_to_tables_that_never_go_stale() -> None:
+    limited = replace(state(), max_table_age_s=13 * DAY_S, renewed_every_s=7 * DAY_S)
+    assert limited.fresh_until == PUBLISHED + 13 * DAY_S
+    assert replace(limited, max_staleness_s=DAY_S).fresh_until == PUBLISHED + DAY_S
+    assert said(phase("a", timeout_s=6 * DAY_S), of=limited) == []
+    assert "`maxTableAge`" in text("table_too_short", phase("a", timeout_s=7 * DAY_S), limited)
+
+
 def test_attempts_are_counted_in_when_a_table_must_be_fresh() -> None:
     once, often = phase("p", timeout_s=200), phase("p", timeout_s=200, max_attempts=2)
     assert said(once, of=state(staleness_s=400)) == []
