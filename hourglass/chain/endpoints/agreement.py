@@ -50,3 +50,22 @@ def plain_logs(found: Any) -> str:
         return json.dumps([[one[name] for name in fields] for one in found]).lower()
     except (LookupError, TypeError):
         return json.dumps(found, sort_keys=True)
+
+
+def plain_receipt(receipt: Any) -> str:
+    """Return the fields of a receipt that all clients agree on."""
+    try:
+        place = [receipt[name] for name in ("blockHash", "blockNumber", "status")]
+        blocks = [log["blockNumber"] for log in receipt["logs"]]
+        return json.dumps([place, blocks, plain_logs(receipt["logs"])]).lower()
+    except (LookupError, TypeError):
+        return json.dumps(receipt, sort_keys=True)
+
+
+def plain_simulation(blocks: Any) -> str:
+    """Return each simulated call's return data, or its failure. Clients report revert data and gas differently."""
+    try:
+        calls = [call for block in blocks for call in block["calls"]]
+        return json.dumps([call["returnData"] if int(call["status"], 16) else None for call in calls]).lower()
+    except (LookupError, TypeError, ValueError):
+        return json.dumps(blocks, sort_keys=True)

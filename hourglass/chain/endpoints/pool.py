@@ -2,6 +2,8 @@
 
     transactions       go to all healthy endpoints; it suffices that one accepts
     contract reads     with a quorum: all get the same request about the same block, and a quorum must answer alike
+    simulations        the same
+    logs, receipts     with a quorum: a quorum of those that have the block must answer alike
     gas prices         with a quorum: all are asked, and the median counts
     all else           goes to one endpoint while it is healthy, so that a watcher sees one history; then to the next
 
@@ -16,7 +18,7 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any, TypeVar
 
-from hourglass.chain.endpoints.agreement import Vote, decided, plain_logs
+from hourglass.chain.endpoints.agreement import Vote, decided, plain_logs, plain_receipt, plain_simulation
 from hourglass.chain.endpoints.provider_errors import holds_it_already
 from hourglass.chain.endpoints.rpc import Requests, RpcRefusedError
 from hourglass.chain.endpoints.urls import masked
@@ -35,6 +37,8 @@ COMPARE_S = 15.0
 HASH_DIGITS = len("0x") + 64
 
 T = TypeVar("T")
+Ballot = Callable[[Any], str]
+"""Reduces an answer to what honest endpoints have in common."""
 
 log = Logger()
 
@@ -66,6 +70,12 @@ class Head:
     endpoint: Endpoint
     number: int
     hash: str
+    timestamp: int
+
+    @property
+    def block(self) -> tuple[int, str, int]:
+        """What the endpoint claims about the block."""
+        return self.number, self.hash, self.timestamp
 
 
 @dataclass(slots=True)
@@ -103,7 +113,11 @@ class Endpoints:
             case "eth_sendRawTransaction", _:
                 return await self._to_all(method, parameters)
             case "eth_call", (question, "latest") if self.quorum > 1:
-                return await self._agreed_call(question)
+                return await self._agreed_at_head(partial(_call_at, question), str)
+            case "eth_simulateV1", (question, "latest") if self.quorum > 1:
+                return await self._agreed_at_head(partial(_simulation_at, question), plain_simulation)
+            case "eth_getTransactionReceipt", (tx_hash,) if self.quorum > 1:
+                return await self._agreed_receipt(tx_hash)
             case (("eth_call" | "eth_getBalance"), (_, {"blockHash": _})) if self.quorum > 1:
                 return await self._agreed_state(method, parameters)
             case "eth_getLogs", ({"topics": _, "toBlock": last},) if self.quorum > 1:
@@ -237,19 +251,48 @@ class Endpoints:
         unheard = [one for one in failures if one.reason in UNANSWERED]
         raise (unheard or refusals or failures)[0]
 
-    async def _agreed_call(self, question: Any) -> Any:
+    async def _agreed_at_head(self, request_at: Callable[[Head], tuple[Any, ...]], ballot: Ballot) -> Any:
         """A quorum's answer as of the newest block that a quorum has, also where there are two forks."""
         heads = sorted(await self._heads(self._jury()), key=lambda head: -head.number)
         # Others may have the block by now, so all are asked. An endpoint that lacks it has no vote.
         voters = [head.endpoint for head in heads]
         count, refusals = len(heads), list[RpcRefusedError]()
-        for block, number in {head.hash: head.number for head in heads[self.quorum - 1 :]}.items():
-            asked = "eth_call", question, {"blockHash": block}
-            votes, refused = await self._votes(voters, partial(self._vote, asked))
+        for head in {head.block: head for head in heads[self.quorum - 1 :]}.values():
+            count = await self._count_agreeing(head, heads)
+            if count < self.quorum:
+                continue
+            asked = request_at(head)
+            votes, refused = await self._votes(voters, partial(self._vote, asked, ballot=ballot))
             if len(votes) >= self.quorum:
-                return self._counted(votes, f"eth_call at block {number}")
+                return self._counted(votes, f"{asked[0]} at block {head.number}")
+            if asked[0] == "eth_simulateV1" and len(votes) + len(refused) >= self.quorum:
+                # Callers do without simulations if the endpoints do not offer them.
+                raise refused[0]
             count, refusals = len(votes), refusals + refused
         raise self._too_few(count, refusals)
+
+    async def _count_agreeing(self, head: Head, heads: Sequence[Head]) -> int:
+        """Count the endpoints that agree on the block's number and timestamp.
+
+        A single endpoint could name an old block's hash as its head, and so choose the state that all others read.
+        """
+        agreeing = sum(other.block == head.block for other in heads)
+        if agreeing >= self.quorum:
+            return agreeing
+
+        async def agrees(endpoint: Endpoint) -> bool | None:
+            found = await self._head(endpoint, hex(head.number))
+            return True if found is not None and found.block == head.block else None
+
+        others = [other.endpoint for other in heads if other.block != head.block]
+        return agreeing + len(await self._some(others, agrees, self.quorum - agreeing))
+
+    async def _agreed_receipt(self, tx_hash: str) -> Any:
+        """A quorum's receipt, or None until a quorum has one. Agents take starting events from receipts."""
+        asked = "eth_getTransactionReceipt", tx_hash
+        votes = await self._at_least(self.quorum, partial(self._vote, asked, ballot=plain_receipt))
+        mined = [vote for vote in votes if vote.answer is not None]
+        return self._counted(mined, f"the receipt of {tx_hash}") if len(mined) >= self.quorum else None
 
     async def _agreed_state(self, method: str, parameters: Sequence[Any]) -> Any:
         """A quorum's answer as of the block that the request names. An endpoint that lacks it has no vote."""
@@ -288,7 +331,9 @@ class Endpoints:
             return well
         return [one for one in self.members if one in well or one.reason in UNANSWERED]
 
-    async def _vote(self, question: tuple[Any, ...], endpoint: Endpoint) -> Vote[Endpoint]:
+    async def _vote(
+        self, question: tuple[Any, ...], endpoint: Endpoint, ballot: Ballot = str
+    ) -> Vote[Endpoint]:
         """The answer, or the contract's refusal. Raises RpcRefusedError if the endpoint refuses, as when it lacks the
         block."""
         try:
@@ -297,7 +342,7 @@ class Endpoints:
             if error.is_revert:
                 return Vote(endpoint, endpoint.name, f"revert {error.data.hex()}", None, error)
             raise
-        return Vote(endpoint, endpoint.name, str(answer), answer)
+        return Vote(endpoint, endpoint.name, ballot(answer), answer)
 
     async def _votes(
         self, endpoints: Sequence[Endpoint], ask: Callable[[Endpoint], Awaitable[T]]
@@ -357,10 +402,12 @@ class Endpoints:
     async def _heads(self, endpoints: Sequence[Endpoint]) -> list[Head]:
         return await self._some(endpoints, self._head, min(self.quorum, len(endpoints)))
 
-    async def _head(self, endpoint: Endpoint) -> Head | None:
+    async def _head(self, endpoint: Endpoint, tag: str = "latest") -> Head | None:
         try:
-            block = await self._ask(endpoint, "eth_getBlockByNumber", "latest", False)
-            return Head(endpoint, int(block["number"], 16), str(block["hash"]))
+            block = await self._ask(endpoint, "eth_getBlockByNumber", tag, False)
+            if block is None and tag != "latest":
+                return None
+            return Head(endpoint, int(block["number"], 16), str(block["hash"]), int(block["timestamp"], 16))
         except (ChainError, RpcRefusedError):
             return None
         except (LookupError, TypeError, ValueError):
@@ -410,3 +457,16 @@ class Endpoints:
             endpoint.failures = 0
         endpoint.reason, endpoint.rests_until = None, 0.0
         log.info("chain endpoint is back", endpoint=endpoint.name)
+
+
+def _call_at(question: Any, head: Head) -> tuple[Any, ...]:
+    return "eth_call", question, {"blockHash": head.hash}
+
+
+def _simulation_at(question: Any, head: Head) -> tuple[Any, ...]:
+    """Fix the simulated blocks' timestamps: clients choose them differently, and contracts return them."""
+    blocks = [
+        {**block, "blockOverrides": {"time": hex(head.timestamp + number)}}
+        for number, block in enumerate(question["blockStateCalls"], start=1)
+    ]
+    return "eth_simulateV1", {**question, "blockStateCalls": blocks}, {"blockHash": head.hash}

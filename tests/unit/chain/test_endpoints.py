@@ -45,6 +45,12 @@ class Node:
     chain_id: int = CHAIN
     held: set[str] = field(default_factory=set)
     """Blocks of other forks that it also knows."""
+    claims: dict[str, str] = field(default_factory=dict)
+    """False fields of its latest block."""
+    receipt: Any = None
+
+    def header(self, number: int) -> dict[str, str]:
+        return {"number": hex(number), "hash": f"{self.fork}{number}", "timestamp": hex(12 * number)}
 
     async def request(self, method: str, *parameters: Any) -> Any:
         self.asked += 1
@@ -55,7 +61,23 @@ class Node:
             case "eth_chainId", _:
                 return hex(self.chain_id)
             case "eth_getBlockByNumber", ("latest", _):
-                return {"number": hex(self.head), "hash": f"{self.fork}{self.head}"}
+                return self.header(self.head) | self.claims
+            case "eth_getBlockByNumber", (number, _):
+                return self.header(int(number, 16)) if int(number, 16) <= self.head else None
+            case "eth_simulateV1", _ if self.answer == "unsupported":
+                raise RpcRefusedError({"code": -32601, "message": "unsupported method"})
+            case "eth_simulateV1", ({"blockStateCalls": [block]}, parent):
+                # Clients differ in their default timestamp, in gas, and in where they put revert data.
+                time = block.get("blockOverrides", {}).get("time", self.url)
+                worked = {
+                    "status": "0x1",
+                    "returnData": f"{self.answer} at {time} after {parent['blockHash']}",
+                }
+                return [
+                    {"calls": [worked | {"gasUsed": self.url}, {"status": "0x0", "returnData": self.url}]}
+                ]
+            case "eth_getTransactionReceipt", _:
+                return self.receipt
             case "eth_call", (_, {"blockHash": block}):
                 fork, number = block[0], int(block[1:])
                 if block not in self.held and (fork != self.fork or number > self.head):
@@ -105,6 +127,71 @@ def test_of_two_forks_the_one_that_a_quorum_holds_is_believed() -> None:
     among(three, 2, scenario)
 
 
+async def simulation(endpoints: Endpoints) -> str:
+    (block,) = await endpoints.request("eth_simulateV1", {"blockStateCalls": [{"calls": []}]}, "latest")
+    return block["calls"][0]["returnData"]
+
+
+def test_a_simulation_is_voted_on_at_one_block_and_one_timestamp() -> None:
+    three = nodes(3)
+    three[0].answer = "lie"
+
+    async def scenario(endpoints: Endpoints) -> None:
+        assert await simulation(endpoints) == f"truth at {hex(1_201)} after a100"
+        assert [member.reason for member in endpoints.members] == [Reason.ENDPOINTS_DISAGREE, None, None]
+
+    among(three, 2, scenario)
+
+
+def test_a_simulation_that_too_few_endpoints_offer_is_refused() -> None:
+    three = nodes(3)
+    three[1].answer = three[2].answer = "unsupported"
+
+    async def scenario(endpoints: Endpoints) -> None:
+        with pytest.raises(RpcRefusedError):
+            await simulation(endpoints)
+
+    among(three, 2, scenario)
+
+
+@pytest.mark.parametrize("claims", [{"hash": "a7"}, {"timestamp": hex(10**9)}])
+@pytest.mark.parametrize("liar", range(3))
+def test_one_endpoint_cannot_choose_the_block_or_time_that_all_read(
+    claims: dict[str, str], liar: int
+) -> None:
+    three = nodes(3)
+    three[liar].claims = claims
+
+    async def scenario(endpoints: Endpoints) -> None:
+        assert await call(endpoints) == "truth at a100"
+        assert await simulation(endpoints) == f"truth at {hex(1_201)} after a100"
+
+    among(three, 2, scenario)
+
+
+def test_a_receipt_counts_once_a_quorum_has_the_same() -> None:
+    def receipt(data: str) -> dict[str, Any]:
+        log = {
+            "address": "0x1",
+            "topics": [],
+            "data": data,
+            "blockHash": "a9",
+            "blockNumber": "0x9",
+            "logIndex": "0x0",
+        }
+        return {"blockHash": "a9", "blockNumber": "0x9", "status": "0x1", "logs": [log]}
+
+    three = nodes(3)
+    three[0].receipt = receipt("invented")
+
+    async def scenario(endpoints: Endpoints) -> None:
+        assert await endpoints.request("eth_getTransactionReceipt", "0x5") is None
+        three[1].receipt, three[2].receipt = receipt("real"), receipt("real") | {"l1Fee": "0x1"}
+        assert await endpoints.request("eth_getTransactionReceipt", "0x5") == receipt("real")
+
+    among(three, 2, scenario)
+
+
 def test_where_no_quorum_holds_one_block_nothing_is_believed() -> None:
     two = nodes(2)
     two[1].fork = "b"
@@ -114,7 +201,6 @@ def test_where_no_quorum_holds_one_block_nothing_is_believed() -> None:
             await call(endpoints)
         assert split.value.reason is Reason.CHAIN_UNREACHABLE
         assert "Only 1 of 2 endpoints answer for one block" in split.value.detail
-        assert "header not found" in split.value.detail
 
     among(two, 2, scenario)
 
@@ -244,7 +330,7 @@ def test_a_block_that_the_one_in_use_has_let_go_of_is_had_from_another() -> None
     young, old = Young("http://young"), Node("http://old")
 
     async def scenario(endpoints: Endpoints) -> None:
-        assert await endpoints.request("eth_getBlockByNumber", "0x1", False) == old.url
+        assert await endpoints.request("eth_getBlockByNumber", "0x1", False) == old.header(1)
         old.fails = True
         assert await endpoints.request("eth_getBlockByNumber", "0x1", False) is None
         assert await endpoints.request("eth_gasPrice") == young.url, "it stays in use"
