@@ -17,7 +17,7 @@ from hourglass.certificate.ecdsa import is_authentic, recover_signer
 from hourglass.certificate.operator_table import CurveType
 from hourglass.certificate.slots import OBSERVED_AHEAD, ContractKind, ObservationSlot, Slot
 from hourglass.certificate.stake_tally import quorum_reached
-from hourglass.chain.port import PhaseView
+from hourglass.chain.port import Block, PhaseView
 from hourglass.reasons import Reason
 from hourglass.redaction import without_secrets
 from hourglass.workflow.aggregator_order import ROUND_LOOK_AHEAD, proposer, round_at
@@ -28,13 +28,23 @@ from hourglass.workflow.identifiers import (
     Address,
     ChainId,
     ChainTime,
+    ExecutionId,
     OperatorSetId,
+    PhaseIndex,
     Tick,
 )
 from hourglass.workflow.phases import PLANS
 from hourglass.workflow.series import TickSchedule, tick_schedule_of
 from hourglass.workflow.tick_clock import TOLERANCE_S
-from messages.types import PhaseRequest, Proposal, Refusal, SeriesProposal, TickCertificate, digest_of
+from messages.types import (
+    PhaseRequest,
+    Proposal,
+    Refusal,
+    ReportRequest,
+    SeriesProposal,
+    TickCertificate,
+    digest_of,
+)
 
 AggregatorMessage = PhaseRequest | Proposal | TickCertificate | SeriesProposal
 
@@ -94,7 +104,9 @@ class Evidence:
     clock: float = 0.0
     """What `TickClock` said when this was read; 0: nobody asked it, and ticks follow the newest block."""
     execution_start: ChainTime | None = None
-    """The start of the execution, if the chain has yet to start the phase: the view is what certificates foretell."""
+    """The start of the execution, if the chain has yet to start the phase: the view is then simulated."""
+    builds_on: tuple[tuple[PhaseIndex, PhaseView], ...] = ()
+    """The phases that were completed in that simulation, or on the chain before it."""
 
     @property
     def is_ahead(self) -> bool:
@@ -110,6 +122,24 @@ class Evidence:
     def tick_time(self) -> float:
         """The time by which ticks are due."""
         return max(self.clock, self.view.as_of)
+
+    def seconds_until(self, tick: Tick) -> float:
+        """Return the time until the tick is due, or 0 if it is due. Tick 0 is the whole phase, and always due."""
+        return max(0.0, self.schedule.due(tick) - self.tick_time) if tick else 0.0
+
+
+@dataclass(frozen=True, slots=True)
+class ReportEvidence:
+    """A report for another chain, as the contract `Reports` returned it at a block that is final enough."""
+
+    table: AnyTable
+    report: bytes
+    report_id: bytes
+    execution_id: ExecutionId
+    payload: bytes
+    began: ChainTime
+    """The earliest time at which an operator could have signed the report."""
+    head: Block
 
 
 def unless(holds: bool, reason: Reason, detail: str = "") -> Objection | None:
@@ -135,6 +165,9 @@ def check_phase(message: AggregatorMessage, view: PhaseView) -> Objection | None
     if view.status is PhaseStatus.PENDING or attempt > view.attempt:
         detail = f"Attempt {attempt} has not begun by block {view.block}."
         return Objection(Reason.UNKNOWN_EXECUTION, detail)
+    if message.operator_set != view.operator_set:
+        detail = f"It says {message.operator_set}, the chain {view.operator_set}."
+        return Objection(Reason.WRONG_OPERATOR_SET, detail)
     if view.execution_status is not ExecutionStatus.RUNNING or view.status is not PhaseStatus.ACTIVE:
         detail = f"The phase is {view.status.name}, its execution {view.execution_status.name}."
         return Objection(Reason.PHASE_NOT_OPEN, detail)
@@ -142,9 +175,6 @@ def check_phase(message: AggregatorMessage, view: PhaseView) -> Objection | None
         return Objection(Reason.DEADLINE_PASSED, f"It was {view.deadline}; the chain says {view.as_of}.")
     if attempt != view.attempt:
         return Objection(Reason.WRONG_ATTEMPT, f"Attempt {attempt}; the chain is at {view.attempt}.")
-    if message.operator_set != view.operator_set:
-        detail = f"It says {message.operator_set}, the chain {view.operator_set}."
-        return Objection(Reason.WRONG_OPERATOR_SET, detail)
     return unless(message.inputs_hash == view.inputs_hash, Reason.INPUTS_MISMATCH)
 
 
@@ -168,10 +198,13 @@ def check_request(request: PhaseRequest, evidence: Evidence, me: Identity) -> Ob
 
 
 def check_depth(slot: ObservationSlot | Slot, evidence: Evidence, me: Identity) -> Objection | None:
-    """Is the attempt's start final enough? Of a plain task the mailbox tells no block, and what is signed ahead of the
-    start is signed again after it."""
+    """Require `chain.confirmations` blocks on top of the attempt's start.
+
+    A speculative phase counts from the latest real start among the phases that it builds on. The mailbox does not
+    record a task's block, so a task counts as confirmed.
+    """
     view = evidence.view
-    if slot.kind is ContractKind.TASK or evidence.is_ahead:
+    if slot.kind is ContractKind.TASK:
         return None
     if view.block >= view.started_block + me.confirmations:
         return None
@@ -214,6 +247,24 @@ def check_membership(table: AnyTable, me: Identity) -> Objection | None:
         return None
     detail = f"Set {table.operator_set} has 0x{registered.hex()} for {me.operator}."
     return Objection(Reason.KEY_UNREGISTERED, detail)
+
+
+def check_report(request: ReportRequest, evidence: ReportEvidence, me: Identity) -> Objection | None:
+    """Check everything that must hold before a report is signed."""
+    size = len(evidence.report)
+    return (
+        check_membership(evidence.table, me)
+        or unless(
+            request.slot.execution_id == evidence.report_id,
+            Reason.RESULT_NOT_FINAL,
+            "It is another report here: the consumer was named anew.",
+        )
+        or unless(
+            size <= request.slot.kind.max_result_bytes,
+            Reason.RESULT_TOO_LARGE,
+            f"The report has {size} bytes.",
+        )
+    )
 
 
 def check_proposal(proposal: Proposal, evidence: Evidence, me: Identity) -> Objection | None:

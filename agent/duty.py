@@ -1,13 +1,13 @@
-"""What an operator does about one phase attempt: read its journal, look at the chain, check, work, sign, answer.
+"""What an operator does about one phase attempt: read its journal, verify the message, run the code, sign, answer.
 
-This file tells it from top to bottom. An aggregator sends one of four messages, and the duty takes one step after
-another until there is an answer, or a reason why there is none:
+An aggregator sends one of four messages. Each passes the verification pipeline (`agent/verification/pipeline.py`)
+before the duty stores anything from it or acts on it:
 
-    PhaseRequest     journal ─▶ chain ─▶ checks ─▶ condition ─▶ handler ─▶ signature ─▶ answer
-                     The same ahead of the phase's start, if it comes with the certificates that will start it.
-    Proposal         chain ─▶ checks ─▶ reducer ─▶ signature ─▶ answer
-    SeriesProposal   chain ─▶ checks ─▶ ticks' signatures ─▶ signature ─▶ answer
-    TickCertificate  chain ─▶ checks ─▶ its signature ─▶ kept: no series may leave the tick out
+    PhaseRequest     journal ─▶ pipeline ─▶ condition ─▶ handler ─▶ signature ─▶ answer
+                     Speculative if it carries the certificates that will start the phase.
+    Proposal         pipeline ─▶ reducer ─▶ signature ─▶ answer
+    SeriesProposal   pipeline ─▶ signature ─▶ answer
+    TickCertificate  pipeline ─▶ kept: no series may leave the tick out
 
 Phase types differ in few places:
 
@@ -23,9 +23,9 @@ handler or a restart costs time and nothing else. A duty may be dropped at any m
 remembers what was signed.
 """
 
-from collections.abc import Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field, replace
-from typing import Protocol
+from typing import NamedTuple, Protocol
 
 from agent.checks import (
     AggregatorMessage,
@@ -33,32 +33,28 @@ from agent.checks import (
     Identity,
     Objection,
     check_address,
-    check_proposal,
-    check_request,
 )
 from agent.condition import Met
 from agent.series_checks import (
-    check_nothing_left_out,
-    check_series_proposal,
-    check_tick_certificate,
     scope_of,
     series_bytes,
 )
-from agent.signer.port import SignedBefore, UnsignedAttestation, UnsignedObservation
-from hourglass.certificate.digests import message_hash
-from hourglass.certificate.ecdsa_table import EcdsaOperatorTable
-from hourglass.certificate.phase_certificates import ClaimedResult, PhaseCertificate
-from hourglass.certificate.slots import OBSERVED_AHEAD, ObservationSlot, Slot
+from agent.signer.port import SignedBefore
+from agent.verification.pipeline import PipelineIO, Verified, verify
+from hourglass.certificate.slots import ObservationSlot
 from hourglass.certificate.ticks import CertifiedTick, TickScope
+from hourglass.chain.port import PhaseView
+from hourglass.keccak import keccak
 from hourglass.reasons import NO_NEWS, Reason
 from hourglass.workflow.ahead import FIRST_ROUND_AHEAD, round_name
 from hourglass.workflow.definition import TriggerMode
 from hourglass.workflow.identifiers import (
     ZERO_ADDRESS,
     Address,
-    ChainTime,
     ExecutionId,
-    OperatorSetId,
+    InputsHash,
+    PhaseIndex,
+    ReferenceTimestamp,
     Round,
     Tick,
 )
@@ -84,22 +80,17 @@ MAX_WAITING = 64
 """Aggregators that are told, when they ask again, that this operator is still at work: more than there ever are."""
 MAX_ROUNDS_ANSWERED = 8
 """A repeated request is answered with the attestations of this many latest rounds: older ones are lost causes."""
-NOT_CERTIFIED = Objection(Reason.TICK_NOT_CERTIFIED, "Its summed signature does not verify.")
 
 Answer = Observation | Attestation | Refusal
 Outcome = Answer | Objection | None
 """What comes of a message; None: nothing that anybody waits for."""
 
 
-class OperatorIO(Protocol):
+class OperatorIO(PipelineIO, Protocol):
     """The steps that take time or may fail. They raise for nothing that comes from outside: an `Objection` says why."""
 
     async def recall(self, slot: ObservationSlot) -> SignedBefore | Objection:
         """What the journal has of this slot and its rounds."""
-        ...
-
-    async def look(self, slot: ObservationSlot, message: AggregatorMessage) -> Evidence | Objection:
-        """What the chain says of the slot now."""
         ...
 
     async def judge(self, request: PhaseRequest, evidence: Evidence) -> Met | Objection:
@@ -118,24 +109,16 @@ class OperatorIO(Protocol):
         """What the phase's reducer makes of the proposed observations, encoded."""
         ...
 
-    async def verify(self, ticks: tuple[CertifiedTick, ...], scope: TickScope) -> bool:
-        """Whether these ticks' summed signatures hold."""
+    def begin_tick_later(self, request: PhaseRequest, after_s: float) -> None:
+        """Call `Duty.begin_tick` after this many seconds."""
         ...
 
-    async def observe(self, unsigned: UnsignedObservation) -> Observation | Objection:
-        """Journal and sign an observation. Gives the earlier one if there is one."""
+    def build_on(self, execution: ExecutionId, completed: Iterable[tuple[PhaseIndex, PhaseView]]) -> None:
+        """Remember that a speculative phase of the execution uses these phases' results."""
         ...
 
-    async def attest(self, unsigned: UnsignedAttestation) -> Attestation | Objection:
-        """Journal and sign a result."""
-        ...
-
-    def build_on(self, execution: ExecutionId, certified: tuple[PhaseCertificate, ...]) -> None:
-        """Keep in mind that a later phase of the execution is worked on these results."""
-        ...
-
-    def built_on(self, slot: ObservationSlot) -> ClaimedResult | None:
-        """The result of this phase on which a later one was worked."""
+    def built_on(self, slot: ObservationSlot) -> PhaseView | None:
+        """Return this phase as it was completed in the simulation for a speculative phase."""
         ...
 
     def count_on(self, series: ObservationSlot, count: int) -> None:
@@ -151,6 +134,14 @@ class OperatorIO(Protocol):
         ...
 
 
+class HandlerResult(NamedTuple):
+    """A handler's result, with the inputs and the stake table that it was computed for."""
+
+    inputs_hash: InputsHash
+    reference_timestamp: ReferenceTimestamp
+    result: bytes
+
+
 @dataclass(slots=True)
 class Duty:
     """One phase attempt, seen by one operator. Its messages may be answered at the same time."""
@@ -158,8 +149,8 @@ class Duty:
     me: Identity
     io: OperatorIO
     slot: ObservationSlot
-    operator_set: OperatorSetId
-    """The first message names it, until the chain has: good enough for refusals, and for nothing that is signed."""
+    on_confirmed: Callable[["Duty"], None] = field(default=lambda _duty: None, repr=False)
+    """Called whenever the chain or the journal confirms the slot. Until then, the node does not keep the duty."""
     _is_recalling: bool = False
     _is_recalled: bool = False
     _looking_at: list[AggregatorMessage] = field(default_factory=list)
@@ -169,7 +160,7 @@ class Duty:
     _unmet: Objection | None = None
     """Why the condition does not hold, until it is looked at again by itself. Whoever asks meanwhile is told this."""
     _came_late: bool = False
-    _worked: UnsignedAttestation | None = None
+    _worked: HandlerResult | None = None
     """What the handler gave, until it is signed: a disk that is full has no handler run again every few seconds."""
     _observation: Observation | None = None
     _observed_ahead: Observation | None = None
@@ -180,6 +171,7 @@ class Duty:
     """The ticks of the series that this agent has seen certified; of a phase that keeps the latest value, that one."""
     _scope: TickScope | None = None
     """What they were certified under. A reorg may start the very same attempt again under another."""
+    _is_stream: bool = False
 
     @property
     def is_worth_keeping(self) -> bool:
@@ -193,7 +185,7 @@ class Duty:
 
     async def answer(self, message: AggregatorMessage) -> None:
         """Do what an aggregator asks for, and say what came of it. Raises nothing for what came from outside."""
-        await self._say(check_address(message.slot, self.me) or await self._outcome(message))
+        await self._say(check_address(message.slot, self.me) or await self._outcome(message), message)
 
     async def _outcome(self, message: AggregatorMessage) -> Outcome:
         match message:
@@ -202,7 +194,8 @@ class Duty:
             case Proposal() | SeriesProposal():
                 return await self._answer_proposal(message)
             case TickCertificate():
-                return await self._keep_tick(message)
+                await self._keep_tick(message)
+                return None
 
     # ── Requests ──────────────────────────────────────────────────────────────────────────────────────
 
@@ -221,45 +214,49 @@ class Duty:
             self._is_recalled = True
             self._observation = self._observation or signed.observation
             self._attestations = {one.slot.round: one for one in signed.attestations} | self._attestations
+            if self._observation is not None or self._attestations:
+                self.on_confirmed(self)
         if self._has_answered(request):
             return await self._repeat(request)
         if self._is_working:
-            return self._still_working(request.aggregator)
+            return self._still_working(request)
         if self._unmet is not None:
-            return self._refusal(self._unmet)
-        self._asked_by = (request.aggregator,)
+            return self._refusal(self._unmet, request)
         return await self._check_and_work(request)
 
     async def _check_and_work(self, request: PhaseRequest) -> Outcome:
-        """Look at the chain, and work if the request asks for what is open there."""
-        evidence = await self._look(request)
-        if not isinstance(evidence, Evidence):
-            return evidence
-        objection = check_request(request, evidence, self.me)
-        if objection is not None:
-            return objection
+        """Verify the request, and do the work that is still missing."""
+        verified = await self._verify(request)
+        if not isinstance(verified, Verified):
+            return verified
+        evidence = verified.evidence
+        if not evidence.is_ahead:
+            # The chain has started the phase, so the certificates played no part and were not verified.
+            request = replace(request, certified=None)
         if self._is_working or self._has_answered(request):
             return None  # another request was quicker
         if PLANS[evidence.view.phase_type].ticks and self.slot.tick == 0:
             return None  # a series is signed when it is proposed
-        if request.certified is not None:
-            self.io.build_on(self.slot.execution_id, request.certified)
-        self._is_working = True
-        answer = await self._work(request, evidence)
+        if early_s := evidence.seconds_until(self.slot.tick):
+            # The checks tolerate an aggregator's fast clock, but no value may be observed before its timestamp.
+            self.io.begin_tick_later(request, early_s)
+            return None
+        self._is_working, self._asked_by = True, (request.aggregator,)
+        self.io.build_on(self.slot.execution_id, evidence.builds_on)
+        answer = await self._work(request, verified)
         self._is_working = False
         return answer
 
-    async def _work(self, request: PhaseRequest, evidence: Evidence) -> Answer | Objection:
+    async def _work(self, request: PhaseRequest, verified: Verified[Evidence]) -> Answer | Objection:
         """Run the handler, once the phase's condition holds, and sign what it returns."""
-        plan, met = PLANS[evidence.view.phase_type], Met()
-        slot = self.slot.in_round(FIRST_ROUND_AHEAD if evidence.is_ahead else Round(0))
+        evidence = verified.evidence
+        view, plan, met = evidence.view, PLANS[evidence.view.phase_type], Met()
         if not plan.observes and (known := self._known_result(evidence)) is not None:
-            return await self._sign(self._to_sign(slot, evidence, known))
-        is_judged = plan.gated and evidence.phase.options.trigger_mode is TriggerMode.OPERATORS
-        if is_judged and not evidence.is_ahead:
+            return await self._sign(verified, known)
+        if plan.gated and evidence.phase.options.trigger_mode is TriggerMode.OPERATORS:
             judged = await self.io.judge(request, evidence)
             if isinstance(judged, Objection):
-                if self.io.look_again_later(request, evidence):
+                if not evidence.is_ahead and self.io.look_again_later(request, evidence):
                     # It was here in time: if the phase ends before it looks again, nobody need hear that it came late.
                     self._unmet, self._came_late = judged, True
                 return judged
@@ -268,31 +265,29 @@ class Duty:
         if isinstance(value, Objection):
             return value
         if plan.observes:
-            return await self._observe(evidence, value)
-        self._worked = self._to_sign(slot, evidence, value)
-        return await self._sign(self._worked)
+            return await self._observe(verified, value)
+        self._worked = HandlerResult(view.inputs_hash, view.reference_timestamp, value)
+        return await self._sign(verified, value)
 
     def _known_result(self, evidence: Evidence) -> bytes | None:
-        """What the handler has given for the same inputs and table, in this process or before. So what was signed ahead
-        of the phase's start is signed after it."""
-        view = evidence.view
-        given: list[UnsignedAttestation | Attestation] = [*self._attestations.values()]
-        if self._worked is not None:
-            given.append(self._worked)
-        for one in given:
-            if (one.inputs_hash, one.reference_timestamp) == (view.inputs_hash, view.reference_timestamp):
-                return one.result
+        """Return the handler's earlier result for the same inputs and table, from memory or from the journal.
+
+        A result that was signed speculatively is thus signed again once the phase has started.
+        """
+        pinned = evidence.view.inputs_hash, evidence.view.reference_timestamp
+        results: list[Attestation | HandlerResult | None] = [*self._attestations.values(), self._worked]
+        for earlier in results:
+            if earlier is not None and (earlier.inputs_hash, earlier.reference_timestamp) == pinned:
+                return earlier.result
         return None
 
-    async def _observe(self, evidence: Evidence, value: bytes) -> Observation | Objection:
-        view, is_ahead = evidence.view, evidence.is_ahead
-        slot = self.slot.at_tick(OBSERVED_AHEAD) if is_ahead else self.slot
-        signed = await self.io.observe(UnsignedObservation(slot, view.operator_set, view.inputs_hash, value))
+    async def _observe(self, verified: Verified[Evidence], value: bytes) -> Observation | Objection:
+        signed = await verified.observe(value)
         if isinstance(signed, Objection):
             return signed
-        if not is_ahead:
+        if not verified.evidence.is_ahead:
             self._observation = signed
-        elif signed.inputs_hash == view.inputs_hash:
+        elif signed.inputs_hash == verified.evidence.view.inputs_hash:
             self._observed_ahead = signed
         else:
             return Objection(Reason.NOT_AHEAD, "It has observed for other certificates before.")
@@ -302,13 +297,13 @@ class Duty:
         """Look at the phase's condition again, as its author wants it by now."""
         self._unmet = None
         if not self._is_working and not self._has_answered(request):
-            await self._say(await self._check_and_work(request))
+            await self._say(await self._check_and_work(request), request)
 
     async def begin_tick(self, request: PhaseRequest) -> None:
         """Observe a tick that is due by now, though nobody has asked. If it is not, or no more, nobody need hear it."""
         outcome = await self._answer_request(request)
         if not isinstance(outcome, Objection) or outcome.reason not in NO_NEWS | {Reason.TICK_NOT_DUE}:
-            await self._say(outcome)
+            await self._say(outcome, request)
 
     def _has_answered(self, request: PhaseRequest) -> bool:
         return self._observation_for(request) is not None or bool(self._rounds_for(request))
@@ -328,12 +323,12 @@ class Duty:
             await self.io.publish(self._attestations[round])
         return self._observation_for(request)
 
-    def _still_working(self, aggregator: Address) -> Refusal | None:
+    def _still_working(self, request: PhaseRequest) -> Refusal | None:
         """What an aggregator hears that asks again. Others do not: whoever is as quick as they has answered by then."""
-        if aggregator in self._asked_by:
-            return self._refusal(Objection(Reason.STILL_WORKING))
+        if request.aggregator in self._asked_by:
+            return self._refusal(Objection(Reason.STILL_WORKING), request)
         if len(self._asked_by) < MAX_WAITING:
-            self._asked_by += (aggregator,)
+            self._asked_by += (request.aggregator,)
         return None
 
     # ── Proposals ─────────────────────────────────────────────────────────────────────────────────────
@@ -342,55 +337,41 @@ class Duty:
         """Sign the first valid proposal of each round; the journal would refuse a second one anyway."""
         signed = self._attestations.get(proposal.slot.round)
         if signed is not None:
-            if (second := self._check_first(proposal)) is not None:
-                await self._say(second)
+            # Only a verified proposal shows that its aggregator proposed twice.
+            second = self._check_first(proposal)
+            if second is not None and isinstance(await self._verify(proposal), Verified):
+                await self._say(second, proposal)
             return signed
-        evidence = await self._look(proposal)
-        if not isinstance(evidence, Evidence):
-            return evidence
-        if isinstance(proposal, Proposal):
-            result = await self._agreed_value(proposal, evidence)
-        else:
-            result = await self._series(proposal, evidence)
+        verified = await self._verify(proposal)
+        if not isinstance(verified, Verified):
+            return verified
+        result = self._accept(proposal) or await self._proposed_result(proposal, verified.evidence)
         if isinstance(result, Objection):
             return result
-        if (other := self._check_built_on(evidence, result)) is not None:
-            return other
-        return await self._sign(self._to_sign(proposal.slot, evidence, result))
+        return self._check_built_on(verified.evidence, result) or await self._sign(verified, result)
 
-    async def _agreed_value(self, proposal: Proposal, evidence: Evidence) -> bytes | Objection:
-        """What the observations of a COORDINATION phase or a tick reduce to."""
-        objection = check_proposal(proposal, evidence, self.me) or self._accept(proposal)
-        if objection is not None:
-            return objection
+    async def _proposed_result(
+        self, proposal: Proposal | SeriesProposal, evidence: Evidence
+    ) -> bytes | Objection:
+        """Compute the result: the series of the certified ticks, or what the observations reduce to."""
+        if isinstance(proposal, SeriesProposal):
+            return series_bytes(proposal, evidence)
         value = await self.io.reduce(proposal, evidence)
         if isinstance(value, Objection):
             self._accepted.pop(proposal.slot.round, None)
         return value
 
-    async def _series(self, proposal: SeriesProposal, evidence: Evidence) -> bytes | Objection:
-        """The ticks of a CONTINUOUS phase, each with its quorum's signature."""
-        seen, scope = self._seen(evidence), scope_of(self.slot, evidence)
-        objection = check_series_proposal(proposal, evidence, self.me, seen)
-        if objection is not None:
-            return objection
-        unseen = tuple(one for one in proposal.certified if seen.get(one.tick) != one)
-        if unseen and not await self.io.verify(unseen, scope):
-            return NOT_CERTIFIED
-        # Another tick may have been seen certified while these were verified.
-        left_out = check_nothing_left_out(proposal, self._seen(evidence), evidence)
-        return left_out or self._accept(proposal) or series_bytes(proposal, evidence)
-
     def _check_built_on(self, evidence: Evidence, result: bytes) -> Objection | None:
-        """Has a later phase been worked on another result for the same inputs and table?"""
-        claimed, view = self.io.built_on(self.slot), evidence.view
-        if claimed is None or claimed.result == result:
+        """Reject a result that would waste speculative work on another, already certified one.
+
+        This only saves a block, so it ends halfway through the attempt: the certificate's holder may never submit it.
+        """
+        certified, view = self.io.built_on(self.slot), evidence.view
+        if certified is None or self.slot.tick or certified.result_hash == keccak(result):
             return None
-        slot = self.slot.in_round(claimed.round)
-        about = message_hash(slot, view.operator_set, view.inputs_hash, claimed.result)
-        if (claimed.reference_timestamp, claimed.message_hash) != (view.reference_timestamp, about):
-            return None  # A reorg has started the attempt anew since.
-        return Objection(Reason.BUILT_ON_ANOTHER, f"It was certified in {round_name(claimed.round)}.")
+        if _pinned(certified) != _pinned(view) or 2 * view.as_of > view.started_at + view.deadline:
+            return None
+        return Objection(Reason.BUILT_ON_ANOTHER, f"Its hash is 0x{certified.result_hash.hex()}.")
 
     def _check_first(self, proposal: Proposal | SeriesProposal) -> Objection | None:
         """Was nothing else proposed in its round?"""
@@ -410,31 +391,24 @@ class Duty:
 
     # ── Certified ticks ───────────────────────────────────────────────────────────────────────────────
 
-    async def _keep_tick(self, certificate: TickCertificate) -> Objection | None:
-        """Keep a tick that has its quorum. Nobody waits for a refusal: it is sent for this operator's own good."""
-        one = certificate.certified
-        if self._ticks.get(one.tick) == one:
-            return None
-        evidence = await self._look(certificate)
-        if not isinstance(evidence, Evidence):
-            return evidence
-        scope = scope_of(self.slot, evidence)
-        keeps_latest = evidence.phase.is_stream
-        if keeps_latest and self._scope == scope and one.tick <= max(self._ticks, default=0):
-            return None
-        objection = check_tick_certificate(certificate, evidence)
-        if objection is None and not await self.io.verify((one,), scope):
-            objection = NOT_CERTIFIED
-        if objection is not None:
-            self.io.report(self.slot, objection)
-            return None
+    async def _keep_tick(self, certificate: TickCertificate) -> None:
+        """Keep a tick that has its quorum. No aggregator waits for a response, so a rejection is only reported."""
+        tick = certificate.certified
+        is_superseded = self._is_stream and tick.tick <= max(self._ticks, default=0)
+        if is_superseded or self._ticks.get(tick.tick) == tick:
+            return
+        verified = await self._verify(certificate)
+        if isinstance(verified, Objection):
+            self.io.report(self.slot, verified)
+        if not isinstance(verified, Verified):
+            return
+        scope, self._is_stream = scope_of(self.slot, verified.evidence), verified.evidence.phase.is_stream
         if self._scope != scope:
             self._scope, self._ticks = scope, {}
-        if keeps_latest:
-            self._keep_latest(one)
+        if self._is_stream:
+            self._keep_latest(tick)
         else:
-            self._ticks.setdefault(one.tick, one)
-        return None
+            self._ticks.setdefault(tick.tick, tick)
 
     def _keep_latest(self, one: CertifiedTick) -> None:
         """Another may have come while this one's signature was checked."""
@@ -442,45 +416,31 @@ class Duty:
             self._ticks = {one.tick: one}
             self.io.count_on(self.slot, StreamValue.decode(one.value).count)
 
-    def _seen(self, evidence: Evidence) -> Mapping[Tick, CertifiedTick]:
-        return self._ticks if self._scope == scope_of(self.slot, evidence) else {}
+    def _known_ticks(self, scope: TickScope) -> Mapping[Tick, CertifiedTick]:
+        return self._ticks if self._scope == scope else {}
 
     # ── Steps of all messages ─────────────────────────────────────────────────────────────────────────
 
-    async def _look(self, message: AggregatorMessage) -> Evidence | Objection | None:
-        """What the chain says; None while it is read for another message that says the same."""
-        said = _without_sender(message)
-        if said in self._looking_at:
+    async def _verify(self, message: AggregatorMessage) -> Verified[Evidence] | Objection | None:
+        """Run the pipeline. Return None if it is already running for an equal message."""
+        content = _without_sender(message)
+        if content in self._looking_at:
             return None
-        self._looking_at.append(said)
-        evidence = await self.io.look(self.slot, message)
-        self._looking_at.remove(said)
-        if isinstance(evidence, Evidence):
-            self.operator_set = evidence.view.operator_set
-        return evidence
+        self._looking_at.append(content)
+        outcome = await verify(message, self.me, self.io, self._known_ticks)
+        self._looking_at.remove(content)
+        if isinstance(outcome, Verified):
+            self.on_confirmed(self)
+        return outcome
 
-    def _to_sign(self, slot: Slot, evidence: Evidence, result: bytes) -> UnsignedAttestation:
-        # The chain's set, never a message's: whoever spoke first about this slot may have named another.
-        view, table = evidence.view, evidence.table
-        return UnsignedAttestation(
-            slot,
-            view.operator_set,
-            view.inputs_hash,
-            view.reference_timestamp,
-            result,
-            began=_first_signed(slot, evidence),
-            ecdsa_domain=table.domain_separator if isinstance(table, EcdsaOperatorTable) else None,
-        )
-
-    async def _sign(self, unsigned: UnsignedAttestation) -> Attestation | Objection:
-        signed = await self.io.attest(unsigned)
+    async def _sign(self, verified: Verified[Evidence], result: bytes) -> Attestation | Objection:
+        signed = await verified.attest(result)
         if isinstance(signed, Attestation):
             self._attestations[signed.slot.round] = signed
-            if unsigned is self._worked:
-                self._worked = None
+            self._worked = None
         return signed
 
-    async def _say(self, answer: Outcome) -> None:
+    async def _say(self, answer: Outcome, message: AggregatorMessage) -> None:
         """Publish an answer. An objection is reported, and published as a refusal if anybody waits for that."""
         if isinstance(answer, Objection):
             self.io.report(self.slot, answer)
@@ -489,20 +449,20 @@ class Duty:
             if answer.reason in TOO_LATE:
                 if self._came_late or self.slot.tick or self._attestations:
                     return
+                # The chain knows this attempt, so it is safe to remember that the refusal was sent.
                 self._came_late = True
-            answer = self._refusal(answer)
+                self.on_confirmed(self)
+            answer = self._refusal(answer, message)
         if answer is not None:
             await self.io.publish(answer)
 
-    def _refusal(self, objection: Objection) -> Refusal:
-        return objection.refusal(self.slot, self.operator_set, self.me.operator)
+    def _refusal(self, objection: Objection, message: AggregatorMessage) -> Refusal:
+        return objection.refusal(self.slot, message.operator_set, self.me.operator)
 
 
-def _first_signed(slot: Slot, evidence: Evidence) -> ChainTime:
-    """When anything could first be signed in this slot: ahead of its start from the execution's on."""
-    if evidence.execution_start is not None:
-        return evidence.execution_start
-    return evidence.schedule.signable_since(slot.tick) if slot.tick else evidence.view.started_at
+def _pinned(view: PhaseView) -> tuple[object, ...]:
+    """Return what a reorg or a retry can change about a phase attempt."""
+    return view.attempt, view.inputs_hash, view.reference_timestamp
 
 
 def _without_sender(message: AggregatorMessage) -> AggregatorMessage:

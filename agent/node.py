@@ -9,7 +9,7 @@ is received any more, those under way are answered, and the notes end last. The 
 """
 
 import asyncio
-from collections import OrderedDict
+from collections import Counter, OrderedDict
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import asynccontextmanager, suppress
@@ -117,6 +117,7 @@ class AgentNode:
     connections: Connections
     group: asyncio.TaskGroup
     duties: OrderedDict[ObservationSlot, Duty] = field(default_factory=OrderedDict)
+    """Duties whose slot the chain or the journal has confirmed."""
     io: NodeIO = field(init=False)
     reports: ReportSigner = field(init=False)
     membership: SetMembership = field(default_factory=SetMembership)
@@ -132,6 +133,9 @@ class AgentNode:
     """Why the signer took no note when it was last given one."""
     under_way: int = 0
     """Messages that are being answered."""
+    _unconfirmed: dict[ObservationSlot, Duty] = field(default_factory=dict)
+    """All other duties, for as long as a task is answering one of their messages."""
+    _tasks_of: Counter[ObservationSlot] = field(default_factory=Counter)
     _has_room: asyncio.Event = field(default_factory=asyncio.Event)
     """Set when one of them is answered."""
     _looks: dict[ObservationSlot, asyncio.TimerHandle] = field(default_factory=dict)
@@ -139,7 +143,7 @@ class AgentNode:
 
     def __post_init__(self) -> None:
         self.io = NodeIO(self.me, self.connections, self._look_later)
-        self.reports = ReportSigner(self.me, self.io, self.connections.chain)
+        self.reports = ReportSigner(self.me, self.io)
 
     async def take_requests(self, config: AgentConfig, ready: Callable[["AgentNode"], None] | None) -> None:
         """Until told to stop."""
@@ -212,37 +216,42 @@ class AgentNode:
 
     async def _answer(self, message: AggregatorMessage) -> None:
         """In a task of its own, as soon as there is room."""
-        slot = message.slot
-        duty = self.duty(slot.observation_slot if isinstance(slot, Slot) else slot, message.operator_set)
         while self.under_way >= MAX_UNDER_WAY:
             self._has_room.clear()
             await self._has_room.wait()
+        slot = message.slot
+        duty = self.duty(slot.observation_slot if isinstance(slot, Slot) else slot)
         self._start(duty, partial(duty.answer, message))
 
-    def duty(self, slot: ObservationSlot, operator_set: OperatorSetId) -> Duty:
-        """What the operator owes this phase attempt."""
-        if slot not in self.duties:
-            self.duties[slot] = Duty(self.me, self.io, slot, operator_set)
-            self.io.reader.heard_of(slot)
-            if slot.tick > MAX_TICKS:
-                # A stream may have a tick each second for a week: the journal remembers the latest.
-                self._forget(slot.at_tick(Tick(slot.tick - MAX_TICKS)))
-            if len(self.duties) > MAX_DUTIES:
-                oldest = next(iter(self.duties))
-                others = (
-                    one for one, duty in self.duties.items() if not duty.is_worth_keeping and one != slot
-                )
-                self._forget(next(others, oldest))
-        return self.duties[slot]
+    def duty(self, slot: ObservationSlot) -> Duty:
+        """Return the slot's duty. A new one displaces no other until its slot is confirmed."""
+        duty = self.duties.get(slot) or self._unconfirmed.get(slot)
+        if duty is None:
+            duty = self._unconfirmed[slot] = Duty(self.me, self.io, slot, self._keep)
+        return duty
+
+    def _keep(self, duty: Duty) -> None:
+        slot = duty.slot
+        if self._unconfirmed.get(slot) is not duty:
+            return
+        self.duties[slot] = self._unconfirmed.pop(slot)
+        if slot.tick > MAX_TICKS:
+            # A stream may have a tick each second for a week: the journal remembers the latest.
+            self._forget(slot.at_tick(Tick(slot.tick - MAX_TICKS)))
+        if len(self.duties) > MAX_DUTIES:
+            others = (key for key, kept in self.duties.items() if not kept.is_worth_keeping and key != slot)
+            self._forget(next(others, next(iter(self.duties))))
 
     def _forget(self, slot: ObservationSlot) -> None:
         self.duties.pop(slot, None)
+        self._unconfirmed.pop(slot, None)
         self.io.reader.forget(slot)
         if (look := self._looks.pop(slot, None)) is not None:
             look.cancel()
 
     def _start(self, duty: Duty, work: Callable[[], Awaitable[None]]) -> None:
         self.under_way += 1
+        self._tasks_of[duty.slot] += 1
         self.group.create_task(self._finish(duty, work))
 
     async def _finish(self, duty: Duty, work: Callable[[], Awaitable[None]]) -> None:
@@ -256,6 +265,10 @@ class AgentNode:
             self._forget(duty.slot)
         finally:
             self.under_way -= 1
+            self._tasks_of[duty.slot] -= 1
+            if not self._tasks_of[duty.slot]:
+                del self._tasks_of[duty.slot]
+                self._unconfirmed.pop(duty.slot, None)
             self._has_room.set()
 
     def _look_later(self, request: PhaseRequest, after_s: float) -> None:
@@ -277,7 +290,7 @@ class AgentNode:
         """Unless the series has ended, or this agent is busy: it is asked for the tick, too."""
         series = self.duties.get(request.slot.at_tick(Tick(0)))
         if self.under_way < MAX_UNDER_WAY and not (series is not None and series.has_stopped):
-            duty = self.duty(request.slot, request.operator_set)
+            duty = self.duty(request.slot)
             self._start(duty, partial(duty.begin_tick, request))
 
     # ── Views ─────────────────────────────────────────────────────────────────────────────────────────

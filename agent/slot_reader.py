@@ -2,9 +2,11 @@
 
 import asyncio
 from collections import OrderedDict
+from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 
-from agent.checks import Evidence, Objection, check_tick
+from agent.bounded import remember
+from agent.checks import Evidence, check_tick
 from hourglass.certificate.phase_certificates import PhaseCertificate
 from hourglass.certificate.slots import ContractKind, ObservationSlot
 from hourglass.chain.port import Chain, PhaseView
@@ -13,51 +15,60 @@ from hourglass.chain.tasks.port import TaskMailbox
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import TriggerMode
+from hourglass.workflow.execution import PhaseStatus
 from hourglass.workflow.identifiers import BlockNumber, ChainTime, ExecutionId, InputsHash, Tick
 from hourglass.workflow.tick_clock import TickClock
 
 MAX_EXECUTIONS = 1_024
 """Executions whose starts are remembered."""
-LAG_S = 15.0
-"""So much earlier than this node's endpoint an aggregator's may show that a slot is open. Whoever names it earlier
-still gains no more rounds by that."""
+MAX_SLOTS = 4_096
+"""Open slots that are remembered: as many as the node has duties."""
 SHARED_S = 1.0
 """How long one read serves the steps of a stream's tick: no longer than any endpoint may lag."""
 
 
 @dataclass(slots=True)
 class SlotReader:
-    """Reads slots from the chain. Remembers a slot from `heard_of` until `forget`."""
+    """Reads slots from the chain. It remembers only slots that the chain shows as open, and at most MAX_SLOTS."""
 
     chain: Chain
     mailbox: TaskMailbox | None
     """The contract of plain tasks; None: the agent takes none."""
     tick_clock: TickClock = field(default_factory=TickClock)
-    heard_at: dict[ObservationSlot, float] = field(default_factory=dict)
-    """The time at which each slot was first named by anybody, in loop time."""
-    _open_since: dict[ObservationSlot, float] = field(default_factory=dict)
-    _triggered: dict[ObservationSlot, tuple[InputsHash, BlockNumber]] = field(default_factory=dict)
+    _open_since: OrderedDict[ObservationSlot, float] = field(default_factory=OrderedDict)
+    """The loop time at which the chain first showed each slot as open."""
+    _triggered: OrderedDict[ObservationSlot, tuple[InputsHash, BlockNumber]] = field(
+        default_factory=OrderedDict
+    )
     """The inputs that a source's trigger has fixed, and the earliest block in which this node saw them."""
     _began: OrderedDict[ExecutionId, ChainTime] = field(default_factory=OrderedDict)
-    """When the latest executions started that were worked ahead of the chain."""
+    """The start times of the latest executions with speculative phases."""
     _streams: OrderedDict[ObservationSlot, tuple[Evidence, float]] = field(default_factory=OrderedDict)
     """Each stream's latest read, and its loop time; the oldest first."""
 
-    def heard_of(self, slot: ObservationSlot) -> None:
-        """Somebody has named it for the first time."""
-        self.heard_at[slot] = asyncio.get_running_loop().time()
-
     def forget(self, slot: ObservationSlot) -> None:
         """Drop all that is remembered of it."""
-        self.heard_at.pop(slot, None)
         self._open_since.pop(slot, None)
         self._triggered.pop(slot, None)
 
-    async def read(self, slot: ObservationSlot, follows_tick: bool = False) -> Evidence:
-        """Raises ChainError: it does not answer, or knows of no such phase or task.
+    async def read(
+        self, slot: ObservationSlot, follows_tick: bool = False, certified: Sequence[PhaseCertificate] = ()
+    ) -> Evidence:
+        """Return the slot's state.
 
-        `follows_tick`: it is for a later step of a tick. In a stream these share the read with which the tick began.
+        Args:
+            slot: The phase attempt, tick or task.
+            follows_tick: True for a later step of a tick. In a stream, these share the read that began the tick.
+            certified: Unverified certificates. If submitting them would start the phase, its simulated state is
+                returned. Otherwise they are ignored.
+
+        Raises:
+            ChainError: The endpoint fails, cannot simulate, or knows no such phase or task.
         """
+        if certified and slot.kind is ContractKind.PHASE:
+            speculative = await self._speculative(slot, certified)
+            if speculative is not None:
+                return speculative
         evidence = self._streams_read(slot) if follows_tick else None
         if evidence is None:
             evidence = await (self._task(slot) if slot.kind is ContractKind.TASK else self._phase(slot))
@@ -68,38 +79,48 @@ class SlotReader:
         evidence = replace(evidence, clock=clock)
         return replace(evidence, known_s=self._known_s(slot, evidence))
 
-    async def read_ahead(
-        self, slot: ObservationSlot, certified: tuple[PhaseCertificate, ...]
-    ) -> Evidence | Objection:
-        """What the phase will be once the chain has taken these certificates, as the node's own endpoint says.
-
-        Raises ChainError as `read` does.
-        """
-        which = slot.execution_id
-        found = await self.chain.phases_after(which, certified, (slot.phase_index,))
-        if found is None:
-            return Objection(
+    async def _speculative(
+        self, slot: ObservationSlot, certified: Sequence[PhaseCertificate]
+    ) -> Evidence | None:
+        """Simulate the certificates. Return None unless the phase is pending and they would start it."""
+        indices = (slot.phase_index, *sorted({certificate.phase_index for certificate in certified}))
+        views = await self.chain.phases_after(slot.execution_id, certified, indices, before=indices)
+        if views is None:
+            raise ChainError(
                 Reason.NOT_AHEAD, "Neither state machine nor endpoint can tell how it will start."
             )
-        evidence = await self._evidence(slot, found[0])
-        if which not in self._began:
-            execution = await self.chain.execution(which)
+        (real, *real_others), (view, *others) = views[: len(indices)], views[len(indices) :]
+        if real.status is not PhaseStatus.PENDING or view.status is not PhaseStatus.ACTIVE:
+            return None
+        # Results are taken from the contract's state, so a certificate that it rejected leaves no trace.
+        completed = tuple(
+            (index, other)
+            for index, other in zip(indices[1:], others, strict=True)
+            if other.status is PhaseStatus.COMPLETED
+        )
+        evidence = await self._evidence(slot, view)
+        # Confirmations count in real blocks. Most clients simulate in the next block, some in the latest.
+        started = max(other.started_block for other in real_others)
+        view = replace(view, block=BlockNumber(max(view.block - 1, started)), started_block=started)
+        began = await self._execution_start(slot.execution_id)
+        return replace(evidence, view=view, execution_start=began, builds_on=completed)
+
+    async def _execution_start(self, execution_id: ExecutionId) -> ChainTime:
+        if execution_id not in self._began:
+            execution = await self.chain.execution(execution_id)
             if execution is None:
                 raise ChainError(Reason.UNKNOWN_EXECUTION)
-            self._began[which] = execution.started_at
-            while len(self._began) > MAX_EXECUTIONS:
-                self._began.popitem(last=False)
-        return replace(evidence, execution_start=self._began[which])
+            remember(self._began, execution_id, execution.started_at, MAX_EXECUTIONS)
+        return self._began[execution_id]
 
     def _known_s(self, slot: ObservationSlot, evidence: Evidence) -> float:
-        # A slot can be named long before the chain opens it.
+        """Count from the first read that shows the slot as open: a message can name it long before that."""
         now, since = asyncio.get_running_loop().time(), self._open_since.get(slot)
-        if since is None:
-            heard_at = self.heard_at.get(slot)
-            if heard_at is None or slot.attempt != evidence.view.attempt or check_tick(slot.tick, evidence):
-                return 0.0
-            since = self._open_since[slot] = max(heard_at, now - LAG_S)
-        return now - since
+        if since is not None:
+            return now - since
+        if _is_open(slot, evidence.view) and check_tick(slot.tick, evidence) is None:
+            remember(self._open_since, slot, now, MAX_SLOTS)
+        return 0.0
 
     async def _phase(self, slot: ObservationSlot) -> Evidence:
         view = await self.chain.phase(slot.execution_id, slot.phase_index)
@@ -132,8 +153,8 @@ class SlotReader:
         """The block by which it was triggered: the contract only says when its attempt began to wait."""
         inputs, block = self._triggered.get(slot, (view.inputs_hash, view.block))
         block = min(block, view.block) if inputs == view.inputs_hash else view.block
-        if slot in self.heard_at:
-            self._triggered[slot] = (view.inputs_hash, block)
+        if _is_open(slot, view) and slot.tick == 0:
+            remember(self._triggered, slot, (view.inputs_hash, block), MAX_SLOTS)
         return block
 
     async def _task(self, slot: ObservationSlot) -> Evidence:
@@ -142,3 +163,7 @@ class SlotReader:
             raise ChainError(Reason.TASK_UNKNOWN)
         table = await self.chain.operator_table(task.operator_set, task.reference_timestamp)
         return Evidence(view_of(task), table, definition_of(task))
+
+
+def _is_open(slot: ObservationSlot, view: PhaseView) -> bool:
+    return slot.attempt == view.attempt and view.status is PhaseStatus.ACTIVE

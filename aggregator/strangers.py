@@ -11,35 +11,22 @@ from typing import Protocol
 
 from aggregator.sources.chain_cache import ChainCache
 from aggregator.sources.phases import PhaseSource
+from hourglass.chain.authorization import Accounts, Authorization
 from hourglass.chain.calls import Call, CheckPhaseTimeout, SubmitPhaseResult
 from hourglass.chain.codec import SELECTOR_BYTES
 from hourglass.chain.deliveries.port import DeliverResult
-from hourglass.chain.port import ExecutionView
 from hourglass.chain.reports.port import DeliverReport
 from hourglass.chain.schedules.port import Overview, StartOccurrence
 from hourglass.chain.transactions.pricing import Cause
 from hourglass.errors import ChainError
 from hourglass.workflow.identifiers import WORD_BYTES, Address, ExecutionId
-from hourglass.workflow.starting_event import StartingEvent, event_in
 
 PATIENCE_S = 1.0
 """For the chain's answer. Without one, a stranger is assumed until the next transaction."""
 
 
-class Initiators(Protocol):
-    """Accounts that start executions. Every method may raise ChainError."""
-
-    async def owner_of(self, account: Address) -> Address:
-        """A schedule's owner; the account itself if it is no schedule."""
-        ...
-
-    async def is_trusted(self, creator: Address, account: Address) -> bool:
-        """Has the creator said that the account's executions count as their own?"""
-        ...
-
-    async def starter_of(self, schedule: Address, event: StartingEvent) -> Address:
-        """The account that had a schedule start an execution for this event."""
-        ...
+class Initiators(Accounts, Protocol):
+    """Accounts that start executions, and what they pay. Every method may raise ChainError."""
 
     async def has_paid(self, execution_id: ExecutionId) -> bool:
         """Has the execution paid a fee?"""
@@ -124,7 +111,10 @@ class Causes:
         if (
             known is not None
             and known.is_registered
-            and (known.is_own or await _at_once(self._trusts(known.creator, start.to, known.owner)))
+            and (
+                known.is_own
+                or await _at_once(self._authorization.trusts(known.creator, start.to, known.owner))
+            )
         ):
             return Cause.CREATOR
         return Cause.PAYING_STRANGER if start.is_paid else Cause.STRANGER
@@ -134,31 +124,14 @@ class Causes:
         if execution is None:
             return None
         creator = (await self.source.workflow(execution.workflow_id)).creator
-        if await self._answers_for(creator, execution):
+        if await self._authorization.sponsors(creator, execution):
             return Started(Cause.CREATOR, creator)
         has_paid = self.initiators is not None and await self.initiators.has_paid(execution_id)
         return Started(Cause.PAYING_STRANGER if has_paid else Cause.STRANGER, creator)
 
-    async def _answers_for(self, creator: Address, execution: ExecutionView) -> bool:
-        initiator = execution.initiator
-        if initiator == creator or self.initiators is None:
-            return initiator == creator
-        owner = await self.initiators.owner_of(initiator)
-        if owner != creator and not await self._trusts(creator, initiator, owner):
-            return False
-        event = event_in(execution.payload)
-        if owner == initiator or event is None:
-            return True
-        # Anybody may have a schedule start an execution for an event, true or false, and past its daily limit.
-        starter = await self.initiators.starter_of(initiator, event)
-        is_ours = starter == owner or starter in await self.source.chain.aggregators()
-        return is_ours or await self._trusts(creator, starter)
-
-    async def _trusts(self, creator: Address, *accounts: Address) -> bool:
-        for account in dict.fromkeys(accounts):
-            if self.initiators is not None and await self.initiators.is_trusted(creator, account):
-                return True
-        return False
+    @property
+    def _authorization(self) -> Authorization:
+        return Authorization(self.source.chain, self.initiators)
 
 
 async def _at_once(answer: Awaitable[bool]) -> bool:

@@ -336,6 +336,18 @@ class Reason(Enum):
         "The condition depends on certified results, so the contract decided it before the phase started.",
         "Nothing to do if that was intended. `skip_if_unmet=True` lets the workflow continue without the phase.",
     )
+    START_UNAUTHORIZED = (
+        "start_unauthorized", Fault.NOBODY,
+        "The workflow's creator did not authorize this execution.",
+        (
+            "A third party started this stream, or the upstream execution whose result started this one through "
+            "`after`. Or the agent lacks the contracts that record the creator's schedules and starters."
+        ),
+        (
+            "To accept an account's executions, the creator names it with `Deliveries.setStarter`. If the creator's "
+            "own schedule is rejected, the operator sets `chain.deliveries` and `chain.schedules`."
+        ),
+    )
     DELIVERIES_UNKNOWN = (
         "deliveries_unknown", Fault.OPERATOR,
         "This agent cannot see whether a result was delivered.",

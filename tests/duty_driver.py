@@ -9,11 +9,11 @@ import samples
 from agent.checks import AggregatorMessage, Evidence, Identity, Objection
 from agent.condition import Met
 from agent.duty import Answer, Duty
-from agent.signer.port import SignedBefore, UnsignedAttestation, UnsignedObservation
+from agent.signer.port import SignedBefore
+from agent.signer.unsigned import UnsignedAttestation, UnsignedObservation
 from hourglass.certificate.digests import SignedObservation
 from hourglass.certificate.slots import ObservationSlot
 from hourglass.reasons import Reason
-from hourglass.workflow.identifiers import OperatorSetId
 from messages.types import Attestation, Observation, Refusal
 
 ME = Identity(samples.OPERATORS[0], samples.CHAIN_ID, samples.MACHINE)
@@ -53,10 +53,15 @@ class Operator:
         found: Evidence | Objection | object = WAITS,
         me: Identity = ME,
         slot: ObservationSlot = samples.OBSERVATION_SLOT,
-        operator_set: OperatorSetId = samples.SET,
         **outcomes: object,
     ) -> None:
-        self.duty = Duty(me, self, slot, operator_set)
+        self.duty = Duty(me, self, slot)
+        self.signing = self
+        self.cause = None
+        """The outcome of `check_cause`."""
+        self.origins = []
+        self.waits_s = []
+        """The delays after which it wanted to begin a tick."""
         self.steps: list[Step] = []
         """All that it did, except to publish and to report."""
         self.published: list[Answer] = []
@@ -76,8 +81,8 @@ class Operator:
         self.counted = 0
         """How many values its stream has had."""
         self.built = ()
-        """The certificates on which it has worked ahead."""
-        self.certificate = None
+        """The completed phases on which it has speculated."""
+        self.completed = None
         """What a later phase was built on."""
 
     def hears(self, message: AggregatorMessage) -> Answering:
@@ -110,11 +115,18 @@ class Operator:
     async def publish(self, answer: Answer) -> None:
         self.published.append(answer)
 
-    def build_on(self, execution, certified) -> None:
-        self.built = certified
+    async def check_cause(self, origin):
+        self.origins.append(origin)
+        return self.cause
+
+    def begin_tick_later(self, request, after_s) -> None:
+        self.waits_s.append(after_s)
+
+    def build_on(self, execution, completed) -> None:
+        self.built += completed
 
     def built_on(self, slot):
-        return self.certificate and self.certificate.claim
+        return self.completed
 
     def count_on(self, series: ObservationSlot, count: int) -> None:
         assert series == self.duty.slot

@@ -4,8 +4,8 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any
 
-from agent.signer.port import UnsignedAttestation, UnsignedObservation
 from agent.signer.signer import OperatorKeys
+from agent.signer.unsigned import UnsignedAttestation, UnsignedObservation
 from hourglass.bls.signatures import LocalBlsSigner, SecretKey, default_backend, sign
 from hourglass.certificate.digests import (
     SignedObservation,

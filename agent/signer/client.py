@@ -12,7 +12,8 @@ from contextlib import AbstractContextManager, contextmanager, nullcontext
 from dataclasses import dataclass, field
 
 from agent.signer.config import RemoteSignerConfig, host_and_port
-from agent.signer.port import SignedBefore, UnsignedAttestation, UnsignedObservation
+from agent.signer.port import SignedBefore
+from agent.signer.unsigned import UnsignedAttestation, UnsignedObservation
 from agent.signer.wire import (
     LENGTH_BYTES,
     Answer,

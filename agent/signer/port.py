@@ -2,47 +2,17 @@
 
 from collections.abc import Mapping
 from contextlib import AbstractContextManager
-from dataclasses import dataclass
 from typing import NamedTuple, Protocol
 
+from agent.signer.unsigned import UnsignedAttestation, UnsignedObservation
 from hourglass.certificate.operator_table import CurveType
-from hourglass.certificate.slots import ObservationSlot, Slot
-from hourglass.workflow.identifiers import Address, ChainTime, InputsHash, OperatorSetId, ReferenceTimestamp
+from hourglass.certificate.slots import ObservationSlot
+from hourglass.workflow.identifiers import Address, ChainTime, OperatorSetId
 from messages.types import Attestation, Observation
 
 AHEAD_S = 86_400
 """How far the chain's time may be ahead of this machine's. What is noted can't be taken back, so a mistake would
 keep an operator from signing for as long."""
-
-
-@dataclass(frozen=True, slots=True)
-class UnsignedObservation:
-    """What an observation is made of."""
-
-    slot: ObservationSlot
-    operator_set: OperatorSetId
-    inputs_hash: InputsHash
-    value: bytes
-
-
-@dataclass(frozen=True, slots=True)
-class UnsignedAttestation:
-    """What the attestation of a result is made of."""
-
-    slot: Slot
-    operator_set: OperatorSetId
-    inputs_hash: InputsHash
-    reference_timestamp: ReferenceTimestamp
-    result: bytes
-    began: ChainTime
-    """When anything could first be signed in this slot."""
-    ecdsa_domain: bytes | None = None
-    """The verifier's domain separator, for an ECDSA operator set; None: the set signs with BN254 keys."""
-
-    def signed(self, operator: Address, signature: bytes) -> Attestation:
-        """The attestation with this signature."""
-        about = self.inputs_hash, self.reference_timestamp, self.result
-        return Attestation(self.slot, self.operator_set, operator, *about, signature)
 
 
 class SignedBefore(NamedTuple):

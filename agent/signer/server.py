@@ -26,7 +26,8 @@ import structlog
 
 from agent.config import SignerConfig
 from agent.signer.config import SignerListenConfig, host_and_port
-from agent.signer.port import AHEAD_S, OperatorSigner, UnsignedAttestation, UnsignedObservation
+from agent.signer.port import AHEAD_S, OperatorSigner
+from agent.signer.unsigned import UnsignedAttestation, UnsignedObservation
 from agent.signer.wire import (
     LENGTH_BYTES,
     MAX_DETAIL_CHARACTERS,

@@ -15,7 +15,8 @@ import structlog
 
 from agent.journal.port import SlotJournal
 from agent.journal.trusted_time import watermark_at_start
-from agent.signer.port import SignedBefore, UnsignedAttestation, UnsignedObservation
+from agent.signer.port import SignedBefore
+from agent.signer.unsigned import UnsignedAttestation, UnsignedObservation
 from hourglass.bls.signatures import BlsSigner, LocalBlsSigner
 from hourglass.certificate.digests import (
     SignedObservation,

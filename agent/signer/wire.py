@@ -12,7 +12,8 @@ from typing import Any
 
 import msgpack
 
-from agent.signer.port import SignedBefore, UnsignedAttestation, UnsignedObservation
+from agent.signer.port import SignedBefore
+from agent.signer.unsigned import UnsignedAttestation, UnsignedObservation
 from hourglass.certificate.operator_table import CurveType
 from hourglass.certificate.slots import ObservationSlot
 from hourglass.errors import DecodeError

@@ -206,8 +206,11 @@ class Chain(Protocol):
         execution_id: ExecutionId,
         certified: Sequence[PhaseCertificate],
         indices: Sequence[PhaseIndex],
+        before: Sequence[PhaseIndex] = (),
     ) -> tuple[PhaseView, ...] | None:
         """These phases as they would stand if the results were submitted now, in this order.
+
+        The phases in `before` come first in the answer, as they stand in the same block before the submissions.
 
         What the contract would refuse changes nothing. None if the state machine takes no phase ahead of its start, or
         the endpoint can't simulate (eth_simulateV1). Raises ChainError(UNKNOWN_EXECUTION).

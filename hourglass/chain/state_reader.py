@@ -112,16 +112,17 @@ class StateReader:
         execution_id: ExecutionId,
         certified: Sequence[PhaseCertificate],
         indices: Sequence[PhaseIndex],
+        before: Sequence[PhaseIndex] = (),
     ) -> tuple[PhaseView, ...] | None:
         """These phases as they would stand after the results; None if nobody can tell."""
         machine = self.calls.machine
         submitted = [machine.call("submitPhaseResult", execution_id, *one) for one in certified]
-        asked = [
-            machine.call("FIRST_ROUND_AHEAD"),
-            *(machine.call("getPhase", execution_id, one) for one in indices),
-        ]
+        first, last = (
+            [machine.call("getPhase", execution_id, index) for index in some] for some in (before, indices)
+        )
         to = str(self.calls.state_machine)
-        calls = [{"to": to, "input": "0x" + data.hex()} for data in (*submitted, *asked)]
+        inputs = *first, *submitted, machine.call("FIRST_ROUND_AHEAD"), *last
+        calls = [{"to": to, "input": "0x" + data.hex()} for data in inputs]
         try:
             answer = await self.calls.rpc.request(
                 "eth_simulateV1", {"blockStateCalls": [{"calls": calls}]}, "latest"
@@ -130,7 +131,8 @@ class StateReader:
             return None
         match answer:
             case [{"calls": [*outcomes]}] if len(outcomes) == len(calls):
-                takes_ahead, *views = outcomes[len(submitted) :]
+                takes_ahead, *views = outcomes[len(first) + len(submitted) :]
+                views = outcomes[: len(first)] + views
                 if not int(takes_ahead["status"], 16):
                     return None
                 return self.calls.understood(lambda found: tuple(map(self._phase_in, found)), views)

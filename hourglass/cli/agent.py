@@ -19,7 +19,9 @@ from hourglass.bls.signatures import default_backend
 from hourglass.bus.nats import NatsBus
 from hourglass.chain.client import EvmChain
 from hourglass.chain.deliveries.client import open_deliveries
+from hourglass.chain.initiators import EvmInitiators
 from hourglass.chain.reports.remote import open_remote
+from hourglass.chain.schedules.client import open_schedules
 from hourglass.chain.tasks.mailbox import open_mailbox
 from hourglass.cli.arguments import ConfigFile
 from hourglass.cli.node_start import prepare_node
@@ -55,6 +57,8 @@ async def _run(path: Path | None, stop: Stop) -> None:
         mailbox = await open_mailbox(chain, config.chain)
         # A wrong address must show at the start, not when a phase first waits for a delivery.
         deliveries = await open_deliveries(chain, config.chain)
+        schedules = await open_schedules(chain, config.chain)
+        initiators = EvmInitiators(chain, deliveries, schedules) if deliveries or schedules else None
         remotes = {
             ChainId(one.chain_id): await others.enter_async_context(open_remote(one.settings()))
             for one in config.chains
@@ -66,5 +70,5 @@ async def _run(path: Path | None, stop: Stop) -> None:
             node.group.create_task(keep_looking(chain, config, node))
 
         watched = WatchedChains(deliveries, remotes)
-        connections = Connections(chain, bus, signer, handlers, mailbox, watched)
+        connections = Connections(chain, bus, signer, handlers, mailbox, watched, initiators)
         await run_agent(config, connections, ready, stop.asked)

@@ -4,18 +4,21 @@ The duty checks, runs the handler or the reducer, and asks for a signature: that
 did when the slot was decided. There is no journal and no key, and nothing is signed.
 """
 
+from collections.abc import Iterable
 from dataclasses import dataclass, replace
+from typing import Self
 
-from agent.checks import AggregatorMessage, Evidence, Identity, Objection
+from agent.checks import Evidence, Identity, Objection
 from agent.condition import Met
 from agent.duty import Answer, Duty
 from agent.handlers import CodeRun, Handlers
-from agent.signer.port import SignedBefore, UnsignedAttestation, UnsignedObservation
+from agent.signer.port import SignedBefore
+from agent.signer.unsigned import UnsignedAttestation, UnsignedObservation
+from agent.verification.pipeline import Message, Origin
 from hourglass.bls.curve import Backend
 from hourglass.bls.signatures import COEFFICIENT_BYTES
 from hourglass.certificate.certification import Entropy
 from hourglass.certificate.ecdsa import recover_signer
-from hourglass.certificate.phase_certificates import PhaseCertificate
 from hourglass.certificate.slots import ObservationSlot, Slot
 from hourglass.certificate.ticks import CertifiedTick, TickScope, are_signed
 from hourglass.chain.port import PhaseView
@@ -29,6 +32,7 @@ from hourglass.workflow.identifiers import (
     BlockNumber,
     ChainTime,
     ExecutionId,
+    PhaseIndex,
     Tick,
 )
 from hourglass.workflow.series import tick_schedule_of
@@ -103,7 +107,7 @@ async def _result(question: Question, attempt: RecordedAttempt, tools: ReplayToo
     if isinstance(question, PhaseRequest):
         evidence = replace(evidence, payload=await whole_payload_of(question.payload, tools.past))
     io = ReplayIO(me, evidence, attempt.ended_at or terms.started.deadline, tools)
-    await Duty(me, io, slot, terms.operator_set).answer(question)
+    await Duty(me, io, slot).answer(question)
     if io.result is None:
         raise AssertionError("a new duty answers or refuses")
     return io.result
@@ -124,11 +128,22 @@ class ReplayIO:
         """Nothing."""
         return SignedBefore(None, ())
 
-    async def look(self, slot: ObservationSlot, message: AggregatorMessage) -> Evidence:
+    @property
+    def signing(self) -> Self:
+        """This object, which has no key."""
+        return self
+
+    async def look(self, slot: ObservationSlot, message: Message) -> Evidence:
         """What the chain said when the slot was decided."""
         return self.evidence
 
-    def build_on(self, execution: ExecutionId, certified: tuple[PhaseCertificate, ...]) -> None:
+    async def check_cause(self, origin: Origin) -> None:
+        """Accept the cause: a quorum verified it, and recordings hold no other contract's events."""
+
+    def begin_tick_later(self, request: PhaseRequest, after_s: float) -> None:
+        """Do nothing: observations are in the recording."""
+
+    def build_on(self, execution: ExecutionId, completed: Iterable[tuple[PhaseIndex, PhaseView]]) -> None:
         """Nothing is worked ahead here."""
 
     def built_on(self, slot: ObservationSlot) -> None:

@@ -13,6 +13,7 @@ from hourglass.bus.memory import MemoryBus
 from hourglass.certificate.digests import definition_hash
 from hourglass.chain.calls import Account
 from hourglass.chain.memory.deliveries import MemoryDeliveries
+from hourglass.chain.memory.initiators import MemoryInitiators
 from hourglass.chain.memory.mailbox import MemoryMailbox
 from hourglass.testing.direct_performer import DirectPerformer
 from hourglass.testing.memory_settings import agent_settings, aggregator_settings, memory_chain
@@ -53,7 +54,9 @@ def start_agent(
     def came_up(node: agent_node.AgentNode) -> None:
         network.agent_nodes[node.me.operator] = node
 
-    connections = Connections(network.chain, bus, signer, handlers, mailbox)
+    connections = Connections(
+        network.chain, bus, signer, handlers, mailbox, initiators=MemoryInitiators(network.chain)
+    )
     return asyncio.create_task(agent_node.run(config, connections, came_up))
 
 

@@ -346,16 +346,16 @@ MUTANTS = (
     Mutant(
         "a result is told elsewhere before it is final",
         "an operator signs for another chain what a reorg may take back",
-        "agent/reports.py",
-        "        if wanted > self.me.confirmations:",
-        "        if wanted < 0:",
+        "agent/report_reader.py",
+        "        if required > self.confirmations:",
+        "        if required < 0:",
     ),
     Mutant(
         "reports are signed in any slot",
         "whoever asks can spoil another report's slot",
-        "agent/reports.py",
-        "        if slot.execution_id != report_id(request.operator_set, told):",
-        "        if slot.execution_id == bytes(32):",
+        CHECKS,
+        "            request.slot.execution_id == evidence.report_id,",
+        "            True,",
     ),
     Mutant(
         "spoilers of reports are trusted again",

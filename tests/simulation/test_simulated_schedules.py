@@ -66,7 +66,7 @@ def test_work_for_an_event_that_never_happened_is_noticed(monkeypatch: pytest.Mo
 
     plan = Plan(4, 2, 1, CALM | {FaultKind.FALSE_START})
     assert simulate(plan, 1).ok
-    monkeypatch.setattr(NodeIO, "_look_for", believe)
+    monkeypatch.setattr(NodeIO, "check_cause", believe)
     assert any("never happened" in one for one in simulate(plan, 1).violations)
 
 

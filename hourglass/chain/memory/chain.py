@@ -189,6 +189,7 @@ class MemoryChain:
         execution_id: ExecutionId,
         certified: Sequence[PhaseCertificate],
         indices: Sequence[PhaseIndex],
+        before: Sequence[PhaseIndex] = (),
     ) -> tuple[PhaseView, ...] | None:
         """These phases as they would stand after the results."""
         await self.before("phases_after")
@@ -199,7 +200,13 @@ class MemoryChain:
         if execution is None:
             raise ChainError(Reason.UNKNOWN_EXECUTION)
         workflow = after.state.workflows[execution.workflow_id]
-        return tuple(_view(after, execution, workflow, index) for index in indices)
+        if any(index >= len(workflow.definition.phases) for index in (*before, *indices)):
+            raise ChainError(Reason.UNKNOWN_EXECUTION)
+        seen = self._seen
+        return (
+            *(_view(seen, seen.state.executions[execution_id], workflow, index) for index in before),
+            *(_view(after, execution, workflow, index) for index in indices),
+        )
 
     def beside(self, state_machine: Address) -> "MemoryChain":
         """Raises ChainError(CONTRACT_MISSING) for any address but its own: the ledger has one state machine."""

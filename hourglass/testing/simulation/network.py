@@ -30,6 +30,7 @@ from hourglass.chain.calls import (
     StoreHashesOnly,
 )
 from hourglass.chain.memory.deliveries import MemoryDeliveries
+from hourglass.chain.memory.initiators import MemoryInitiators
 from hourglass.chain.memory.ledger import Ledger
 from hourglass.chain.memory.mailbox import MemoryMailbox
 from hourglass.chain.memory.report_rules import REPORTS
@@ -269,7 +270,9 @@ class SimulatedNetwork:
             performer = SlowPerformer({one.definition_hash: one.workflow for one in every_work()}, node)
             config = _agent_config(self.second is not None)
             handlers = Handlers(performer, config.handler_timeout_s)
-            connections = Connections(chain, bus, signer, handlers, MemoryMailbox(chain))
+            connections = Connections(
+                chain, bus, signer, handlers, MemoryMailbox(chain), initiators=MemoryInitiators(chain)
+            )
             await agent_node.run(config, connections, lambda up: setattr(node, "inner", up))
 
         return self._node(name, live, disk)

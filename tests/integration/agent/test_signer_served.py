@@ -26,9 +26,10 @@ from agent.journal.memory import MemoryJournal
 from agent.journal.sqlite import Journal
 from agent.signer.client import RemoteSigner
 from agent.signer.config import RemoteSignerConfig
-from agent.signer.port import AHEAD_S, UnsignedAttestation, UnsignedObservation
+from agent.signer.port import AHEAD_S
 from agent.signer.server import MAX_CONNECTIONS, SigningService, serving
 from agent.signer.signer import OperatorKeys, Signer
+from agent.signer.unsigned import UnsignedAttestation, UnsignedObservation
 from agent.signer.wire import Failed, Noted, NoteTime, Question, encode_answer
 from hourglass.bls.curve import G1Point
 from hourglass.bls.signatures import LocalBlsSigner, verify

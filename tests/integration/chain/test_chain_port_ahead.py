@@ -3,9 +3,14 @@
 import pytest
 from shared_chain import SharedChain, evm
 
+from agent.slot_reader import SlotReader
 from hourglass.certificate.phase_certificates import PhaseCertificate
+from hourglass.certificate.slots import ObservationSlot
 from hourglass.chain.calls import SubmitPhaseResult
 from hourglass.chain.codec import load_contract
+from hourglass.chain.endpoints.pool import Endpoint, Endpoints
+from hourglass.chain.state_reader import StateReader
+from hourglass.chain.view_calls import ContractCalls
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import FIRST, SECOND, TWO_PHASES, ChainUnderTest
@@ -53,6 +58,41 @@ async def test_a_certificate_that_nobody_signed_foretells_nothing(world: ChainUn
         views = await world.chain.phases_after(execution, (false,), (SECOND,))
         assert views is not None
         assert views[0].status is PhaseStatus.PENDING
+
+
+async def test_an_agent_speculates_only_on_a_phase_that_valid_certificates_would_start(
+    world: ChainUnderTest,
+) -> None:
+    execution = await world.started(TWO_PHASES)
+    call = await world.submission(execution, FIRST, b"agreed")
+    real, first = _as_told(call), await world.view(execution, FIRST)
+    forged = real._replace(result=b"junk")
+    reader = SlotReader(world.chain, None)
+    slot = ObservationSlot(world.chain.chain_id, world.chain.state_machine, execution, FIRST, 1, 0)
+    following = slot._replace(phase_index=SECOND)
+
+    evidence = await reader.read(following, certified=(forged, real, forged))
+    assert evidence.is_ahead
+    assert (evidence.view.block, evidence.view.started_block) == (first.block, first.started_block)
+    ((index, completed),) = evidence.builds_on
+    assert (index, completed.result, completed.inputs_hash) == (FIRST, b"agreed", first.inputs_hash)
+
+    for certified in ((), (forged,)):
+        evidence = await reader.read(slot, certified=certified)
+        assert (evidence.is_ahead, evidence.builds_on, evidence.view) == (False, (), first)
+    await world.send(call)
+    assert not (await reader.read(following, certified=(real,))).is_ahead, "the chain has started it"
+
+
+async def test_endpoints_vote_on_a_simulation_of_a_real_chain(shared_chain: SharedChain) -> None:
+    async with shared_chain.world() as world:
+        execution = await world.started(TWO_PHASES)
+        certificate = _as_told(await world.submission(execution, FIRST, b"agreed"))
+        chain, head = evm(world), await world.chain.head()
+        voting = Endpoints((Endpoint(chain.rpc), Endpoint(chain.rpc)), chain.chain_id, quorum=2)
+        reader = StateReader(ContractCalls(voting, chain.chain_id, chain.state_machine, chain.machine))
+        (view,) = await reader.phases_after(execution, (certificate,), (SECOND,))
+        assert (view.status, view.started_at) == (PhaseStatus.ACTIVE, head.timestamp + 1)
 
 
 async def test_of_an_unknown_execution_nothing_is_foretold(world: ChainUnderTest) -> None:

@@ -10,8 +10,9 @@ from duty_driver import ME, WAITS, Operator
 from agent.checks import Evidence, Objection
 from agent.condition import Met
 from agent.journal.memory import MemoryJournal
-from agent.signer.port import SignedBefore, UnsignedAttestation, UnsignedObservation
+from agent.signer.port import SignedBefore
 from agent.signer.signer import Signer
+from agent.signer.unsigned import UnsignedAttestation, UnsignedObservation
 from hourglass.certificate.digests import SignedObservation, observation_digest
 from hourglass.certificate.ecdsa import address_of, sign_digest
 from hourglass.certificate.operator_table import CurveType

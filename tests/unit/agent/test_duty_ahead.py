@@ -10,14 +10,15 @@ from duty_driver import ME, Operator
 from agent.checks import Evidence, Objection
 from agent.condition import Met
 from agent.journal.memory import MemoryJournal
-from agent.signer.port import SignedBefore, UnsignedAttestation
+from agent.signer.port import SignedBefore
 from agent.signer.signer import Signer
-from hourglass.certificate.certificates import certify
-from hourglass.certificate.digests import inputs_hash, message_hash, proposal_digest
+from agent.signer.unsigned import UnsignedAttestation
+from hourglass.certificate.digests import inputs_hash, proposal_digest
 from hourglass.certificate.ecdsa import sign_digest
 from hourglass.certificate.phase_certificates import PhaseCertificate
 from hourglass.certificate.slots import OBSERVED_AHEAD
 from hourglass.errors import SignerError
+from hourglass.keccak import keccak
 from hourglass.reasons import Reason
 from hourglass.workflow.aggregator_order import proposer
 from hourglass.workflow.ahead import FIRST_ROUND_AHEAD
@@ -32,6 +33,7 @@ from messages.types import Observation, Proposal
 BEGAN = ChainTime(samples.STARTED_AT - 30)
 """When the execution started."""
 CERTIFIED = (PhaseCertificate(PhaseIndex(1), Round(0), b"before", b"certificate"),)
+BUILDS_ON = ((PhaseIndex(1), samples.view(status=PhaseStatus.COMPLETED)),)
 AHEAD = samples.request(certified=CERTIFIED)
 LATER = samples.request()
 IN_ROUND_AHEAD = samples.OBSERVATION_SLOT.in_round(FIRST_ROUND_AHEAD)
@@ -43,18 +45,22 @@ SIGNED_LATER = replace(SIGNED_AHEAD, slot=samples.SLOT, began=samples.STARTED_AT
 
 def foretold(phase_type: PhaseType = PhaseType.IMMEDIATE, **changes: Any) -> Evidence:
     return Evidence(
-        samples.view(phase_type, **changes), samples.TABLE, samples.phase(phase_type), execution_start=BEGAN
+        samples.view(phase_type, **changes),
+        samples.TABLE,
+        samples.phase(phase_type),
+        execution_start=BEGAN,
+        builds_on=BUILDS_ON,
     )
 
 
 def started(phase_type: PhaseType = PhaseType.IMMEDIATE, **changes: Any) -> Evidence:
-    return replace(foretold(phase_type, **changes), execution_start=None, known_s=1.0)
+    return replace(foretold(phase_type, **changes), execution_start=None, builds_on=(), known_s=1.0)
 
 
 def test_it_is_signed_in_a_round_of_its_own_and_after_the_start_again_without_working_again() -> None:
     operator = Operator(foretold())
     operator.hears(AHEAD)
-    assert operator.built == CERTIFIED
+    assert operator.built == BUILDS_ON
     operator.hears(AHEAD)
     operator.outcomes["look"] = started()
     operator.hears(LATER)
@@ -179,27 +185,21 @@ def _proposed_ahead(**changes: Any) -> Proposal:
 
 
 def test_having_built_on_a_result_it_signs_no_other_for_the_same_inputs_and_table() -> None:
-    slot = samples.OBSERVATION_SLOT.in_round(Round(0))
-    about = message_hash(slot, samples.SET, samples.INPUTS, b"first")
-    signatures = {samples.OPERATORS[0]: samples.KEYS[0].public_key(samples.BACKEND).g1}
-    certificate = certify(samples.TABLE, about, signatures, samples.BACKEND).encode()
     addresses = [one.address for one in samples.AGGREGATORS]
     first = proposer(addresses, samples.EXECUTION, samples.OBSERVATION_SLOT.phase_index, Round(0))
     by = next(one for one in samples.AGGREGATORS if one.address == first)
-    proposal = samples.proposal(by, {0: 7, 1: 8, 2: 9})
 
-    operator = Operator(started(PhaseType.COORDINATION), reduce=b"second")
-    operator.certificate = PhaseCertificate(PhaseIndex(0), Round(0), b"first", certificate)
-    operator.hears(proposal)
-    assert operator.reason is Reason.BUILT_ON_ANOTHER
+    def signs(result: bytes, **changes: Any) -> bool:
+        operator = Operator(started(PhaseType.COORDINATION, **changes), reduce=result)
+        operator.completed = samples.view(status=PhaseStatus.COMPLETED, result_hash=keccak(b"first"))
+        operator.hears(samples.proposal(by, {0: 7, 1: 8, 2: 9}))
+        assert operator.did("attest") or operator.reason is Reason.BUILT_ON_ANOTHER
+        return bool(operator.did("attest"))
 
-    elsewhere = Operator(started(PhaseType.COORDINATION), reduce=b"second")
-    other = certify(
-        samples.TABLE, message_hash(slot, samples.SET, b"\1" * 32, b"first"), signatures, samples.BACKEND
-    )
-    elsewhere.certificate = PhaseCertificate(PhaseIndex(0), Round(0), b"first", other.encode())
-    elsewhere.hears(proposal)
-    assert elsewhere.did("attest"), "a reorg has given the attempt other inputs since"
+    assert signs(b"first")
+    assert not signs(b"second")
+    assert signs(b"second", reference_timestamp=samples.TIMESTAMP + 1), "a reorg has pinned another table"
+    assert signs(b"second", as_of=samples.DEADLINE - 1), "the certificate's holder has withheld it"
 
 
 def test_with_a_lost_journal_nothing_is_signed_ahead_in_what_had_begun() -> None:

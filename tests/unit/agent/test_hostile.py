@@ -23,7 +23,6 @@ from agent.handlers import Handlers
 from agent.journal.sqlite import Journal
 from agent.node_io import Connections
 from agent.signer.signer import Signer
-from agent.slot_reader import LAG_S
 from hourglass.certificate.slots import Slot
 from hourglass.certificate.ticks import CertifiedTick
 from hourglass.chain.calls import Account
@@ -31,7 +30,7 @@ from hourglass.chain.port import PhaseView
 from hourglass.errors import SignerError
 from hourglass.reasons import Reason
 from hourglass.workflow.aggregator_order import proposer
-from hourglass.workflow.identifiers import Attempt, BasisPoints, ChainTime, ExecutionId, Round, Tick
+from hourglass.workflow.identifiers import Attempt, BasisPoints, ChainTime, Round, Tick
 from hourglass.workflow.phases import PhaseType
 from hourglass.workflow.series import TickValue
 from messages.types import Attestation, PhaseRequest
@@ -85,31 +84,34 @@ async def test_an_agent_verifies_the_signature_of_a_certified_tick(signed_for: i
             assert await made.io.verify((tick,), samples.SCOPE) is valid
 
 
-async def test_slots_that_do_not_exist_do_not_make_a_node_forget_certified_ticks(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
+async def test_a_full_node_evicts_duties_with_certified_ticks_last(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(agent_node, "MAX_DUTIES", 8)
     async with asyncio.TaskGroup() as group:
         with node(group) as made:
-            kept = made.duty(samples.OBSERVATION_SLOT, samples.SET)
+            kept = confirmed(made, samples.OBSERVATION_SLOT)
             kept._ticks[Tick(4)] = samples.certified_tick(4, 4)
             for number in range(100):
-                invented = samples.OBSERVATION_SLOT._replace(
-                    execution_id=ExecutionId(number.to_bytes(32, "big"))
-                )
-                made.duty(invented, samples.SET)
+                confirmed(made, samples.OBSERVATION_SLOT._replace(execution_id=number.to_bytes(32, "big")))
             assert made.duties[samples.OBSERVATION_SLOT] is kept
-            assert len(made.duties) == len(made.io.reader.heard_at) == 8
+            assert len(made.duties) == 8
+
+
+def confirmed(made: agent_node.AgentNode, slot: Any) -> Duty:
+    duty = made.duty(slot)
+    duty.on_confirmed(duty)
+    return duty
 
 
 class Endpoint:
     """A chain with one CONTINUOUS phase, whose third tick is due."""
 
+    time = samples.STARTED_AT + 2 * samples.INTERVAL_S
+
     def clock(self) -> float:
         return 0.0
 
     async def phase(self, *_: Any) -> PhaseView:
-        return evidence(samples.STARTED_AT + 2 * samples.INTERVAL_S).view
+        return evidence(self.time).view
 
     async def operator_table(self, *_: Any) -> Any:
         return samples.TABLE
@@ -123,14 +125,16 @@ async def test_a_tick_that_is_named_long_before_it_is_due_has_no_more_rounds_by_
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """Else one aggregator would have all its rounds of each tick at once, and its choice of their results."""
-    slot = samples.OBSERVATION_SLOT.at_tick(Tick(3))
+    slot, chain = samples.OBSERVATION_SLOT.at_tick(Tick(3)), Endpoint()
     async with asyncio.TaskGroup() as group:
         with node(group) as made:
             reader = made.io.reader
-            monkeypatch.setattr(reader, "chain", Endpoint())
-            reader.heard_of(slot)
-            reader.heard_at[slot] -= 2 * samples.INTERVAL_S
-            assert 0 < (await reader.read(slot)).known_s <= LAG_S + 1
+            monkeypatch.setattr(reader, "chain", chain)
+            chain.time = samples.STARTED_AT
+            await reader.read(slot)
+            chain.time = Endpoint.time
+            assert (await reader.read(slot)).known_s == 0
+            assert (await reader.read(slot)).known_s > 0
 
 
 async def test_a_condition_has_one_next_look_however_often_its_duty_was_made_anew(
@@ -144,7 +148,7 @@ async def test_a_condition_has_one_next_look_however_often_its_duty_was_made_ane
     monkeypatch.setattr(Duty, "look_again", look)
     async with asyncio.TaskGroup() as group:
         with node(group) as made:
-            made.duty(samples.OBSERVATION_SLOT, samples.SET)
+            confirmed(made, samples.OBSERVATION_SLOT)
             for _ in range(3):
                 made._look_later(samples.request(), 0)
             await asyncio.sleep(0.01)
@@ -164,7 +168,7 @@ async def test_ticks_are_begun_unasked_until_the_series_was_ended(
     request = samples.request(slot=samples.OBSERVATION_SLOT.at_tick(Tick(5)))
     async with asyncio.TaskGroup() as group:
         with node(group) as made:
-            series = made.duty(samples.OBSERVATION_SLOT, samples.SET)
+            series = confirmed(made, samples.OBSERVATION_SLOT)
             series._ticks[Tick(4)] = samples.certified_tick(4, 4, stop=stopped)
             made._look_later(request, 0)
             await asyncio.sleep(0.01)

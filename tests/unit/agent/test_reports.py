@@ -9,8 +9,11 @@ import report_samples
 import samples
 
 from agent.checks import Identity, Objection
+from agent.report_reader import ReportReader
 from agent.reports import ReportSigner
-from agent.signer.port import SignedBefore, UnsignedAttestation
+from agent.signer.port import SignedBefore
+from agent.signer.unsigned import UnsignedAttestation
+from agent.verification.pipeline import Origin
 from hourglass.chain.codec import load_contract
 from hourglass.chain.port import Block
 from hourglass.errors import ChainError, RevertedError
@@ -45,6 +48,22 @@ class Scene:
     signed: list[UnsignedAttestation] = field(default_factory=list)
     published: list[Attestation | Refusal] = field(default_factory=list)
     reported: list[Objection] = field(default_factory=list)
+    cause: Objection | None = None
+    reader: ReportReader | None = None
+
+    @property
+    def signing(self) -> "Scene":
+        return self
+
+    async def look(self, _slot: object, request: ReportRequest) -> object:
+        try:
+            return await self.reader.read(request)
+        except ChainError as error:
+            return Objection(error.reason, error.detail)
+
+    async def check_cause(self, origin: Origin) -> Objection | None:
+        assert (origin.execution_id, origin.payload) == (samples.EXECUTION, samples.PAYLOAD)
+        return self.cause
 
     async def head(self) -> Block:
         return block(20)
@@ -77,7 +96,8 @@ class Scene:
 
     async def hears(self, *requests: ReportRequest, me: Identity = report_samples.ME) -> None:
         """Until all is answered."""
-        signer = ReportSigner(me, self, self)  # type: ignore[arg-type]
+        self.reader = ReportReader(self, me.confirmations)
+        signer = ReportSigner(me, self)
         async with asyncio.TaskGroup() as group:
             for one in requests:
                 signer.answer(one, group)
@@ -190,3 +210,10 @@ async def test_a_refusal_tells_the_bus_no_secret_and_the_operator_everything() -
     (refusal,) = scene.published
     assert refusal.detail == "It could not reach https://…@node.example/v2?… for the block."
     assert [one.detail for one in scene.reported] == [detail]
+
+
+async def test_no_report_is_signed_for_an_execution_whose_cause_is_rejected() -> None:
+    scene = Scene(cause=Objection(Reason.EVENT_UNSEEN))
+    await scene.hears(REQUEST)
+    assert not scene.signed
+    assert [objection.reason for objection in scene.reported] == [Reason.EVENT_UNSEEN]

@@ -112,7 +112,8 @@ def test_a_tick_is_worked_in_its_own_time_and_no_other(tick: int, after_s: int, 
     ("clock_s", "worked"),
     [
         (2 * samples.INTERVAL_S - TOLERANCE_S - 0.1, False),
-        (2 * samples.INTERVAL_S - TOLERANCE_S, True),
+        (2 * samples.INTERVAL_S - TOLERANCE_S, False),
+        (2 * samples.INTERVAL_S, True),
         (3 * samples.INTERVAL_S + 30, True),
     ],
 )
@@ -122,6 +123,13 @@ def test_a_tick_that_is_due_between_two_blocks_waits_for_none(clock_s: float, wo
     operator.outcomes["look"] = replace(evidence(samples.INTERVAL_S + 1), clock=samples.STARTED_AT + clock_s)
     operator.hears(samples.request(slot=operator.duty.slot))
     assert bool(operator.did("work")) is worked
+
+
+def test_a_tick_that_is_requested_early_is_observed_at_its_timestamp() -> None:
+    operator, due = duty(3), samples.STARTED_AT + 2 * samples.INTERVAL_S
+    operator.outcomes["look"] = replace(evidence(samples.INTERVAL_S + 1), clock=due - 0.25)
+    operator.hears(samples.request(slot=operator.duty.slot))
+    assert (operator.did("work"), operator.published, operator.waits_s) == ([], [], [0.25])
 
 
 def test_the_next_tick_is_observed_unasked_when_it_is_due() -> None:

@@ -47,7 +47,6 @@ async def test_what_a_trigger_has_fixed_is_worked_once_enough_blocks_stand_on_th
     """A reorg may bring the same attempt another trigger's data, for which nothing could be signed any more."""
     chain = Endpoint(samples.view(PhaseType.CONDITIONAL, started_block=BlockNumber(10)))
     reader = SlotReader(cast("Any", chain), None)
-    reader.heard_of(samples.OBSERVATION_SLOT)
 
     async def works(block: int, inputs: InputsHash = samples.INPUTS) -> bool:
         chain.view = replace(chain.view, block=BlockNumber(block), inputs_hash=inputs)

@@ -31,7 +31,7 @@ async def test_the_log_tells_of_each_result_that_was_signed_and_not_of_each_tick
     async with asyncio.TaskGroup() as group:
         node = AgentNode(ME, Connections(nothing, nothing, signer, Handlers(nothing, 1.0)), group)
         with capture_logs() as logs:
-            await node.io.attest(samples.unsigned(slot=slot))
+            await node.io.signing.attest(samples.unsigned(slot=slot))
     signed = [(one["execution"], one["phase"]) for one in logs if one["event"] == "signed"]
     assert signed == ([(slot.execution_id.hex(), slot.phase_index)] if told else [])
 

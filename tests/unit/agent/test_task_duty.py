@@ -11,8 +11,8 @@ from duty_driver import Operator
 
 from agent.checks import Identity
 from agent.journal.sqlite import Journal
-from agent.signer.port import UnsignedAttestation
 from agent.signer.signer import Signer
+from agent.signer.unsigned import UnsignedAttestation
 from hourglass.bls.curve import G1Point
 from hourglass.bls.signatures import verify
 from hourglass.certificate.digests import certificate_digest, task_message_hash

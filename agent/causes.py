@@ -1,0 +1,113 @@
+"""Verifies the cause of an execution: that its event happened, and that the workflow's creator authorized it.
+
+The state machine accepts an execution from anybody, with any payload. It cannot see events, so these checks are the
+only thing between an invented event and a signature.
+"""
+
+from collections import OrderedDict
+from dataclasses import dataclass, field
+
+from agent.bounded import remember
+from agent.checks import Objection
+from agent.starting_event_checks import StartingEvents
+from agent.verification.pipeline import Origin
+from hourglass.certificate.slots import ContractKind
+from hourglass.chain.authorization import Authorization
+from hourglass.chain.port import Chain, ExecutionView
+from hourglass.chain.starting_event import found_on
+from hourglass.errors import ChainError
+from hourglass.reasons import Reason
+from hourglass.workflow.identifiers import Address, BlockNumber, ChainTime, ExecutionId
+from hourglass.workflow.starting_event import StartingEvent, event_in, is_result, whole_payload
+
+MAX_EXECUTIONS = 1_024
+"""Executions whose cause is cached. An evicted one is verified again."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Cause:
+    """A verified cause."""
+
+    head: tuple[BlockNumber, ChainTime] | None
+    """The block at which it held. None: no block can change it, because the execution's id commits to it."""
+    payload: bytes | None = None
+    """The payload with all the event's data, if the on-chain one has only their hash."""
+
+
+@dataclass(slots=True)
+class CauseChecks:
+    """Verifies each execution's cause at most once per block: a reorg or the creator can invalidate it."""
+
+    chain: Chain
+    authorization: Authorization
+    confirmations: int
+    _events: StartingEvents = field(init=False)
+    _verified: OrderedDict[tuple[ExecutionId, bool], _Cause] = field(default_factory=OrderedDict)
+
+    def __post_init__(self) -> None:
+        self._events = StartingEvents(self.chain, self.confirmations)
+
+    async def check(self, origin: Origin) -> bytes | Objection | None:
+        """Implement `PipelineIO.check_cause`. Raises ChainError."""
+        if origin.kind is ContractKind.TASK:
+            if origin.payload is None or event_in(origin.payload) is None:
+                return None
+            return Objection(
+                Reason.EVENT_UNSEEN, "The payload names an event, but no schedule creates tasks."
+            )
+        key = origin.execution_id, origin.is_stream
+        cause: _Cause | Objection | None = self._verified.get(key)
+        if not isinstance(cause, _Cause) or cause.head not in (None, origin.head):
+            cause = await self._verify(origin)
+            if isinstance(cause, Objection):
+                return cause
+            remember(self._verified, key, cause, MAX_EXECUTIONS)
+        return cause.payload
+
+    async def _verify(self, origin: Origin) -> _Cause | Objection:
+        if origin.payload is not None and event_in(origin.payload) is None and not origin.is_stream:
+            return _Cause(None)
+        execution, creator = await self._execution(origin.execution_id)
+        is_creators = execution.initiator == creator
+        named = event_in(execution.payload)
+        event = None if named is None else await self._find(named, origin)
+        if isinstance(event, Objection):
+            return event
+        if event is not None and is_result(event.topics) and not is_creators:
+            upstream = await self.authorization.unauthorized_cause(creator, event)
+            if upstream is not None:
+                return self._unauthorized(f"Upstream execution 0x{upstream.execution_id.hex()}", upstream)
+        if origin.is_stream and not await self.authorization.sponsors(creator, execution):
+            return self._unauthorized("The stream", execution)
+        if named is None or event is None:
+            return _Cause(None if is_creators or not origin.is_stream else origin.head)
+        return _Cause(origin.head, whole_payload(event) if named.is_by_hash else None)
+
+    async def _execution(self, execution_id: ExecutionId) -> tuple[ExecutionView, Address]:
+        """Return the execution and its workflow's creator."""
+        execution = await self.chain.execution(execution_id)
+        workflow = None if execution is None else await self.chain.workflow(execution.workflow_id)
+        if execution is None or workflow is None:
+            raise ChainError(Reason.UNKNOWN_EXECUTION)
+        return execution, workflow.creator
+
+    async def _find(self, event: StartingEvent, origin: Origin) -> StartingEvent | Objection:
+        """Return the event with all its data, if it happened, has enough confirmations and counts for its schedule."""
+        found = await found_on(self.chain, event)
+        if found is None:
+            where = f"log {event.index} of transaction 0x{event.transaction_hash.hex()}"
+            whose = "" if event.is_by_hash else f" of {event.emitter}"
+            return Objection(Reason.EVENT_UNSEEN, f"It would be {where}{whose}.")
+        (whole, block), (head, _time) = found, origin.head
+        if head < block + self.confirmations:
+            detail = (
+                f"It is in block {block} and needs {self.confirmations} confirmations; the head is {head}."
+            )
+            return Objection(Reason.EVENT_UNSEEN, detail)
+        return await self._events.check(origin.execution_id, event, block, head) or whole
+
+    def _unauthorized(self, subject: str, execution: ExecutionView) -> Objection:
+        detail = f"{subject} was started by {execution.initiator}."
+        if self.authorization.accounts is None:
+            detail += " This agent's settings lack `chain.deliveries` and `chain.schedules`."
+        return Objection(Reason.START_UNAUTHORIZED, detail)

@@ -1,0 +1,41 @@
+"""The only values that a signer accepts.
+
+An import rule (`.importlinter`) keeps these classes to the signer itself and to `agent.verification`. The type checker
+rejects anything else as a signer's argument, so no other module can request a signature.
+"""
+
+from dataclasses import dataclass
+
+from hourglass.certificate.slots import ObservationSlot, Slot
+from hourglass.workflow.identifiers import Address, ChainTime, InputsHash, OperatorSetId, ReferenceTimestamp
+from messages.types import Attestation
+
+
+@dataclass(frozen=True, slots=True)
+class UnsignedObservation:
+    """What an observation is made of."""
+
+    slot: ObservationSlot
+    operator_set: OperatorSetId
+    inputs_hash: InputsHash
+    value: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class UnsignedAttestation:
+    """What the attestation of a result is made of."""
+
+    slot: Slot
+    operator_set: OperatorSetId
+    inputs_hash: InputsHash
+    reference_timestamp: ReferenceTimestamp
+    result: bytes
+    began: ChainTime
+    """When anything could first be signed in this slot."""
+    ecdsa_domain: bytes | None = None
+    """The verifier's domain separator, for an ECDSA operator set; None: the set signs with BN254 keys."""
+
+    def signed(self, operator: Address, signature: bytes) -> Attestation:
+        """The attestation with this signature."""
+        about = self.inputs_hash, self.reference_timestamp, self.result
+        return Attestation(self.slot, self.operator_set, operator, *about, signature)

@@ -1,0 +1,41 @@
+"""Times the I/O steps of an agent for metrics and traces."""
+
+import asyncio
+from collections.abc import Callable, Coroutine
+from functools import wraps
+from typing import Any, Concatenate, ParamSpec, Protocol, TypeVar
+
+from agent.checks import Objection
+from agent.metrics import AgentMetrics
+from agent.tracing import AgentSpans
+
+
+class Instrumented(Protocol):
+    """An object whose steps are recorded."""
+
+    metrics: AgentMetrics
+    spans: AgentSpans
+
+
+P = ParamSpec("P")
+S = TypeVar("S", bound=Instrumented)
+T = TypeVar("T")
+Step = Callable[Concatenate[S, P], Coroutine[Any, Any, T]]
+
+
+def step(name: str) -> Callable[[Step[S, P, T]], Step[S, P, T]]:
+    """Record a method's duration and outcome under this name."""
+
+    def mark(method: Step[S, P, T]) -> Step[S, P, T]:
+        @wraps(method)
+        async def timed(self: S, /, *args: P.args, **options: P.kwargs) -> T:
+            clock = asyncio.get_running_loop().time
+            began = clock()
+            outcome = await method(self, *args, **options)
+            self.metrics.step_ended(name, clock() - began)
+            self.spans.step_ended(name, began, outcome.reason if isinstance(outcome, Objection) else None)
+            return outcome
+
+        return timed
+
+    return mark

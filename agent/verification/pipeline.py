@@ -1,0 +1,261 @@
+"""The verification pipeline: the only path from a message to a signature. Pure.
+
+    message ─▶ address ─▶ chain state ─▶ rules ─▶ cause of the execution ─▶ embedded certificates ─▶ Verified
+
+Every message takes every stage. Regular phases, speculative phases, ticks, tasks and reports differ only in how
+`PipelineIO.look` reads the chain. A `Verified` is the right to sign in the message's slot. It takes the operator set,
+inputs and stake table from the chain state, so its holder chooses nothing but the handler's or reducer's result.
+"""
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, replace
+from typing import Generic, Protocol, TypeVar, overload
+
+from agent.checks import (
+    AggregatorMessage,
+    Evidence,
+    Identity,
+    Objection,
+    ReportEvidence,
+    check_address,
+    check_proposal,
+    check_report,
+    check_request,
+)
+from agent.series_checks import (
+    check_nothing_left_out,
+    check_series_proposal,
+    check_tick_certificate,
+    scope_of,
+)
+from agent.signer.unsigned import UnsignedAttestation, UnsignedObservation
+from hourglass.certificate.certification import AnyTable
+from hourglass.certificate.ecdsa_table import EcdsaOperatorTable
+from hourglass.certificate.slots import OBSERVED_AHEAD, ContractKind, ObservationSlot, Slot
+from hourglass.certificate.ticks import CertifiedTick, TickScope
+from hourglass.reasons import Reason
+from hourglass.workflow.ahead import FIRST_ROUND_AHEAD
+from hourglass.workflow.identifiers import (
+    WORD_BYTES,
+    BlockNumber,
+    ChainTime,
+    ExecutionId,
+    InputsHash,
+    Round,
+    Tick,
+)
+from hourglass.workflow.phases import PLANS
+from messages.types import (
+    Attestation,
+    Observation,
+    PhaseRequest,
+    Proposal,
+    ReportRequest,
+    SeriesProposal,
+    TickCertificate,
+)
+
+NO_INPUTS = InputsHash(bytes(WORD_BYTES))
+"""A report's inputs hash: no handler computes a report."""
+NOT_CERTIFIED = Objection(Reason.TICK_NOT_CERTIFIED, "Its aggregate signature does not verify.")
+
+Message = AggregatorMessage | ReportRequest
+E = TypeVar("E", Evidence, ReportEvidence)
+KnownTicks = Callable[[TickScope], Mapping[Tick, CertifiedTick]]
+"""Returns the tick certificates that the agent has already verified under this scope."""
+
+
+@dataclass(frozen=True, slots=True)
+class Origin:
+    """The execution or task whose cause must be verified."""
+
+    kind: ContractKind
+    execution_id: ExecutionId
+    head: tuple[BlockNumber, ChainTime]
+    """Number and timestamp of the block at which the chain state was read."""
+    payload: bytes | None = None
+    """The payload, if the chain state has confirmed the message's copy. Otherwise it is read from the chain."""
+    is_stream: bool = False
+
+
+class SigningIO(Protocol):
+    """The operator's signer."""
+
+    async def observe(self, unsigned: UnsignedObservation) -> Observation | Objection:
+        """Journal and sign an observation. Return the earlier one if the slot has one."""
+        ...
+
+    async def attest(self, unsigned: UnsignedAttestation) -> Attestation | Objection:
+        """Journal and sign a result."""
+        ...
+
+
+class PipelineIO(Protocol):
+    """The pipeline's I/O. A failure is returned as an `Objection`, never raised."""
+
+    @property
+    def signing(self) -> SigningIO:
+        """The operator's signer."""
+        ...
+
+    async def look(self, slot: ObservationSlot, message: Message) -> Evidence | ReportEvidence | Objection:
+        """Read the slot's state from the chain. The message only says where to look."""
+        ...
+
+    async def check_cause(self, origin: Origin) -> bytes | Objection | None:
+        """Verify the event and the account that started the execution.
+
+        Returns the payload for handlers if the on-chain one holds only the hash of the event's data.
+        """
+        ...
+
+    async def verify(self, ticks: tuple[CertifiedTick, ...], scope: TickScope) -> bool:
+        """Return True if the aggregate signatures of these ticks are valid."""
+        ...
+
+
+@dataclass(frozen=True, slots=True)
+class Verified(Generic[E]):
+    """The right to sign in one slot. It is useless without the unsigned values, which only this package can create."""
+
+    evidence: E
+    """The chain state against which the message was verified."""
+    _signing: SigningIO
+    _attestation: UnsignedAttestation | None = None
+    _observation: UnsignedObservation | None = None
+
+    async def attest(self, result: bytes) -> Attestation | Objection:
+        """Sign the slot's result."""
+        assert self._attestation is not None, "the message does not call for a result"
+        return await self._signing.attest(replace(self._attestation, result=result))
+
+    async def observe(self, value: bytes) -> Observation | Objection:
+        """Sign the operator's own observation."""
+        assert self._observation is not None, "the message does not call for an observation"
+        return await self._signing.observe(replace(self._observation, value=value))
+
+
+@overload
+async def verify(
+    message: AggregatorMessage, me: Identity, io: PipelineIO, known: KnownTicks = ...
+) -> Verified[Evidence] | Objection: ...
+@overload
+async def verify(
+    message: ReportRequest, me: Identity, io: PipelineIO
+) -> Verified[ReportEvidence] | Objection: ...
+async def verify(
+    message: Message, me: Identity, io: PipelineIO, known: KnownTicks = lambda _scope: {}
+) -> Verified[Evidence] | Verified[ReportEvidence] | Objection:
+    """Verify a message against the chain, and return the right to sign for it or the reason for rejecting it."""
+    slot = message.slot.observation_slot if isinstance(message.slot, Slot) else message.slot
+    if objection := check_address(slot, me) or _check_kind(message):
+        return objection
+    evidence = await io.look(slot, message)
+    if isinstance(evidence, Objection):
+        return evidence
+    if objection := _check_rules(message, evidence, me, known):
+        return objection
+    payload = await io.check_cause(_origin(slot, message, evidence))
+    if isinstance(payload, Objection):
+        return payload
+    if objection := await _check_tick_signatures(message, evidence, io, known):
+        return objection
+    if isinstance(evidence, ReportEvidence):
+        return Verified(evidence, io.signing, _unsigned_report(slot, evidence))
+    return _grant(message, evidence if payload is None else replace(evidence, payload=payload), io.signing)
+
+
+def _check_kind(message: Message) -> Objection | None:
+    """The slot's kind selects the digest, so a mismatch would get a result signed as something else."""
+    kind = message.slot.kind
+    if isinstance(message, ReportRequest) == (kind is ContractKind.REPORT):
+        return None
+    return Objection(Reason.WRONG_CONTRACT, f"A {type(message).__name__} cannot name the slot of a {kind}.")
+
+
+def _check_rules(
+    message: Message, evidence: Evidence | ReportEvidence, me: Identity, known: KnownTicks
+) -> Objection | None:
+    if isinstance(message, ReportRequest):
+        assert isinstance(evidence, ReportEvidence)
+        return check_report(message, evidence, me)
+    assert isinstance(evidence, Evidence)
+    match message:
+        case PhaseRequest():
+            return check_request(message, evidence, me)
+        case Proposal():
+            return check_proposal(message, evidence, me)
+        case SeriesProposal():
+            seen = known(scope_of(message.slot.observation_slot, evidence))
+            return check_series_proposal(message, evidence, me, seen)
+        case TickCertificate():
+            return check_tick_certificate(message, evidence)
+
+
+def _origin(slot: ObservationSlot, message: Message, evidence: Evidence | ReportEvidence) -> Origin:
+    if isinstance(evidence, ReportEvidence):
+        head = evidence.head.number, evidence.head.timestamp
+        return Origin(slot.kind, evidence.execution_id, head, evidence.payload)
+    # The rules have compared a request's payload with the inputs hash on the chain.
+    payload = message.payload if isinstance(message, PhaseRequest) else None
+    head = evidence.view.block, evidence.view.as_of
+    return Origin(slot.kind, slot.execution_id, head, payload, evidence.phase.is_stream)
+
+
+async def _check_tick_signatures(
+    message: Message, evidence: Evidence | ReportEvidence, io: PipelineIO, known: KnownTicks
+) -> Objection | None:
+    match message, evidence:
+        case TickCertificate(), Evidence() as phase:
+            ticks: tuple[CertifiedTick, ...] = (message.certified,)
+            scope = scope_of(message.slot, phase)
+        case SeriesProposal(), Evidence() as phase:
+            ticks, scope = message.certified, scope_of(message.slot.observation_slot, phase)
+        case _:
+            return None
+    seen = known(scope)
+    unseen = tuple(tick for tick in ticks if seen.get(tick.tick) != tick)
+    if unseen and not await io.verify(unseen, scope):
+        return NOT_CERTIFIED
+    if isinstance(message, SeriesProposal):
+        # Another tick certificate may have arrived during the pairing check.
+        return check_nothing_left_out(message, known(scope), phase)
+    return None
+
+
+def _grant(message: Message, evidence: Evidence, signing: SigningIO) -> Verified[Evidence]:
+    """Grant what the message calls for: a result, an observation, or nothing."""
+    view, plan, tick = evidence.view, PLANS[evidence.view.phase_type], message.slot.tick
+    match message:
+        case Proposal() | SeriesProposal():
+            return Verified(evidence, signing, _unsigned_result(message.slot, evidence))
+        case PhaseRequest() if not plan.observes:
+            slot = message.slot.in_round(FIRST_ROUND_AHEAD if evidence.is_ahead else Round(0))
+            return Verified(evidence, signing, _unsigned_result(slot, evidence))
+        case PhaseRequest() if plan.ticks == (tick != 0) and not evidence.seconds_until(tick):
+            observed = message.slot.at_tick(OBSERVED_AHEAD) if evidence.is_ahead else message.slot
+            unsigned = UnsignedObservation(observed, view.operator_set, view.inputs_hash, b"")
+            return Verified(evidence, signing, _observation=unsigned)
+        case _:
+            return Verified(evidence, signing)
+
+
+def _unsigned_result(slot: Slot, evidence: Evidence) -> UnsignedAttestation:
+    view = evidence.view
+    if evidence.execution_start is not None:
+        # A speculative round can be signed at any time after the execution's start.
+        began = evidence.execution_start
+    else:
+        began = evidence.schedule.signable_since(slot.tick) if slot.tick else view.started_at
+    pinned = view.operator_set, view.inputs_hash, view.reference_timestamp
+    return UnsignedAttestation(slot, *pinned, b"", began, _ecdsa_domain(evidence.table))
+
+
+def _unsigned_report(slot: ObservationSlot, evidence: ReportEvidence) -> UnsignedAttestation:
+    table = evidence.table
+    pinned = table.operator_set, NO_INPUTS, table.reference_timestamp
+    return UnsignedAttestation(slot.in_round(Round(0)), *pinned, b"", evidence.began, _ecdsa_domain(table))
+
+
+def _ecdsa_domain(table: AnyTable) -> bytes | None:
+    return table.domain_separator if isinstance(table, EcdsaOperatorTable) else None

@@ -1,0 +1,118 @@
+"""Decides whether a workflow's creator authorized an execution, directly or through a chain of causes.
+
+Anybody can execute any workflow, and anybody can make a schedule start one for an event. Agents apply these rules
+before they sign. Aggregators apply the same rules so that they do not request, or pay for, what agents would reject.
+"""
+
+from collections.abc import Iterable
+from dataclasses import dataclass
+from typing import Protocol
+
+from hourglass.chain.port import Chain, ExecutionView
+from hourglass.chain.starting_event import found_on
+from hourglass.errors import ChainError
+from hourglass.reasons import Reason
+from hourglass.workflow.identifiers import ADDRESS_BYTES, Address, ExecutionId
+from hourglass.workflow.starting_event import LOGGED_TOPICS, StartingEvent, event_in, is_result
+
+MAX_CAUSES = 8
+"""Upstream executions that are traced back. Workflows can start each other in a cycle, so the chain of causes may have
+no end. Operators applied the same check before they certified each older one."""
+
+
+class Accounts(Protocol):
+    """On-chain relations between the accounts that start executions. Every method may raise ChainError."""
+
+    async def owner_of(self, account: Address) -> Address:
+        """Return a schedule's owner, or the account itself if it is not a schedule."""
+        ...
+
+    async def is_trusted(self, creator: Address, account: Address) -> bool:
+        """Return True if the creator has named the account with `Deliveries.setStarter`."""
+        ...
+
+    async def starter_of(self, schedule: Address, event: StartingEvent) -> Address:
+        """Return the account that made the schedule start its latest execution for this event."""
+        ...
+
+
+@dataclass(frozen=True, slots=True)
+class Authorization:
+    """The authorization rules, read from the latest block. Every method may raise ChainError."""
+
+    chain: Chain
+    accounts: Accounts | None = None
+    """None if the node knows no `Deliveries` or `Schedules` contract: only creators themselves are then authorized."""
+
+    async def trusts(self, creator: Address, *accounts: Address) -> bool:
+        """Return True if the creator has named any of these accounts as a starter."""
+        for account in dict.fromkeys(accounts):
+            if self.accounts is not None and await self.accounts.is_trusted(creator, account):
+                return True
+        return False
+
+    async def acts_for(self, creator: Address, account: Address) -> bool:
+        """Return True if the account is the creator, a starter whom the creator trusts, or a schedule of either."""
+        if account == creator or self.accounts is None:
+            return account == creator
+        owner = await self.accounts.owner_of(account)
+        return owner == creator or await self.trusts(creator, account, owner)
+
+    async def sponsors(self, creator: Address, execution: ExecutionView) -> bool:
+        """Return True if the execution was started for the creator, within the limits that the creator has set.
+
+        This is stricter than `acts_for`: a third party can make the creator's schedule start an execution for an
+        event, and the schedule's daily limit does not apply to such starts.
+        """
+        initiator, event = execution.initiator, event_in(execution.payload)
+        if not await self.acts_for(creator, initiator):
+            return False
+        if initiator == creator or event is None or self.accounts is None:
+            return True
+        owner = await self.accounts.owner_of(initiator)
+        if owner == initiator:
+            return True
+        starter = await self.accounts.starter_of(initiator, event)
+        return (
+            starter == owner
+            or starter in await self.chain.aggregators()
+            or await self.trusts(creator, starter)
+        )
+
+    async def unauthorized_cause(self, creator: Address, event: StartingEvent) -> ExecutionView | None:
+        """Return the upstream execution that a third party started, or None if the chain of causes has none.
+
+        Args:
+            creator: Creator of the workflow that the event starts.
+            event: An event that the caller has found on the chain, with all its data. Only another workflow's result
+                has an upstream execution.
+
+        An upstream execution is authorized if its initiator acts for its own workflow's creator, or for the creator of
+        any workflow downstream of it.
+        """
+        creators = [creator]
+        for _ in range(MAX_CAUSES):
+            if not is_result(event.topics):
+                return None
+            upstream = await self.chain.beside(event.emitter).execution(ExecutionId(event.topics[1]))
+            if upstream is None:
+                raise ChainError(Reason.ENDPOINT_LAGS, f"It lacks execution 0x{event.topics[1].hex()}.")
+            creators.append(Address(event.topics[LOGGED_TOPICS][-ADDRESS_BYTES:]))
+            if upstream.initiator in creators:
+                return None
+            if not await self._acts_for_any(creators, upstream.initiator):
+                return upstream
+            named = event_in(upstream.payload)
+            if named is None:
+                return None
+            found = await found_on(self.chain, named)
+            if found is None:
+                return upstream
+            event, _block = found
+        return None
+
+    async def _acts_for_any(self, creators: Iterable[Address], account: Address) -> bool:
+        for creator in dict.fromkeys(creators):
+            if await self.acts_for(creator, account):
+                return True
+        return False
