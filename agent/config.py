@@ -83,7 +83,8 @@ class AgentConfig(StrictModel):
     """The AVS's gRPC performer. It works all plain tasks, and phases that none of the `workflows` defines."""
     environment: dict[str, str] = Field(default={})
     """Variables for the handlers' process, besides PATH, HOME, LANG, LC_ALL, TZ, SSL_CERT_FILE, SSL_CERT_DIR,
-    PYTHONPATH and VIRTUAL_ENV. Never put the agent's secrets here."""
+    PYTHONPATH and VIRTUAL_ENV. Never put the agent's secrets here. The handlers' own secrets are redacted in all
+    output, unless a variable named `PUBLIC_…` has the same value."""
     handler_timeout_s: float = Field(default=600.0, gt=0)
     """The longest that a handler may run. A phase's deadline may end it sooner."""
     api: ApiConfig | None = None

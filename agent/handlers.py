@@ -13,6 +13,7 @@ from agent.stream_values import count_after, observed, readable
 from hourglass.certificate.stake_tally import quorum_reached
 from hourglass.errors import HandlerError
 from hourglass.reasons import Reason
+from hourglass.redaction import require_no_secret
 from hourglass.workflow.chain_reads import ChainReader, SeenEvent
 from hourglass.workflow.definition import MAX_OBSERVATION_BYTES, MAX_RESULT_BYTES
 from hourglass.workflow.identifiers import Address, ChainTime
@@ -94,7 +95,9 @@ class Handlers:
         now = evidence.tick_time if slot.tick and evidence.tick_time < ends else view.as_of
         timeout_s = min(self.timeout_s, max(ends - now, 1.0))
         most = MAX_OBSERVATION_BYTES if PLANS[view.phase_type].observes else slot.kind.max_result_bytes
-        value = _bounded(await self.performer.perform(code.work(timeout_s, ends), timeout_s), most)
+        work = code.work(timeout_s, ends)
+        value = _bounded(await self.performer.perform(work, timeout_s), most)
+        require_no_secret(value, work.public_inputs)
         if not slot.tick or not evidence.schedule.keeps_latest:
             return value
         seen = TickValue.decode(value)
@@ -141,6 +144,7 @@ class Handlers:
             observations = [(TickValue(False, one.value).encode(), weight) for one, weight in streamed]
         reduction = Reduction(view.definition_hash, proposal.slot.phase_index, evidence.phase, observations)
         value = await self.performer.reduce(reduction, REDUCE_TIMEOUT_S)
+        require_no_secret(value, (observation for observation, _ in observations))
         if tick == 0:
             return _bounded(value, MAX_RESULT_BYTES)
         # Refused at its tick, where it can still be seen and mended: a series that is too long ends nowhere.

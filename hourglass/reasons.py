@@ -457,6 +457,12 @@ class Reason(Enum):
         "A result, observation or tick's value exceeds its limit in docs/reference/phases.md.",
         "Return a hash or a summary, and publish the data elsewhere.",
     )
+    SECRET_IN_RESULT = (
+        "secret_in_result", Fault.AUTHOR,
+        "The value contains one of the operator's secrets, so it was neither signed nor published.",
+        "A handler or reducer returned a key, password or token from the operator's settings.",
+        "Keep it out of the value. If it is not secret, the operator repeats it in a variable named `PUBLIC_…`.",
+    )
     NO_CHAIN = (
         "no_chain", Fault.USER,
         "The handler reads the chain, and none is available here.",
@@ -1064,6 +1070,7 @@ CODE_FAILED = frozenset(
         Reason.PERFORMER_WRONG_ANSWER,
         Reason.REDUCER_FAILED,
         Reason.RESULT_TOO_LARGE,
+        Reason.SECRET_IN_RESULT,
         Reason.TOO_MANY_READS,
     }
 )

@@ -1,12 +1,23 @@
-"""Removes secrets from texts that leave the node. Exceptions of HTTP clients and databases quote the URL they used.
+"""Removes secrets from everything that leaves a process: logs, refusals, API responses, traces and alerts.
 
-It removes too much rather than too little: the local log has the whole text. Outside of URLs, hexadecimal numbers with
-0x stay: they are addresses and hashes.
+`redact` removes the values in `hourglass.known_secrets`. Texts for other parties also pass through the patterns of
+`without_secrets`, since a handler may have secrets that the node does not know, such as a session token. The patterns
+remove too much rather than too little. Outside of URLs, hexadecimal numbers with 0x stay: they are addresses and
+hashes.
 """
 
+import json
 import re
+from collections.abc import Iterable
+
+from hourglass.errors import HandlerError
+from hourglass.known_secrets import KNOWN
+from hourglass.reasons import Reason
 
 GONE = "…"
+LOOKAHEAD = 16 * 1024
+"""Characters beyond a cut that are searched for the rest of a secret. Longer secrets are also known line by line."""
+JSON_STRING = re.compile(r'("[^"\\]*(?:\\.[^"\\]*)*")(:?)')
 
 URL = re.compile(r"([A-Za-z][A-Za-z0-9+.-]*)://([^\s'\"<>]*)")
 QUERY = re.compile(r"\?[\w.%\[\]-]+=[^\s'\"<>]*")
@@ -33,9 +44,55 @@ TOKEN = re.compile(r"(?<![\w-])(?!0x[0-9a-fA-F]+\b)(?=[\w-]*[A-Za-z])(?=(?:[\w-]
 """Long, with letters and several digits: no word, and no name that a person chose."""
 
 
+def redact(text: str) -> str:
+    """Replace each known secret in the text with an ellipsis."""
+    spans = KNOWN.spans(text)
+    return _replaced(text, spans) if spans else text
+
+
+def truncate(text: str, limit: int) -> str:
+    """Return the redacted first `limit` characters. Use it instead of a slice, which could leave half of a secret."""
+    return redact(split_outside_secrets(text, limit)[0])
+
+
+def split_outside_secrets(text: str, at: int) -> tuple[str, str]:
+    """Split the text at this index, or at the end of a secret that covers it."""
+    at = next((end for start, end in KNOWN.spans(text[: at + LOOKAHEAD]) if start < at < end), at)
+    return text[:at], text[at:]
+
+
+def redact_json(document: str) -> str:
+    """Redact the string values of a serialized JSON document. Its keys and numbers stay, so that it still parses."""
+    if not KNOWN.spans(document):
+        return document
+    return JSON_STRING.sub(
+        lambda string: string[0] if string[2] else json.dumps(redact(json.loads(string[1]))), document
+    )
+
+
+def require_no_secret(result: bytes, inputs: Iterable[bytes] = ()) -> bytes:
+    """Return the result of a handler or reducer, given its public inputs.
+
+    Raises:
+        HandlerError: SECRET_IN_RESULT, if the result contains a known secret that the inputs do not.
+    """
+    source = KNOWN.source_in(result, inputs)
+    if source is not None:
+        raise HandlerError(Reason.SECRET_IN_RESULT, f"It comes from `{source}`.")
+    return result
+
+
+def _replaced(text: str, spans: list[tuple[int, int]]) -> str:
+    kept, position = [], 0
+    for start, end in spans:
+        kept.append(text[position:start])
+        position = end
+    return GONE.join([*kept, text[position:]])
+
+
 def without_secrets(text: str) -> str:
-    """The text without queries and credentials of URLs, and without tokens, passwords and keys."""
-    text = URL.sub(_bare, text)
+    """Redact a text for other parties: known secrets, URLs' queries and credentials, and whatever looks like a key."""
+    text = URL.sub(_bare, redact(text))
     text = QUERY.sub(f"?{GONE}", text)
     text = NAMED.sub(rf"\1{GONE}", text)
     text = AUTHORIZATION.sub(rf"\1{GONE}", text)

@@ -1,15 +1,27 @@
-"""Reads and writes what holds secrets, files and environment variables, and never shows what is in them."""
+"""Reads and writes what holds secrets, files and environment variables, and never shows what is in them.
+
+Each secret that is read here is added to `hourglass.known_secrets`, so that the process's output is redacted.
+"""
 
 import codecs
 import os
 import re
 import ssl
 import stat
+from collections.abc import Mapping
+from contextlib import suppress
 from functools import cache
 from pathlib import Path
 
 from hourglass.errors import ConfigError
+from hourglass.known_secrets import KNOWN, Secret
 from hourglass.reasons import Reason
+from hourglass.secret_settings import (
+    names_secret_file,
+    secrets_in_credential,
+    secrets_in_environment,
+    secrets_in_header,
+)
 
 MAX_BYTES = 1024 * 1024
 POSIX = os.name == "posix"
@@ -35,7 +47,29 @@ def read_open(path: Path) -> str:
 
     Raises ConfigError(KEY_UNUSABLE) as `read_sealed`.
     """
-    return text_in(path, read_sealed(path))
+    text = text_in(path, read_sealed(path))
+    KNOWN.remember(str(path), secrets_in_credential(text))
+    return text
+
+
+def remember_key(path: Path, key: bytes) -> None:
+    """Add a private key from this file to the known secrets."""
+    KNOWN.remember(f"the key in {path}", [Secret(key)])
+
+
+def remember_file(path: Path) -> None:
+    """Add the content of a file that a library or a handler reads. That code reports a file that is unusable."""
+    with suppress(ConfigError, OSError):
+        if path.is_file():  # reading a pipe would use up its content
+            read_open(path)
+
+
+def remember_environment(setting: str, environment: Mapping[str, str]) -> None:
+    """Add the secrets in the variables for handlers or a performer, and in the secret files that they name."""
+    for name, secrets in secrets_in_environment(environment).items():
+        KNOWN.remember(f"{setting}.{name}", secrets)
+        if names_secret_file(name, environment[name]):
+            remember_file(Path(os.path.expanduser(environment[name])))
 
 
 def text_in(path: Path, data: bytes) -> str:
@@ -63,7 +97,9 @@ def read_password(file: Path | None, variable: str | None) -> str:
 def _read(file: Path | None, variable: str | None) -> str:
     """One secret gives one text, whichever way it comes."""
     if variable is not None:
-        return _taken(variable).strip("\ufeff").strip()
+        text = _taken(variable).strip("\ufeff").strip()
+        KNOWN.remember(variable, secrets_in_credential(text))
+        return text
     return "" if file is None else read_open(file)
 
 
@@ -80,6 +116,9 @@ def read_headers(file: Path | None, variable: str | None) -> dict[str, str]:
     ):
         detail = f"{variable or file}: each line is a header's name, a colon, and its value."
         raise ConfigError(Reason.KEY_UNUSABLE, detail)
+    if headers:
+        secrets = [secret for name, value in headers.items() for secret in secrets_in_header(name, value)]
+        KNOWN.remember(str(variable or file), secrets)
     return headers
 
 

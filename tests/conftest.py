@@ -11,6 +11,7 @@ from shared_chain import SharedChain
 
 from hourglass.chain.endpoints.recursion_limit import recursion_limit_kept
 from hourglass.contract_addresses import CHAIN
+from hourglass.known_secrets import KNOWN
 from hourglass.testing.chain_under_test import ChainUnderTest
 
 with recursion_limit_kept():
@@ -64,6 +65,12 @@ def _trusting_nothing(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None
     with pytest.MonkeyPatch.context() as patched:
         patched.setenv("XDG_CONFIG_HOME", str(tmp_path_factory.mktemp("settings")))
         yield
+
+
+@pytest.fixture(autouse=True)
+def _no_known_secrets() -> None:
+    """Known secrets belong to a process, and tests share one."""
+    KNOWN.clear()
 
 
 @pytest.fixture(autouse=True)

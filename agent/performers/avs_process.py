@@ -52,10 +52,7 @@ async def log_lines(event: str, descriptor: int) -> None:
     began = clock()
     try:
         while True:
-            try:
-                line = await reader.readline()
-            except ValueError:
-                continue  # a line longer than the reader's limit: it has been skipped
+            line = await _next_line(reader)
             if not line:
                 return
             log.info(event, line=line.decode("utf-8", errors="replace").rstrip())
@@ -65,6 +62,26 @@ async def log_lines(event: str, descriptor: int) -> None:
                 began = clock()
     finally:
         transport.close()
+
+
+async def _next_line(reader: asyncio.StreamReader) -> bytes:
+    """Return the next line, or nothing at the end of the pipe.
+
+    A line that exceeds the reader's limit is skipped whole, since its remainder could start inside a secret.
+    """
+    is_skipping = False
+    while True:
+        try:
+            line = await reader.readuntil()
+        except asyncio.LimitOverrunError as error:
+            await reader.readexactly(error.consumed)
+            is_skipping = True
+        except asyncio.IncompleteReadError as error:
+            return b"" if is_skipping else error.partial
+        else:
+            if not is_skipping:
+                return line
+            is_skipping = False
 
 
 async def finish_log(output: asyncio.Task[None]) -> None:

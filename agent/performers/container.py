@@ -19,6 +19,7 @@ from aiodocker.containers import DockerContainer
 from agent.performers.config import ContainerConfig
 from hourglass.errors import ConfigError, HandlerError
 from hourglass.reasons import Reason
+from hourglass.redaction import LOOKAHEAD, split_outside_secrets, truncate
 from hourglass.workflow.identifiers import Address
 
 OWNER_LABEL = "hourglass.operator"
@@ -184,11 +185,12 @@ def _translated() -> Iterator[None]:
         yield
     except aiodocker.DockerError as error:
         raise HandlerError(
-            Reason.PERFORMER_UNREACHABLE, f"The engine refuses: {error.message}"[:300]
+            Reason.PERFORMER_UNREACHABLE, truncate(f"The engine refuses: {error.message}", 300)
         ) from error
     except (aiohttp.ClientError, OSError, TimeoutError) as error:
         raise HandlerError(
-            Reason.PERFORMER_UNREACHABLE, f"The engine does not answer: {type(error).__name__} {error}"[:300]
+            Reason.PERFORMER_UNREACHABLE,
+            truncate(f"The engine does not answer: {type(error).__name__} {error}", 300),
         ) from error
 
 
@@ -213,7 +215,9 @@ async def _log_output(container: DockerContainer) -> None:
         async for piece in container.log(stdout=True, stderr=True, follow=True):
             *lines, rest = (rest + piece).split("\n")
             if len(rest) > LONGEST_LINE:
-                lines, rest = [*lines, rest], ""
+                # The end is held back: it may be the start of a secret.
+                part, rest = split_outside_secrets(rest, len(rest) - LOOKAHEAD)
+                lines.append(part)
             for line in lines:
                 log.info("performer", line=line.rstrip())
                 # One piece may have thousands of them.

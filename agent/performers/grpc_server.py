@@ -17,6 +17,7 @@ from agent.performers.wire.performer_pb2 import StartSyncRequest, StartSyncRespo
 from hourglass.certificate.slots import ContractKind
 from hourglass.errors import ConfigError, HandlerError
 from hourglass.reasons import Reason
+from hourglass.redaction import redact, require_no_secret
 from hourglass.workflow.identifiers import (
     WORD_BYTES,
     ZERO_ADDRESS,
@@ -33,6 +34,7 @@ STATUS = {
     Reason.UNKNOWN_WORKFLOW: grpc.StatusCode.NOT_FOUND,
     Reason.HANDLER_TIMED_OUT: grpc.StatusCode.DEADLINE_EXCEEDED,
     Reason.HANDLER_WRONG_TYPE: grpc.StatusCode.FAILED_PRECONDITION,
+    Reason.SECRET_IN_RESULT: grpc.StatusCode.FAILED_PRECONDITION,
     Reason.RESULT_TOO_LARGE: grpc.StatusCode.OUT_OF_RANGE,
     Reason.PERFORMER_CRASHED: grpc.StatusCode.ABORTED,
 }
@@ -86,7 +88,8 @@ async def _execute_task(
     left_s = cast("float | None", context.time_remaining())
     timeout_s = longest_s if left_s is None else min(longest_s, left_s)
     try:
-        result = await performer.perform(work_of(request), timeout_s)
+        work = work_of(request)
+        result = require_no_secret(await performer.perform(work, timeout_s), work.public_inputs)
     except UnsupportedVersionError as error:
         await _refuse(context, grpc.StatusCode.UNIMPLEMENTED, Reason.PERFORMER_UNSUITED, f"{error}.")
     except ValueError as error:
@@ -135,7 +138,7 @@ def work_of(request: TaskRequest) -> Work:
 
 async def _refuse(context: Context, code: grpc.StatusCode, reason: Reason, detail: str) -> NoReturn:
     context.set_trailing_metadata(((REASON_KEY, reason.code),))
-    await context.abort(code, f"{reason.summary} {detail}".strip())
+    await context.abort(code, f"{reason.summary} {redact(detail)}".strip())
 
 
 def _method(

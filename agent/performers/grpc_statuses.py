@@ -4,6 +4,7 @@ import grpc
 
 from hourglass.errors import HandlerError
 from hourglass.reasons import Reason, reason_by_code
+from hourglass.redaction import truncate
 
 REASON_KEY = "hourglass-reason"
 """Trailing metadata: why, in words of `hourglass.reasons`, where this project's own server says no."""
@@ -14,6 +15,7 @@ SAID_BY_PERFORMERS = frozenset(
         Reason.HANDLER_TIMED_OUT,
         Reason.HANDLER_WRONG_TYPE,
         Reason.RESULT_TOO_LARGE,
+        Reason.SECRET_IN_RESULT,
         Reason.PERFORMER_CRASHED,
         Reason.PERFORMER_UNSUITED,
     }
@@ -56,5 +58,5 @@ def failure_of(error: grpc.aio.AioRpcError) -> HandlerError:
 
 
 def shown(text: str) -> str:
-    """What a foreign process said, short enough for a log."""
-    return "".join(one if one.isprintable() else " " for one in text)[:SHOWN_CHARACTERS]
+    """Return a foreign process's text without known secrets, and short enough for a log."""
+    return "".join(letter if letter.isprintable() else " " for letter in truncate(text, SHOWN_CHARACTERS))

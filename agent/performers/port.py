@@ -47,6 +47,17 @@ class Work:
     is_ahead: bool = False
     """The chain has yet to start the phase: code that wants the chain or the deadline must wait for that."""
 
+    @property
+    def public_inputs(self) -> tuple[bytes, ...]:
+        """The bytes that other parties chose, and that anybody can read on-chain."""
+        event = () if self.awaited is None else (*self.awaited.topics, self.awaited.data)
+        return (
+            self.payload,
+            self.trigger_data or b"",
+            *(result or b"" for _, result in self.results),
+            *event,
+        )
+
 
 @dataclass(frozen=True, slots=True)
 class Reduction:

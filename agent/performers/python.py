@@ -7,6 +7,7 @@ does not let itself be cancelled is killed.
 """
 
 import asyncio
+import re
 from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
@@ -20,6 +21,7 @@ from agent.performers.python_process import PythonProcess, start_process
 from hourglass.certificate.slots import ContractKind
 from hourglass.errors import ConfigError, HandlerError
 from hourglass.reasons import Reason, reason_by_code
+from hourglass.redaction import redact, truncate
 from hourglass.time_limits import TimeLimits
 from hourglass.workflow.chain_reads import ChainReader, SeenEvent, pack_event
 from hourglass.workflow.identifiers import PhaseIndex
@@ -30,6 +32,9 @@ START_TIMEOUT_S = 30.0
 CANCEL_TIMEOUT_S = 10.0
 """A worker whose loop is alive cancels a handler in its turn, after all others that compute; one that takes longer is
 stuck in code."""
+MAX_ERROR_CHARACTERS = 2_000
+"""The part of an exception that the agent logs. A refusal on the bus is shorter."""
+CODE_LOCATION = re.compile(r" \([^()\n]{1,255}, line \d+\)\Z")
 
 log = structlog.get_logger(__name__)
 
@@ -168,7 +173,9 @@ class PythonPerformer:
             raise
         if "value" in answer:
             return answer["value"]
-        raise HandlerError(reason_by_code(answer["reason"]) or Reason.HANDLER_FAILED, answer["detail"])
+        raise HandlerError(
+            reason_by_code(answer["reason"]) or Reason.HANDLER_FAILED, _shortened(answer["detail"])
+        )
 
     async def _started_again(self, timeout_s: float) -> PythonProcess:
         try:
@@ -281,6 +288,14 @@ class PythonPerformer:
             for phase, seconds in one["look_every"]
         }
         self.files = self.files_tried = hello["sources"]
+
+
+def _shortened(detail: str) -> str:
+    """Redact and truncate the worker's error, and keep the file and line at its end."""
+    location = CODE_LOCATION.search(detail) if len(detail) > MAX_ERROR_CHARACTERS else None
+    if location is None:
+        return truncate(detail, MAX_ERROR_CHARACTERS)
+    return truncate(detail[: location.start()], MAX_ERROR_CHARACTERS) + redact(location[0])
 
 
 def request_of(work: Work) -> dict[str, Any]:

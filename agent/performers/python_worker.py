@@ -56,8 +56,9 @@ THREADS = 128
 """Python's own default goes by the processors: on a small machine six slow answers would hold up all other phases."""
 GRACE_S = 1.0
 """The time that handlers have to clean up, once the agent is gone."""
-MAX_WORDS = 2_000
-"""The most characters of an exception in the agent's log. What others are told is shorter, and has no secrets."""
+MAX_WORDS = 20_000
+"""The most characters of an exception that are sent to the agent. Only the agent knows the secrets, so this exceeds
+what it keeps by more than `hourglass.redaction.LOOKAHEAD`: a secret that is cut here is in the part that it drops."""
 CANCEL_AGAIN_S = 2.0
 """What a handler does to clean up is rarely longer."""
 GIVEN = LatestConditions()

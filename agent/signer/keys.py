@@ -15,9 +15,9 @@ from hourglass.chain.transactions.account_config import KeyConfig
 from hourglass.errors import ConfigError
 from hourglass.keystores.bn254 import read_keystore
 from hourglass.reasons import Reason
-from hourglass.secret_files import read_password, read_sealed
+from hourglass.secret_files import read_password, read_sealed, remember_key
 from hourglass.slow_keystores import opening
-from hourglass.workflow.identifiers import Address, OperatorSetId
+from hourglass.workflow.identifiers import WORD_BYTES, Address, OperatorSetId
 
 
 @asynccontextmanager
@@ -67,6 +67,7 @@ async def _open_bls(key: BlsKeyConfig, backend: Backend, connections: ExitStack)
         sealed = read_sealed(key.keystore)
         with opening(key.keystore):
             secret = await asyncio.to_thread(read_keystore, sealed, password, backend)
+        remember_key(key.keystore, secret.scalar.to_bytes(WORD_BYTES, "big"))
         return LocalBlsSigner(secret, backend)
     except ConfigError as error:
         raise ConfigError(error.reason, f"{key.keystore}: {error.detail}") from error

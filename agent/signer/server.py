@@ -49,6 +49,7 @@ from agent.signer.wire import (
 from hourglass.certificate.slots import ContractKind, ObservationSlot, Slot
 from hourglass.errors import ConfigError, DecodeError, SignerError
 from hourglass.reasons import Reason
+from hourglass.redaction import truncate
 from hourglass.workflow.identifiers import ChainTime, OperatorSetId
 
 MAX_CONNECTIONS = 32
@@ -79,7 +80,7 @@ class SigningService:
         try:
             return self._answer(question)
         except SignerError as error:
-            return Failed(error.reason.code, error.detail[:MAX_DETAIL_CHARACTERS])
+            return Failed(error.reason.code, truncate(error.detail, MAX_DETAIL_CHARACTERS))
 
     def _answer(self, question: Question) -> Answer:
         match question:
@@ -181,7 +182,9 @@ class SignerServer:
             # Whoever speaks like this is no agent of this release: it is told why, and not listened to any longer.
             log.warning("a question that is none", reason=error.reason.code, detail=error.detail)
             with suppress(OSError):
-                writer.write(encode_answer(Failed(error.reason.code, error.detail[:MAX_DETAIL_CHARACTERS])))
+                writer.write(
+                    encode_answer(Failed(error.reason.code, truncate(error.detail, MAX_DETAIL_CHARACTERS)))
+                )
         except (EOFError, OSError) as error:
             # Also what time limits and TLS raise. The agent connects anew.
             log.debug("a connection has ended", error=type(error).__name__)

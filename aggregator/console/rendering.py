@@ -15,6 +15,7 @@ from markupsafe import Markup
 
 from aggregator.console.formats import percent, seconds, short
 from hourglass.chain.schedules.status import LAST_S, ether
+from hourglass.redaction import redact
 from hourglass.workflow.ahead import round_name
 from hourglass.workflow.drawing.diagram import duration
 
@@ -96,7 +97,7 @@ def _environment() -> Environment:
         trim_blocks=True,
         lstrip_blocks=True,
         auto_reload=False,
-        finalize=_visible,
+        finalize=lambda value: _visible(redact(value) if type(value) is str else value),
     )
     environment.filters |= {
         "percent": percent,

@@ -15,6 +15,7 @@ from pathlib import Path
 import nkeys
 
 from hourglass.errors import ConfigError
+from hourglass.known_secrets import KNOWN, Secret
 from hourglass.reasons import Reason
 from hourglass.secret_files import read_open
 
@@ -88,6 +89,8 @@ class Credentials:
             # No `from error`: the cause may contain the seed.
             detail = f"{file} is not a complete .creds file: it needs a NATS user's JWT and NKEY seed. Create it again."
             raise ConfigError(Reason.KEY_UNUSABLE, detail) from None
+        # These stay in use, and known, while a renewal leaves the file incomplete.
+        KNOWN.remember(f"the credentials in {file}", [Secret(found[1]), Secret(found[2])])
         return cls(file, found[1], Seed(found[2]))
 
     def renew(self) -> None:

@@ -20,6 +20,7 @@ from hourglass.certificate.certificates import is_one_key
 from hourglass.errors import ConfigError, PointError, SignerError
 from hourglass.keccak import keccak
 from hourglass.reasons import Reason
+from hourglass.redaction import truncate
 from hourglass.secret_files import read_open, read_sealed
 
 METHOD = "/signer.v1.Signer/SignGeneric"
@@ -114,7 +115,7 @@ class CerberusSigner:
         """A server's text for logs: shortened, without our secrets or line breaks."""
         for secret in (self._api_key, self._password):
             text = text.replace(secret, "…") if secret else text
-        return "".join(letter if letter.isprintable() else " " for letter in text[:SHOWN_CHARACTERS])
+        return "".join(letter if letter.isprintable() else " " for letter in truncate(text, SHOWN_CHARACTERS))
 
 
 def _channel(config: CerberusConfig) -> grpc.Channel:

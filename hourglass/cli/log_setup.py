@@ -1,14 +1,16 @@
-"""Sets up logs: JSON lines for programs, colours for people, always on standard error."""
+"""Sets up logs: JSON lines for programs, colours for people, always on standard error, without known secrets."""
 
 import json
 import logging
 import sys
+import traceback
 from contextlib import suppress
 from datetime import UTC, datetime
 from functools import partial
-from typing import TYPE_CHECKING, TextIO
+from typing import TYPE_CHECKING, Any, TextIO
 
 from hourglass.logger import before_first_line
+from hourglass.redaction import redact, redact_json
 
 if TYPE_CHECKING:
     from structlog.typing import EventDict, Processor
@@ -25,9 +27,16 @@ def set_up_logs(least: int = logging.INFO) -> None:
     import structlog
 
     _ignore_lost_connections()
+    if logging.lastResort is not None:  # libraries such as asyncio and aiohttp log through it
+        logging.lastResort.setFormatter(_RedactingFormatter())
     processors: list[Processor] = [structlog.processors.add_log_level, _add_time]
     if sys.stderr.isatty():
-        processors += [structlog.processors.format_exc_info, _harmless, structlog.dev.ConsoleRenderer()]
+        processors += [
+            structlog.processors.format_exc_info,
+            _harmless,
+            structlog.dev.ConsoleRenderer(),
+            _redacted,
+        ]
     else:
         processors.append(_as_json)
     structlog.configure(
@@ -36,6 +45,20 @@ def set_up_logs(least: int = logging.INFO) -> None:
         logger_factory=lambda *_: _Lines(sys.stderr),
         cache_logger_on_first_use=True,
     )
+
+
+def redact_tracebacks() -> None:
+    """Redact the traceback of an exception that ends the process."""
+    sys.excepthook = lambda *error: sys.stderr.write(redact("".join(traceback.format_exception(*error))))
+
+
+class _RedactingFormatter(logging.Formatter):
+    def format(self, record: logging.LogRecord) -> str:
+        return redact(super().format(record))
+
+
+def _redacted(_: object, __: str, line: Any) -> str:
+    return redact(line)
 
 
 def _ignore_lost_connections() -> None:
@@ -57,14 +80,16 @@ def _as_json(logger: object, method: str, event: "EventDict") -> str:
         import structlog
 
         event = structlog.processors.format_exc_info(logger, method, event)
-    return JSON.encode(event)
+    return redact_json(JSON.encode(event))
 
 
 def _harmless(_: object, __: str, event: "EventDict") -> "EventDict":
     """JSON escapes control characters; lines for people need it here."""
     from hourglass.cli.output import harmless
 
-    return {name: harmless(value) if isinstance(value, str) else value for name, value in event.items()}
+    return {
+        name: harmless(redact(value)) if isinstance(value, str) else value for name, value in event.items()
+    }
 
 
 class _Lines:

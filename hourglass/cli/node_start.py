@@ -11,8 +11,11 @@ import structlog
 from pydantic import BaseModel
 
 from hourglass.cli.config.loading import files_named, load_node_settings
-from hourglass.cli.log_setup import set_up_logs
-from hourglass.secret_files import is_exposed
+from hourglass.cli.config.model_fields import spelled, values_in
+from hourglass.cli.log_setup import redact_tracebacks, set_up_logs
+from hourglass.known_secrets import KNOWN
+from hourglass.secret_files import is_exposed, remember_environment, remember_file
+from hourglass.secret_settings import secrets_in_command, secrets_in_urls
 from hourglass.slow_keystores import log_slow_keystores
 
 Model = TypeVar("Model", bound=BaseModel)
@@ -30,6 +33,8 @@ SECRETS = frozenset(
     }
 )
 """Settings that name a file with an unencrypted secret."""
+TLS_KEYS = frozenset({"client_key_file", "key_file"})
+"""Secret files that only OpenSSL reads."""
 PR_SET_DUMPABLE = 4
 """From linux/prctl.h."""
 
@@ -42,8 +47,24 @@ def prepare_node(path: Path | None, model: type[Model]) -> Model:
     log_slow_keystores()
     keep_memory_closed()
     settings = load_node_settings(path, model)
+    remember_secrets(settings)
+    redact_tracebacks()
     warn_of_exposed_secrets(settings)
     return settings
+
+
+def remember_secrets(settings: BaseModel) -> None:
+    """Add the secrets in the settings to the known secrets. Those in files are added when they are read."""
+    for path, value in values_in(settings):
+        match path, value:
+            case (*_, "environment"), dict():
+                remember_environment(spelled(path), value)
+            case (*_, "command"), tuple():
+                KNOWN.remember(spelled(path), secrets_in_command(value))
+            case _, str() if "://" in value and not value.startswith("ipc://"):
+                KNOWN.remember(spelled(path), secrets_in_urls(value))
+    for file in files_named(settings, TLS_KEYS):
+        remember_file(file)
 
 
 def keep_memory_closed() -> None:

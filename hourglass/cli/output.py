@@ -158,8 +158,10 @@ def say(text: str, **style: bool) -> None:
 
 def complain(text: str, label: str = "Error:") -> None:
     """Print an error. In a log it has its own lines; on a terminal they are wrapped between words."""
+    from hourglass.redaction import redact  # commands that succeed start faster without it
+
     is_terminal = sys.stderr is not None and sys.stderr.isatty()
-    told = f"{label} {text}"
+    told = f"{label} {redact(text)}"
     told = "\n".join(_wrapped(told, get_terminal_size().columns)) if is_terminal else harmless(told)
     typer.echo(styled(label, fg="red") + told.removeprefix(label), err=True)
 

@@ -43,8 +43,10 @@ def serve(
 
 
 async def _serve(workflow: str, listen: str, timeout_s: float) -> None:
+    from agent.performers.avs_process import PASSED_ON
     from agent.performers.python import PythonPerformer
     from hourglass.cli.log_setup import set_up_logs
+    from hourglass.secret_files import remember_environment
 
     try:
         from agent.performers.grpc_server import serving
@@ -53,6 +55,7 @@ async def _serve(workflow: str, listen: str, timeout_s: float) -> None:
             f"`performer serve` needs {error.name}: install hourglass-workflow[grpc]."
         ) from error
     set_up_logs()
+    remember_environment("environment", {name: os.environ[name] for name in os.environ.keys() - PASSED_ON})
     async with (
         PythonPerformer.start((workflow,), dict(os.environ)) as performer,
         serving(performer, listen, timeout_s, GRACE_S) as port,

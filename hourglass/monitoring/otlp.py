@@ -27,6 +27,7 @@ from hourglass.chain.endpoints.rpc import seconds_in
 from hourglass.monitoring.config import TracingConfig
 from hourglass.monitoring.tracing import SPAN_ID_BYTES, TRACE_ID_BYTES, Span, trace_id_of
 from hourglass.reasons import Fault, Reason
+from hourglass.redaction import redact
 from hourglass.secret_files import read_headers
 from hourglass.workflow.identifiers import ExecutionId
 
@@ -183,7 +184,7 @@ def _attribute(name: str, value: object) -> KeyValue:
         case int():
             return KeyValue(key=name, value=AnyValue(int_value=value))
         case _:
-            return KeyValue(key=name, value=AnyValue(string_value=str(value)))
+            return KeyValue(key=name, value=AnyValue(string_value=redact(str(value))))
 
 
 def headers_of(config: TracingConfig) -> dict[str, str]:

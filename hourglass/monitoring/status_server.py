@@ -26,6 +26,7 @@ from hourglass.monitoring.event_loop import LoopShare
 from hourglass.monitoring.metrics import CONTENT_TYPE, Exposition
 from hourglass.monitoring.readiness import Cached, report
 from hourglass.reasons import Reason
+from hourglass.redaction import redact_json
 
 RequestHandler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 MAX_CONNECTIONS = 512
@@ -91,7 +92,7 @@ async def serving(
     if config is None:
         yield None
         return
-    application = web.Application(client_max_size=MAX_SENT_BYTES)
+    application = web.Application(client_max_size=MAX_SENT_BYTES, middlewares=[_redacting])
     application.add_routes([*_routes(node, exposition, guarded), *routes])
     runner = web.AppRunner(application, access_log=None, logger=log, shutdown_timeout=SHUTDOWN_S)
     await runner.setup()
@@ -109,6 +110,19 @@ async def serving(
             listening.close()
     finally:
         await runner.cleanup()
+
+
+@web.middleware
+async def _redacting(request: web.Request, handler: RequestHandler) -> web.StreamResponse:
+    """Remove known secrets from every JSON response. `json_answer` redacts its long bodies while it writes them."""
+    response = await handler(request)
+    if (
+        isinstance(response, web.Response)
+        and response.content_type == "application/json"
+        and isinstance(response.body, bytes)
+    ):
+        response.body = redact_json(response.body.decode()).encode()
+    return response
 
 
 def _accept(runner: web.AppRunner) -> asyncio.BaseProtocol:
@@ -177,7 +191,7 @@ async def _write(data: Any, body: BytesIO, share: LoopShare) -> None:
             begin = b", "
         body.write(b"]" if begin == b", " else b"[]")
     else:
-        body.write(json.dumps(data).encode())
+        body.write(redact_json(json.dumps(data)).encode())
         await share.pause()
 
 

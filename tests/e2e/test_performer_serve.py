@@ -16,19 +16,24 @@ import pytest
 from effort import PATIENCE
 from vectors import load, raw
 
+from agent.performers.grpc import EXECUTE_TASK
 from agent.performers.wire.performer_pb2 import TaskRequest
 from hourglass.testing.process_group import group_of_this_process
 
 WIRE = load("performer_wire")
 PATHS, CASES = WIRE["grpc_paths"], {case["message"]: raw(case["encoded"]) for case in WIRE["cases"]}
 SQUARES = """
-import asyncio, json
+import asyncio, json, os
 from hourglass import Workflow
 
 squares = Workflow("squares")
 
 @squares.task
 async def square(task) -> bytes:
+    if task.payload == b"raise the key":
+        raise ValueError(f"<{os.environ['SOURCE_API_KEY']}>")
+    if task.payload == b"return the key":
+        return os.environ["SOURCE_API_KEY"].encode()
     if task.payload.startswith(b"begin"):
         open(task.payload.partition(b" ")[2], "w").close()
         await asyncio.sleep(3)
@@ -56,7 +61,7 @@ def served(tmp_path: Path) -> Iterator[tuple[int, subprocess.Popen[str]]]:
         stdout=subprocess.PIPE,
         stderr=subprocess.PIPE,
         text=True,
-        env=dict(os.environ),
+        env={**os.environ, "SOURCE_API_KEY": "7be04d1a93c6f258"},
         process_group=group_of_this_process(),
     )
     try:
@@ -125,3 +130,16 @@ def test_what_cannot_be_served_is_said_in_a_sentence(tmp_path: Path, arguments: 
     assert finished.stdout == ""
     assert said in finished.stderr
     assert "This is a bug" not in finished.stderr
+
+
+def test_a_secret_of_its_environment_is_neither_quoted_nor_returned(
+    served: tuple[int, subprocess.Popen[str]],
+) -> None:
+    for payload, expected in (
+        (b"raise the key", "ValueError: <…>"),
+        (b"return the key", "`environment.SOURCE_API_KEY`"),
+    ):
+        request = TaskRequest(task_id=b"0x" + b"ab" * 32, payload=payload).SerializeToString()
+        with pytest.raises(grpc.RpcError) as refused:
+            ask(served[0], EXECUTE_TASK, request)
+        assert expected in str(refused.value.details())

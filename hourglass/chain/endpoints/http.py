@@ -21,6 +21,7 @@ from hourglass.chain.endpoints.rpc import RateLimitedError, RpcRefusedError, ans
 from hourglass.chain.endpoints.urls import masked, said_by
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
+from hourglass.redaction import truncate
 
 if TYPE_CHECKING:
     from hourglass.chain.endpoints.aiohttp_session import LibrarySession
@@ -168,7 +169,7 @@ def _words_in(body: bytes) -> str:
             {"error": {"message": str(words)}} | {"error": str(words)} | {"message": str(words)} | str(words)
         ):
             plain = words.strip().rstrip(".")
-            return "" if plain.startswith("<") else plain[:MAX_WORDS]
+            return "" if plain.startswith("<") else truncate(plain, MAX_WORDS)
         case _:
             return ""
 

@@ -11,7 +11,7 @@ from hourglass.chain.calls import Account, SigningAccount
 from hourglass.chain.transactions.account_config import KeyConfig, Web3SignerConfig
 from hourglass.errors import ConfigError
 from hourglass.reasons import Reason
-from hourglass.secret_files import read_open, read_password
+from hourglass.secret_files import read_password, read_sealed, remember_key, text_in
 from hourglass.slow_keystores import opening
 from hourglass.workflow.identifiers import WORD_BYTES
 
@@ -27,6 +27,7 @@ def load_account(config: KeyConfig) -> SigningAccount:
     if config.file is None:
         raise ConfigError(Reason.KEY_UNUSABLE, "The settings of a key name no file.")
     secret = _secret(config.file, partial(read_password, config.password_file, config.password_env))
+    remember_key(config.file, secret)
     try:
         return Account(address_of(secret), secret)
     except ValueError as error:
@@ -59,7 +60,7 @@ def _secret(file: Path, password: Callable[[], str]) -> bytes:
     # Ciphers, which commands that only read do without.
     from hourglass.keystores.ethereum import read_ethereum_keystore
 
-    text = read_open(file)
+    text = text_in(file, read_sealed(file))
     if not text.startswith("{"):
         return _bare(file, text)
     sealed, opened = text.encode("utf-8"), password()

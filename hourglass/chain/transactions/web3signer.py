@@ -21,6 +21,7 @@ from hourglass.chain.transactions.plan import Transaction
 from hourglass.errors import SignerError
 from hourglass.keccak import keccak
 from hourglass.reasons import Reason
+from hourglass.redaction import truncate
 from hourglass.secret_files import client_tls
 from hourglass.workflow.identifiers import Address, Digest
 
@@ -202,7 +203,7 @@ def _message_in(answer: bytes) -> str:
 
 
 def _shown(text: str) -> str:
-    return "".join(letter if letter.isprintable() else " " for letter in text[:SHOWN_CHARACTERS])
+    return "".join(letter if letter.isprintable() else " " for letter in truncate(text, SHOWN_CHARACTERS))
 
 
 def _masked(url: str) -> str:

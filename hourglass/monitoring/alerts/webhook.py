@@ -1,5 +1,6 @@
 """Posts notices to a webhook. Logs and errors only show the URL's host, and never the token."""
 
+import json
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
@@ -10,6 +11,7 @@ from hourglass.chain.endpoints.urls import masked
 from hourglass.errors import ConfigError, WebhookError
 from hourglass.monitoring.config import AlertsConfig
 from hourglass.reasons import Reason
+from hourglass.redaction import redact_json
 from hourglass.secret_files import read_open
 
 ANSWER_S = 10.0
@@ -38,7 +40,9 @@ class Webhook:
         limit = aiohttp.ClientTimeout(total=ANSWER_S)
         try:
             async with (
-                aiohttp.ClientSession(timeout=limit, headers=self._headers) as session,
+                aiohttp.ClientSession(
+                    timeout=limit, headers=self._headers, json_serialize=_serialized
+                ) as session,
                 # A redirect may lead to another server, which must not get the token.
                 session.post(self.url, json=body, allow_redirects=False) as answer,
             ):
@@ -53,6 +57,10 @@ class Webhook:
 
     def _error(self, reason: Reason, what: str) -> WebhookError:
         return WebhookError(reason, f"{self.host}: {what}.")
+
+
+def _serialized(body: object) -> str:
+    return redact_json(json.dumps(body))
 
 
 def _bearer(file: Path) -> dict[str, str]:

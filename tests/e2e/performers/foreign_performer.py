@@ -6,6 +6,7 @@ Tasks are answered with the payload reversed. A phase's answer follows from its 
 the words below makes it misbehave.
 """
 
+import base64
 import os
 import signal
 import sys
@@ -93,6 +94,16 @@ def work_phase(body: bytes) -> bytes:
     return payload + b" by phase"
 
 
+def leak(payload: bytes, key: str, context: Any) -> bytes:
+    """Let the operator's key slip, in the way that the payload names."""
+    if payload == b"raise":
+        os.write(2, b"sending Basic " + base64.b64encode(f"me:{key}".encode()) + b"\n")
+        context.abort(grpc.StatusCode.INTERNAL, f"Invalid header value {key.encode()!r}")
+    if payload == b"raise at length":
+        context.abort(grpc.StatusCode.INTERNAL, key.rjust(2_005, "."))
+    return base64.b64encode(f"key={key}".encode())
+
+
 def work_task(task_id: bytes, payload: bytes, context: Any) -> tuple[bytes, bytes]:
     verb, _, rest = payload.partition(b" ")
     match verb:
@@ -135,6 +146,8 @@ def execute_task(request: bytes, context: Any) -> bytes:
     if payload.startswith(MAGIC):
         if payload[8] != 1:
             context.abort(grpc.StatusCode.UNIMPLEMENTED, "another version of phases")
+        if key := os.environ.get("SOURCE_API_KEY"):
+            return response(task_id, leak(tail(payload[9:], 9), key, context))
         return response(task_id, work_phase(payload[9:]))
     return response(*work_task(task_id, payload, context))
 

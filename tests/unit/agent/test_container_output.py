@@ -1,13 +1,16 @@
 """What a container prints reaches the agent's log, and no more of the agent than that."""
 
 import asyncio
+import os
 from collections.abc import AsyncIterator
 from typing import Any, cast
 
 from aiodocker.containers import DockerContainer
 from structlog.testing import capture_logs
 
+from agent.performers.avs_process import log_lines
 from agent.performers.container import LONGEST_LINE, _log_output
+from hourglass.known_secrets import KNOWN, Secret
 
 
 class Printing:
@@ -35,6 +38,27 @@ async def test_a_line_without_end_is_told_in_parts_and_never_kept_whole() -> Non
     told = await lines_of(*["x" * 1_000] * 1_000)
     assert max(map(len, told)) <= LONGEST_LINE + 1_000
     assert sum(map(len, told)) >= 1_000_000 - LONGEST_LINE
+
+
+async def test_a_long_line_is_never_split_inside_a_secret() -> None:
+    key = "7be04d1a93c6f258"
+    KNOWN.remember("key", [Secret(key)])
+    printed = f"{key} " * 20_000 + "\n"
+    lines = await lines_of(*(printed[start : start + 1_000] for start in range(0, len(printed), 1_000)))
+    assert len(lines) > 2
+    assert {word for line in lines for word in line.split()} == {key}
+
+
+async def test_a_pipe_s_overlong_line_is_skipped_with_its_end() -> None:
+    printed, prints = os.pipe()
+
+    def write() -> None:
+        with os.fdopen(prints, "wb") as pipe:
+            pipe.write(b"before\n" + b"x" * 300_000 + b"the end of a key\nafter\nunfinished")
+
+    with capture_logs() as logs:
+        await asyncio.gather(log_lines("handler", printed), asyncio.to_thread(write))
+    assert [entry["line"] for entry in logs] == ["before", "after", "unfinished"]
 
 
 async def test_thousands_of_lines_at_once_leave_the_agent_time_for_its_work() -> None:
