@@ -73,6 +73,10 @@ class AgentConfig(StrictModel):
     journal_trusted_s: int = Field(default=60, ge=0)
     """A journal that was unused for longer, by the chain's clock, may be an outdated copy. The agent then signs nothing
     for attempts that began before it came back, except what the journal already has."""
+    committed_to_judge: bool = False
+    """Set this before `hourglass evidence commit`, and keep it for as long as the operator exists. The agent then
+    rejects a `signer` of an earlier release. With a new or outdated journal, it also skips round 0 of phases that it
+    may have signed speculatively. Agents of earlier releases do not start with this setting."""
     operator_sets: tuple[OperatorSetConfig, ...] = Field(min_length=1)
     workflows: tuple[str, ...] = ()
     """Python workflows: `module:name` or `path/to/file.py:name`. Required without a `performer`."""

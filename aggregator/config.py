@@ -78,6 +78,9 @@ class AggregatorConfig(StrictModel):
     30 s."""
     evidence: FilePath | None = None
     """A folder for evidence against operators that signed two results for one slot. `GET /evidence` has the same."""
+    judge: WrittenAddress | None = None
+    """Address of the `EquivocationJudge`. With it, the aggregator also collects evidence across rounds, against
+    operators that have committed there."""
 
     @model_validator(mode="after")
     def _has_reports_for_other_chains(self) -> "AggregatorConfig":

@@ -1,4 +1,4 @@
-"""What this aggregator can prove of operators that signed two digests in one slot: kept, logged, and written as files.
+"""Evidence against operators that double-signed: kept, logged, and written as files.
 
 Nothing is lost with it: the bus keeps the two messages for a day, and whoever reads them can prove the same.
 """
@@ -18,7 +18,7 @@ from hourglass.workflow.ahead import round_name
 from hourglass.workflow.identifiers import Address
 
 MAX_KEPT = 256
-"""Pieces of evidence in memory: one for each operator and slot. The latest are kept."""
+"""Pieces of evidence in memory: one for each operator and offence. The latest are kept."""
 
 log = structlog.get_logger(__name__)
 
@@ -34,7 +34,7 @@ class Accusations:
 
     def keep(self, evidence: Equivocation) -> None:
         """Keep one that has been checked. Two signatures are proof enough: more by the same operator change nothing."""
-        name = (evidence.operator, evidence.slot)
+        name = (evidence.operator, evidence.offence)
         if name in self.found:
             return
         self.found[name] = evidence
@@ -49,6 +49,7 @@ class Accusations:
             execution=evidence.slot.execution_id.hex(),
             phase=evidence.slot.phase_index,
             round=round_name(evidence.slot.round),
+            second_round=round_name(evidence.second_slot.round),
             file=None if path is None else str(path),
             advice=Reason.EQUIVOCATED.advice,
         )
@@ -57,8 +58,9 @@ class Accusations:
         if self.folder is None:
             return None
         slot = evidence.slot
+        rounds = slot.round if evidence.second_round is None else f"{slot.round}+{evidence.second_round}"
         name = (
-            f"{slot.execution_id.hex()}-{slot.phase_index}-{slot.attempt}-{slot.tick}-{slot.round}"
+            f"{slot.execution_id.hex()}-{slot.phase_index}-{slot.attempt}-{slot.tick}-{rounds}"
             f"-{evidence.operator.hex()}.json"
         )
         path = self.folder / name

@@ -32,6 +32,7 @@ from aggregator.metrics import COMMON, AggregatorMetrics
 from aggregator.non_signer_proofs import GasCosts, NonSignerProofs
 from aggregator.report_signatures import ReportSignatures
 from aggregator.reports_by_hand import ReportsByHand
+from aggregator.round_conflicts import CommittedAt, RoundConflicts
 from aggregator.sending_order import SendingOrder
 from aggregator.session_driver import Edges
 from aggregator.sources.phases import PhaseSource
@@ -97,6 +98,8 @@ class Contracts:
     reports: Reports | None = None
     """What other chains are told by; None: nothing."""
     other_chains: tuple[OtherChain, ...] = ()
+    committed_at: CommittedAt | None = None
+    """Reads commitments from the judge; None: no evidence across rounds is collected."""
 
 
 async def run(
@@ -190,6 +193,11 @@ def _wired(
     )
     phases.read_again = feed.read_again
     node = AggregatorNode(turns, edges, phases, answers, feed, accusations, stopping)
+    if contracts.committed_at is not None:
+        node.conflicts = RoundConflicts(
+            contracts.committed_at, edges.backend, accusations.keep, phases.show_conflict
+        )
+        phases.compare_rounds = node.conflicts.add
     node.works = [phases, TimeoutWork(phases=phases, send=order.at_once, **shared)]
     if mailbox is not None and config.tasks is not None:
         avss = frozenset(map(Address.parse, config.tasks.avss))
@@ -278,6 +286,8 @@ class AggregatorNode:
     """One for each other chain."""
     stream_feeds: tuple[StreamFeedWork, ...] = ()
     """One for each chain."""
+    conflicts: RoundConflicts | None = None
+    """None without a judge."""
     port: int | None = None
     """The status API's port, while it is served."""
     main_tasks: tuple[asyncio.Task[None], ...] = ()
@@ -312,6 +322,8 @@ class AggregatorNode:
                 own.create_task(self.answers.receive_all(), name="answers"),
                 *(own.create_task(work.run(group), name=work.name) for work in self.works),
             )
+            if self.conflicts is not None:
+                self.main_tasks += (own.create_task(self.conflicts.run(), name="conflicts"),)
             log.info("aggregator up", address=str(self.turns.me), api_port=self.port)
             if ready is not None:
                 ready(self)

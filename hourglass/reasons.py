@@ -276,6 +276,12 @@ class Reason(Enum):
         "Too few operators signed an earlier round's proposal, and a later one has other observations.",
         "Ignore a rare one: the phase goes on, at worst with a gap. If it is frequent, compare the machines' clocks.",
     )
+    RESULT_SIGNED = (
+        "result_signed", Fault.WORLD,
+        "The signer refused to sign a second result for a phase that it had signed speculatively.",
+        "A speculative result was not mined, and the handler or the next proposal now gives another one.",
+        "Ignore a rare one: the agent repeats its first result, or signs the next round's proposal.",
+    )
     TICK_NOT_CERTIFIED = (
         "tick_not_certified", Fault.AGGREGATOR,
         "The proposal calls a tick certified that is not.",
@@ -370,14 +376,14 @@ class Reason(Enum):
     )
     EQUIVOCATED = (
         "equivocated", Fault.OPERATOR,
-        "An operator signed two results for one slot.",
+        "An operator signed two results for one slot, or for rounds that share one result.",
         "It runs twice with one key and two journals, its journal was lost or restored, or it is hostile.",
         "Anybody with the evidence can submit it: `hourglass evidence submit`.",
     )
     EVIDENCE_VOID = (
         "evidence_void", Fault.PEER,
-        "The evidence does not prove that an operator signed two results for one slot.",
-        "A field was altered, a signature is by another key, or both statements are the same.",
+        "The evidence does not prove that an operator double-signed.",
+        "A field was altered, a key is wrong, the statements do not conflict, or the operator had not committed.",
         "See which check failed. Nobody can be slashed for it.",
     )
     KEY_IN_USE = (

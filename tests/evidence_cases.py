@@ -1,5 +1,7 @@
 """Evidence for laws about it: two statements by one operator, on either curve, for phases and tasks."""
 
+from dataclasses import replace
+
 import samples
 from ecdsa_cases import ecdsa_table_of, secret
 
@@ -9,6 +11,7 @@ from hourglass.certificate.digests import message_hash
 from hourglass.certificate.ecdsa import sign_digest
 from hourglass.certificate.evidence import Equivocation, Statement, key_of, statement_of
 from hourglass.certificate.slots import Slot, task_slot
+from hourglass.workflow.ahead import FIRST_ROUND_AHEAD
 from hourglass.workflow.identifiers import (
     Address,
     Attempt,
@@ -48,6 +51,18 @@ def equivocation(
     operator = table.operators[number].address
     first, second = (stated(number, result, slot, table) for result in results)
     return Equivocation(operator, slot, operator_set_of(table), key_of(table, operator), first, second)
+
+
+def across_rounds(
+    rounds: tuple[int, int] = (0, FIRST_ROUND_AHEAD),
+    tick: int = 0,
+    results: tuple[bytes, bytes] = (b"one", b"other"),
+    table: AnyTable = samples.TABLE,
+) -> Equivocation:
+    """Operator 0 signed one result in each of two rounds."""
+    slot, other = (samples.SLOT._replace(tick=Tick(tick), round=Round(round)) for round in rounds)
+    evidence = equivocation(0, results, slot, table)
+    return replace(evidence, second=stated(0, results[1], other, table), second_round=other.round)
 
 
 def operator_set_of(table: AnyTable) -> OperatorSetId:

@@ -51,16 +51,19 @@ class RemoteSigner:
     """Its socket or address, for whoever has to look there."""
     _connect: Connect
     _timeout_s: float
+    _is_committed: bool = False
+    """The agent's `committed_to_judge`."""
     _idle: list[socket.socket] = field(default_factory=list)
     _turn: threading.Lock = field(default_factory=threading.Lock)
 
     @classmethod
     @contextmanager
-    def open(cls, config: RemoteSignerConfig) -> Iterator["RemoteSigner"]:
+    def open(cls, config: RemoteSignerConfig, is_committed: bool = False) -> Iterator["RemoteSigner"]:
         """Blocks for one question. Raises ConfigError(KEY_UNUSABLE) for a certificate, SignerError(SIGNER_UNREACHABLE),
-        and SIGNER_FALSE if it signs for somebody else: an agent that can't sign had better not start."""
+        and SIGNER_FALSE if it signs for somebody else: an agent that can't sign had better not start. With
+        `is_committed`, a signer of an earlier release raises SIGNER_REFUSED."""
         where = str(config.socket or config.address)
-        made = cls(Address.parse(config.operator), where, _connecting(config), config.timeout_s)
+        made = cls(Address.parse(config.operator), where, _connecting(config), config.timeout_s, is_committed)
         try:
             made.ask_keys()
             yield made
@@ -139,7 +142,7 @@ class RemoteSigner:
 
     def _ask(self, question: Question) -> Answer:
         try:
-            frame = encode_question(question)
+            frame = encode_question(question, self._is_committed)
         except DecodeError as error:
             raise SignerError(Reason.SIGNER_REFUSED, error.detail) from error
         with self._turn:
@@ -152,6 +155,12 @@ class RemoteSigner:
         except DecodeError as error:
             raise _false(error.detail.rstrip(".")) from error
         if isinstance(answer, Failed):
+            if self._is_committed and answer.reason_code == Reason.UNKNOWN_MESSAGE.code:
+                detail = (
+                    f"The signer at {self._where} is of an earlier release, which could get an operator with "
+                    "`committed_to_judge` slashed: update the signer."
+                )
+                raise SignerError(Reason.SIGNER_REFUSED, detail)
             raise SignerError(reason_by_code(answer.reason_code) or Reason.SIGNER_REFUSED, answer.detail)
         return answer
 

@@ -24,7 +24,7 @@ async def open_signer(config: AgentConfig, backend: Backend) -> AsyncIterator[Op
     Raises ConfigError and SignerError as `open_own_signer` and `RemoteSigner.open` do.
     """
     if config.signer is not None:
-        opening = RemoteSigner.open(config.signer)
+        opening = RemoteSigner.open(config.signer, config.committed_to_judge)
         remote = await asyncio.to_thread(opening.__enter__)
         try:
             yield remote

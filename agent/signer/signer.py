@@ -2,8 +2,9 @@
 
 It computes every digest itself, from the slot and the result: a digest handed to it could hide anything. A signature
 is journaled, on disk, before it is released; the same request again gives the same signature; another result for the
-same slot is refused, after a crash as well. Its methods block for the time of an fsync, and of a remote signer's
-answer: call them in a thread.
+same slot is refused, after a crash as well. So is a second result in rounds that share one (`shares_result`). These are
+the two offences for which `EquivocationJudge` convicts. Its methods block for the time of an fsync, and of a remote
+signer's answer: call them in a thread.
 """
 
 import threading
@@ -27,7 +28,7 @@ from hourglass.certificate.digests import (
 )
 from hourglass.certificate.ecdsa import EcdsaSigner
 from hourglass.certificate.operator_table import CurveType
-from hourglass.certificate.slots import ObservationSlot, Slot
+from hourglass.certificate.slots import ObservationSlot, Slot, shares_result
 from hourglass.chain.calls import Account
 from hourglass.errors import SignerError
 from hourglass.reasons import Reason
@@ -134,46 +135,56 @@ class Signer:
         """The attestation of its result.
 
         Raises SignerError(WOULD_EQUIVOCATE) if another digest was signed in its slot, TICK_SIGNED if another value was
-        signed for its tick in any round, BELOW_WATERMARK if a digest may have been signed that the journal does not
+        signed for its tick in any round, RESULT_SIGNED if another result was signed in a round that shares its result,
+        BELOW_WATERMARK if a digest may have been signed that the journal does not
         know of, JOURNAL_UNAVAILABLE if the signature cannot be put on disk, KEY_MISSING for a set that this operator
         has no key for, and a remote signer's own: SIGNER_UNREACHABLE, SIGNER_REFUSED, SIGNER_FALSE.
         """
         slot, digest = unsigned.slot, _digest(unsigned)
         entry = self.journal.attestation(slot)
-        if entry is None and unsigned.began < self.journal.watermark:
-            raise SignerError(
-                Reason.BELOW_WATERMARK,
-                f"It began at {unsigned.began}; this journal vouches from {self.journal.watermark} on.",
-            )
-        if entry is None and self.journal.is_past(slot):
-            # It began later than it was signed in: whoever had that done, by a false endpoint, waits for another one.
-            raise SignerError(
-                Reason.BELOW_WATERMARK, "What was signed there is so old that this journal has forgotten it."
-            )
         if entry is None:
-            # A tick's rounds are signed one after the other, since they share a value.
-            with self._turns[hash(slot.observation_slot if slot.tick else slot) % TURNS]:
+            # Rounds that share a result are signed one after the other.
+            with self._turns[hash(slot.observation_slot if shares_result(slot) else slot) % TURNS]:
                 # Asked first, so that no second digest ever reaches a key, least of all one on another machine.
                 entry = self.journal.attestation(slot)
                 if entry is None:
-                    if slot.tick:
-                        self._check_tick(unsigned)
+                    self._check_other_rounds(unsigned)
+                    # Last, because pruning in another thread may have removed a row just before it was looked up.
+                    self._check_remembered(unsigned)
                     entry = self.journal.record_attestation(digest, self._sign(digest, unsigned))
         if entry.digest != digest:
             self._refuse(slot, entry.digest, digest)
         return entry.attestation
 
-    def _check_tick(self, unsigned: UnsignedAttestation) -> None:
-        """A tick's certificate counts wherever somebody takes it. So no two may have different values, though each
-        round has a slot of its own."""
-        for one in self.journal.attestations(unsigned.slot.observation_slot):
-            under = one.inputs_hash, one.reference_timestamp
+    def _check_remembered(self, unsigned: UnsignedAttestation) -> None:
+        """Raise SignerError(BELOW_WATERMARK) if the journal may lack a conflicting signature."""
+        if unsigned.began < self.journal.watermark:
+            raise SignerError(
+                Reason.BELOW_WATERMARK,
+                f"It began at {unsigned.began}; this journal vouches from {self.journal.watermark} on.",
+            )
+        if self.journal.is_past(unsigned.slot):
+            # It began later than it was signed in: whoever had that done, by a false endpoint, waits for another one.
+            raise SignerError(
+                Reason.BELOW_WATERMARK, "What was signed there is so old that this journal has forgotten it."
+            )
+
+    def _check_other_rounds(self, unsigned: UnsignedAttestation) -> None:
+        """Raise SignerError(TICK_SIGNED | RESULT_SIGNED) if a round that shares this slot's result has another one."""
+        slot = unsigned.slot
+        if not shares_result(slot):
+            return
+        for signed in self.journal.attestations(slot.observation_slot):
             if (
-                under == (unsigned.inputs_hash, unsigned.reference_timestamp)
-                and one.result != unsigned.result
+                shares_result(signed.slot)
+                and signed.inputs_hash == unsigned.inputs_hash
+                and signed.reference_timestamp == unsigned.reference_timestamp
+                and signed.result != unsigned.result
             ):
-                detail = f"Tick {one.slot.tick}, in round {one.slot.round}."
-                raise SignerError(Reason.TICK_SIGNED, detail)
+                if slot.tick:
+                    raise SignerError(Reason.TICK_SIGNED, f"Tick {slot.tick}, in round {signed.slot.round}.")
+                detail = f"Another result was signed in {round_name(signed.slot.round)}."
+                raise SignerError(Reason.RESULT_SIGNED, detail)
 
     def _sign(self, digest: Digest, unsigned: UnsignedAttestation) -> Attestation:
         keys, operator_set, with_bls = self._keys, unsigned.operator_set, unsigned.ecdsa_domain is None

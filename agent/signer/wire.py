@@ -43,6 +43,10 @@ from messages.types import Attestation, Observation
 from messages.wire import MAX_MESSAGE_BYTES, MAX_VALUES, decode, encode, unpack
 
 VERSION = 1
+COMMITTED = ":committed"
+"""Suffix of a question's kind, from an agent with `committed_to_judge`. Signers of earlier releases, which sign
+conflicting results across rounds, reject the question as unknown. That also covers a signer that is downgraded while
+its agent runs."""
 LENGTH_BYTES = 4
 MAX_FRAME_BYTES = 2 * MAX_MESSAGE_BYTES
 MAX_RECALLED = 64
@@ -180,9 +184,10 @@ SIGNED: Mapping[str, Shape] = {"observed": OBSERVATION, "attested": ATTESTATION}
 """Answers that are one signed message, as it goes on the bus."""
 
 
-def encode_question(question: Question) -> bytes:
+def encode_question(question: Question, is_committed: bool = False) -> bytes:
     """The frame. Raises DecodeError for a question of ours that breaks a bound."""
-    return _frame(*_packed(question, QUESTIONS))
+    kind, body = _packed(question, QUESTIONS)
+    return _frame(kind + COMMITTED if is_committed else kind, body)
 
 
 def encode_answer(answer: Answer) -> bytes:
@@ -198,7 +203,8 @@ def encode_answer(answer: Answer) -> bytes:
 
 def decode_question(data: bytes) -> Question:
     """The question in a frame's bytes, without its length. Raises DecodeError."""
-    question: Question = _made(*_opened(data), QUESTIONS)
+    kind, body = _opened(data)
+    question: Question = _made(kind.removesuffix(COMMITTED), body, QUESTIONS)
     return question
 
 

@@ -96,6 +96,8 @@ class Collection:
     observations: dict[Address, SignedObservation] = field(default_factory=dict)
     objections: dict[Address, Reason] = field(default_factory=dict)
     """Per operator, why its answer is missing or does not count: the latest reason that `says_more`."""
+    double_signers: set[Address] = field(default_factory=set)
+    """Operators proven to have signed two results across rounds. Their signatures still count."""
     _candidates: dict[Digest, Candidate] = field(default_factory=dict)
     _latest: tuple[Signed, MessageHash, Digest] | None = None
     """The latest that was signed and may count, with its hashes: most operators sign the same."""
@@ -451,7 +453,13 @@ class Collection:
         return (SignProposal(self.slot.in_round(round), chosen),)
 
     def _steps_in(self, current: Round, now: float) -> bool:
-        """Is it a stream's tick of which nobody has proposed anything in time? Agents take the next round early."""
+        """True if round 1 should begin early, which agents accept.
+
+        Either operators cannot sign round 0 because they signed another value speculatively, or nobody has proposed a
+        stream's tick in time.
+        """
+        if not current and Reason.RESULT_SIGNED in self.objections.values():
+            return self.is_hopeless
         if current or not self.slot.tick or self._proposal is not None or not self.terms.phase.is_stream:
             return False
         return (
@@ -484,6 +492,10 @@ class Collection:
     def candidate(self, digest: Digest) -> Candidate:
         """What a digest that operators have signed is about. Raises KeyError for any other digest."""
         return self._candidates[digest]
+
+    def reason_of(self, operator: Address) -> Reason | None:
+        """The problem to show for an operator, if any."""
+        return Reason.CONFLICTING if operator in self.double_signers else self.objections.get(operator)
 
     @property
     def is_certifying(self) -> bool:

@@ -53,6 +53,14 @@ class RefusalReceived:
 
 
 @dataclass(frozen=True, slots=True)
+class ConflictProven:
+    """There is verified evidence that an operator signed two results across rounds."""
+
+    operator: Address
+    tick: Tick
+
+
+@dataclass(frozen=True, slots=True)
 class CertificateHolds:
     """One pairing held: this certificate is valid."""
 
@@ -128,6 +136,7 @@ Event = (
     Opened
     | ObservationReceived
     | AttestationReceived
+    | ConflictProven
     | RefusalReceived
     | CertificateHolds
     | BadSigners

@@ -12,7 +12,7 @@ pacing; deadlines follow the chain's clock, and ticks the node's own, as events 
 """
 
 from collections.abc import Iterable
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from aggregator.attempt.collection import MAX_WANTED, Agreement, Collection
 from aggregator.attempt.events import (
@@ -20,6 +20,7 @@ from aggregator.attempt.events import (
     BadSigners,
     CertificateHolds,
     ClockMoved,
+    ConflictProven,
     Decision,
     Effect,
     Effects,
@@ -193,6 +194,8 @@ class PhaseSession:
                 self._follow_ticks(tick_time, now)
             case Opened() if self.terms.is_declined:
                 return (NoteProblem(None, Reason.STREAM_DECLINED),)
+            case ConflictProven(operator, tick):
+                self._on_conflict(operator, tick)
             case ResultArrived():
                 for collection in self.collections.values():
                     collection.patience.ask_at_once(now)
@@ -208,6 +211,14 @@ class PhaseSession:
                 self._wake_at = None
                 self._follow_ticks(tick_time, now)
         return ()
+
+    def _on_conflict(self, operator: Address, tick: Tick) -> None:
+        if tick in self.collections:
+            self.collections[tick].double_signers.add(operator)
+        elif self.ticking is not None and tick in self.ticking.answers:
+            answers = self.ticking.answers[tick]
+            objections = {**answers.objections, operator: Reason.CONFLICTING}
+            self.ticking.answers[tick] = replace(answers, objections=objections)
 
     def _follow_ticks(self, tick_time: float, now: float) -> None:
         self._tick_time = max(self._tick_time, tick_time, self._chain_time)

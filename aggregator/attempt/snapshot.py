@@ -144,7 +144,7 @@ def _operator(collection: Collection | None, operator: Member, signed: list[str]
     observation = objection = None
     if collection is not None:
         observation = collection.observations.get(operator.address)
-        objection = collection.objections.get(operator.address)
+        objection = collection.reason_of(operator.address)
     return {
         "operator": str(operator.address),
         "weights": [str(weight) for weight in operator.weights],

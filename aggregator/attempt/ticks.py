@@ -45,7 +45,7 @@ def answers_in(collection: Collection) -> TickAnswers:
             )
             for digest in tally.digests
         },
-        dict(collection.objections),
+        collection.objections | dict.fromkeys(collection.double_signers, Reason.CONFLICTING),
     )
 
 

@@ -14,7 +14,7 @@ from typing import Any
 
 import structlog
 
-from aggregator.attempt.events import Opened, ResultArrived
+from aggregator.attempt.events import ConflictProven, Opened, ResultArrived
 from aggregator.attempt.session import PhaseSession
 from aggregator.attempt.terms import AttemptTerms
 from aggregator.attempt.timings import StepTimes
@@ -23,12 +23,14 @@ from aggregator.sources.port import OpenWork, WorkSource
 from aggregator.turns import SESSION, LeftToOthers, Progress, insist
 from aggregator.work.ahead import AheadOfChain
 from aggregator.work.kind import Work
+from hourglass.certificate.evidence import Equivocation
 from hourglass.certificate.slots import ObservationSlot
 from hourglass.chain.past_events import Earlier
 from hourglass.chain.watcher import HeadAdvanced
 from hourglass.reasons import Reason
 from hourglass.workflow.events import PhaseCompleted
-from hourglass.workflow.identifiers import Address, BlockNumber, ChainTime, ExecutionId, OperatorSetId
+from hourglass.workflow.identifiers import Address, BlockNumber, ChainTime, ExecutionId, OperatorSetId, Tick
+from messages.types import Attestation
 
 MAX_REMEMBERED = 256
 """Closed sessions that are kept, for the status API and for late answers."""
@@ -91,6 +93,8 @@ class PhaseWork(Work[OpenAttempt]):
     """Works phases before the chain has started them."""
     read_again: Callable[[], None] = lambda: None
     """Has the chain's history read again: events must have been left out."""
+    compare_rounds: Callable[[Attestation, AttemptTerms], None] | None = None
+    """Receives every attestation of a known attempt, to detect conflicts across rounds."""
     attempts: dict[ObservationSlot, OpenAttempt] = field(default_factory=dict)
     """All that is open, by the whole phase's slot."""
     drivers: dict[ObservationSlot, Driver] = field(default_factory=dict)
@@ -310,6 +314,10 @@ class PhaseWork(Work[OpenAttempt]):
             over = self.remembered.get(slot)
         elif driver.closed_at is not None:
             driver, over = None, driver
+        if self.compare_rounds is not None and isinstance(answer.message, Attestation):
+            known = driver or over
+            if known is not None:
+                self.compare_rounds(answer.message, known.session.terms)
         if driver is not None:
             driver.spans.heard(answer.message, traceparent)
             driver.put(answer)
@@ -326,6 +334,19 @@ class PhaseWork(Work[OpenAttempt]):
         elif slot not in self.attempts:
             return self.source.why_no_session(slot)
         return None
+
+    def show_conflict(self, evidence: Equivocation) -> None:
+        """Add evidence across rounds to the status of its attempt, if that is still known."""
+        slot = evidence.slot.observation_slot.at_tick(Tick(0))
+        driver = self.drivers.get(slot) or self.remembered.get(slot)
+        if driver is None:
+            return
+        event = ConflictProven(evidence.operator, evidence.slot.tick)
+        if driver.closed_at is None:
+            driver.put(event)
+        else:
+            driver.session.receive(event, self.now)
+            self.edges.changes.tell(slot.execution_id)
 
     def result_arrived(self, execution_id: ExecutionId) -> None:
         """Phases that wait for a delivery are asked for at once, and not at their next turn, seconds later."""

@@ -1,7 +1,10 @@
-"""Proof that an operator signed two digests in one slot. It is self-contained, so anybody can check it.
+"""Proof that an operator double-signed. It is self-contained, so anybody can check it.
 
 An honest operator's journal permits one digest per slot, forever, whatever the inputs, the table or the result. So two
-digests prove misbehaviour, whoever reports them. The signatures alone do not show that the key belongs to the operator.
+digests prove misbehaviour, whoever reports them. Two results in rounds that share one (`shares_result`) prove it only
+of an operator that had committed to the judge, because signers of earlier releases can sign such a pair.
+
+The signatures alone do not show that the key belongs to the operator.
 For BN254, the evidence therefore carries the key's row in the operator table, with its Merkle proof up to the root that
 the chain's verifier holds. For ECDSA, the verifier answers that.
 """
@@ -17,15 +20,17 @@ from hourglass.certificate.digests import certificate_digest, ecdsa_certificate_
 from hourglass.certificate.ecdsa import recover_signer
 from hourglass.certificate.ecdsa_table import EcdsaOperatorTable
 from hourglass.certificate.operator_table import OperatorInfo, OperatorTable, proven_root
-from hourglass.certificate.slots import Slot
+from hourglass.certificate.slots import ContractKind, Slot, shares_result
 from hourglass.errors import PointError, RefusedError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import (
     Address,
+    ChainTime,
     Digest,
     InputsHash,
     OperatorSetId,
     ReferenceTimestamp,
+    Round,
     StakeWeight,
 )
 
@@ -80,7 +85,7 @@ Key = Bn254Key | EcdsaKey
 
 @dataclass(frozen=True, slots=True)
 class Equivocation:
-    """Two statements with different digests, both signed with one operator's key for one slot."""
+    """Two conflicting statements, both signed with one operator's key: in one slot, or in two of its rounds."""
 
     operator: Address
     slot: Slot
@@ -88,28 +93,56 @@ class Equivocation:
     key: Key
     first: Statement
     second: Statement
+    second_round: Round | None = None
+    """The round of `second`, for evidence across rounds. None: both statements are of `slot`."""
+
+    @property
+    def second_slot(self) -> Slot:
+        """The slot of `second`."""
+        return self.slot if self.second_round is None else self.slot._replace(round=self.second_round)
+
+    @property
+    def offence(self) -> Slot:
+        """The slot that identifies the offence: round 0 stands for all rounds that share one result."""
+        return self.slot._replace(round=Round(0)) if shares_result(self.slot) else self.slot
 
     @property
     def digests(self) -> tuple[Digest, Digest]:
         """The two signed digests."""
-        return self._digest(self.first), self._digest(self.second)
+        return self._digest(self.slot, self.first), self._digest(self.second_slot, self.second)
 
     def check(self, backend: Backend) -> None:
         """Raise RefusedError(EVIDENCE_VOID) unless both signatures are valid and contradict each other.
 
-        This does not check against the chain that the roots are the verifier's, or that an ECDSA key belongs to the
-        operator.
+        This does not check against the chain that the roots are the verifier's, that an ECDSA key belongs to the
+        operator, or that the operator had committed.
         """
+        if self.second_round is not None:
+            self._check_rounds_conflict()
         one, other = self.digests
         if one == other:
             raise _void(
                 "Both statements have the same digest. Signing the same result twice is not misbehaviour."
             )
-        for name, statement in (("first", self.first), ("second", self.second)):
-            self._check_statement(name, statement, backend)
+        self._check_statement("first", self.first, one, backend)
+        self._check_statement("second", self.second, other, backend)
 
-    def _check_statement(self, name: str, statement: Statement, backend: Backend) -> None:
-        digest = self._digest(statement)
+    def _check_rounds_conflict(self) -> None:
+        slot, other, first, second = self.slot, self.second_slot, self.first, self.second
+        if slot.kind is not ContractKind.PHASE:
+            raise _void(f"A {slot.kind.value} has only one round.")
+        if slot == other:
+            raise _void(f"Evidence across rounds needs two rounds, but both are {slot.round}.")
+        if not (shares_result(slot) and shares_result(other)):
+            raise _void(f"An operator may sign different results in rounds {slot.round} and {other.round}.")
+        if (first.inputs_hash, first.reference_timestamp) != (second.inputs_hash, second.reference_timestamp):
+            raise _void(
+                "The statements have different inputs or operator tables, so their results may differ."
+            )
+        if first.result == second.result:
+            raise _void("Both statements have the same result. Signing it in two rounds is not misbehaviour.")
+
+    def _check_statement(self, name: str, statement: Statement, digest: Digest, backend: Backend) -> None:
         match self.key:
             case Bn254Key(g1, g2):
                 if not _signed(g1, g2, digest, statement.signature, backend):
@@ -124,8 +157,8 @@ class Equivocation:
             case _:
                 assert_never(self.key)
 
-    def _digest(self, statement: Statement) -> Digest:
-        about = message_hash(self.slot, self.operator_set, statement.inputs_hash, statement.result)
+    def _digest(self, slot: Slot, statement: Statement) -> Digest:
+        about = message_hash(slot, self.operator_set, statement.inputs_hash, statement.result)
         match self.key:
             case Bn254Key():
                 return certificate_digest(statement.reference_timestamp, about)
@@ -133,6 +166,11 @@ class Equivocation:
                 return ecdsa_certificate_digest(domain, statement.reference_timestamp, about)
             case _:
                 assert_never(self.key)
+
+
+def is_covered(reference_timestamp: ReferenceTimestamp, committed_at: ChainTime | None) -> bool:
+    """True if an operator's commitment to the judge covers signatures under this operator table."""
+    return committed_at is not None and reference_timestamp > committed_at
 
 
 def statement_of(

@@ -1,7 +1,8 @@
 """Evidence as a file: one JSON object that anybody can keep, send and check offline.
 
 It contains every field of the digests, as hexadecimal with 0x, or as a decimal string where a number may be too large
-for JSON readers. Readers refuse versions that they do not know.
+for JSON readers. Version 1 holds two digests in one slot. Version 2 adds `second_round`, for evidence across rounds.
+Readers refuse versions that they do not know.
 """
 
 import json
@@ -74,7 +75,7 @@ class StatementPart(StrictModel):
 
 
 class SlotPart(StrictModel):
-    """The slot of both signatures."""
+    """The slot of the first signature, and of the second unless `second_round` is set."""
 
     kind: ContractKind
     chain_id: BigInteger
@@ -106,7 +107,7 @@ class KeyPart(StrictModel):
 class EvidenceFile(StrictModel):
     """The whole file."""
 
-    version: Literal[1] = 1
+    version: Literal[1, 2] = 1
     proves: Literal["equivocation"] = "equivocation"
     operator: AddressField
     operator_set: OperatorSetPart
@@ -114,13 +115,14 @@ class EvidenceFile(StrictModel):
     key: KeyPart
     first: StatementPart
     second: StatementPart
+    second_round: Annotated[int, UINT32] | None = None
 
 
 def encode_evidence(evidence: Equivocation) -> bytes:
     """The evidence as a file; equal evidence gives equal bytes."""
     slot = evidence.slot
-    page = {
-        "version": 1,
+    page: dict[str, object] = {
+        "version": 1 if evidence.second_round is None else 2,
         "proves": "equivocation",
         "operator": str(evidence.operator),
         "operator_set": {"avs": str(evidence.operator_set.avs), "number": evidence.operator_set.number},
@@ -138,6 +140,8 @@ def encode_evidence(evidence: Equivocation) -> bytes:
         "first": _statement_part(evidence.first),
         "second": _statement_part(evidence.second),
     }
+    if evidence.second_round is not None:
+        page["second_round"] = evidence.second_round
     return json.dumps(page, indent=2).encode("ascii") + b"\n"
 
 
@@ -187,6 +191,8 @@ def _statement_part(statement: Statement) -> dict[str, object]:
 
 
 def _evidence(page: EvidenceFile) -> Equivocation:
+    if (page.version == 2) != (page.second_round is not None):
+        raise ValueError(f"the file has version {page.version}; version 2, and no other, has a second_round")
     slot = page.slot
     return Equivocation(
         Address(page.operator),
@@ -204,6 +210,7 @@ def _evidence(page: EvidenceFile) -> Equivocation:
         _key(page.key),
         _statement(page.first),
         _statement(page.second),
+        None if page.second_round is None else Round(page.second_round),
     )
 
 

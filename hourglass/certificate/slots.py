@@ -10,6 +10,7 @@ Slots are tuples since nodes make, compare and look up several for each message.
 from enum import StrEnum
 from typing import NamedTuple
 
+from hourglass.workflow.ahead import FIRST_ROUND_AHEAD
 from hourglass.workflow.definition import MAX_PAYLOAD_BYTES, MAX_RESULT_BYTES
 from hourglass.workflow.events import PhaseStarted
 from hourglass.workflow.identifiers import (
@@ -120,6 +121,17 @@ class Slot(NamedTuple):
             self.tick,
             self.kind,
         )
+
+
+def shares_result(slot: Slot) -> bool:
+    """True for the rounds in which an operator signs one result in total, given the same inputs and operator table.
+
+    These are all rounds of a tick, and round 0 and the speculative rounds of a whole phase: every round in which a
+    phase without proposals can complete. The other rounds stay independent, so that a failed proposal cannot block a
+    phase. The rule ignores the phase's type, which is not signed and which a signer cannot verify. `EquivocationJudge`
+    has the same rule.
+    """
+    return slot.tick != 0 or slot.round == 0 or slot.round >= FIRST_ROUND_AHEAD
 
 
 def phase_slot(chain_id: ChainId, state_machine: Address, started: PhaseStarted) -> ObservationSlot:

@@ -78,7 +78,11 @@ REASONS = {
     "SignatureNotTheKeys": Reason.EVIDENCE_VOID,
     "KeyLengthMismatch": Reason.EVIDENCE_VOID,
     "KeyUnknown": Reason.EVIDENCE_VOID,
+    "RoundsIndependent": Reason.EVIDENCE_VOID,
+    "NoConflict": Reason.EVIDENCE_VOID,
+    "NotCommitted": Reason.EVIDENCE_VOID,
     "AlreadyJudged": Reason.ALREADY_DECIDED,
+    "AlreadyCommitted": Reason.ALREADY_DECIDED,
     # The fee vault
     "FeeNotPaid": Reason.FEE_NOT_MET,
     "InexactTransfer": Reason.FEE_NOT_MET,

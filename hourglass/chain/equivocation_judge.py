@@ -1,16 +1,17 @@
-"""The contract `EquivocationJudge`: calls with evidence, and past judgements."""
+"""The contract `EquivocationJudge`: calls with evidence, past judgements, and operators' commitments."""
 
 from dataclasses import dataclass
+from typing import Any
 
 from hourglass.certificate.evidence import Bn254Key, EcdsaKey, Equivocation, Key, Statement
-from hourglass.certificate.slots import ContractKind
+from hourglass.certificate.slots import ContractKind, Slot
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
-from hourglass.errors import RefusedError
+from hourglass.errors import RefusedError, RevertedError
 from hourglass.keccak import keccak
 from hourglass.reasons import Reason
-from hourglass.workflow.identifiers import Address
+from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, ChainTime
 
 
 @dataclass(frozen=True, slots=True)
@@ -20,16 +21,32 @@ class Judge:
     chain: EvmChain
     address: Address
 
+    async def judges_across_rounds(self) -> bool:
+        """False for a judge of an earlier release, which takes only two digests in one slot. Raises ChainError."""
+        try:
+            await self.committed_at(ZERO_ADDRESS)
+        except RevertedError:
+            return False
+        return True
+
+    async def committed_at(self, operator: Address) -> ChainTime | None:
+        """The time of the operator's commitment, or None. Raises ChainError; RevertedError for an earlier judge."""
+        (time,) = await self._view("committedAt", str(operator))
+        return ChainTime(time) if time else None
+
+    def commit(self) -> CallContract:
+        """A call of `commit`, which binds its sender for good."""
+        return CallContract(self.address, load_contract("EquivocationJudge").call("commit"))
+
     async def has_judged(self, evidence: Equivocation) -> bool:
-        """Was the operator judged for this slot before? Raises ChainError."""
-        contract, chain = load_contract("EquivocationJudge"), self.chain
-        operator = str(evidence.operator)
-        (name,) = await chain.view(contract, self.address, "evidenceIdOf", _slot(evidence), operator)
-        (judged,) = await chain.view(contract, self.address, "judged", name)
+        """True if the operator was judged for this offence before. Raises ChainError."""
+        is_per_round = evidence.offence != evidence.slot and not await self.judges_across_rounds()
+        slot = evidence.slot if is_per_round else evidence.offence
+        (judged,) = await self._view("judged", await self._evidence_id(slot, evidence.operator))
         return bool(judged)
 
     def call(self, evidence: Equivocation) -> CallContract:
-        """A call of `judge`. Its sender pays the gas, some 300,000 on BN254.
+        """A call of `judge` or `judgeAcrossRounds`. Its sender pays the gas, some 300,000 on BN254.
 
         Raises RefusedError(EVIDENCE_VOID) for evidence about a task, or from another state machine than this judge's.
         """
@@ -44,9 +61,7 @@ class Judge:
                 f"The evidence is about another state machine, {slot.state_machine} on chain {slot.chain_id}."
             )
             raise RefusedError(Reason.EVIDENCE_VOID, detail)
-        return CallContract(
-            self.address, load_contract("EquivocationJudge").call("judge", *_brought(evidence))
-        )
+        return CallContract(self.address, load_contract("EquivocationJudge").call(*_judging(evidence)))
 
     async def check_owner(self, evidence: Equivocation) -> None:
         """Raise RefusedError(EVIDENCE_VOID) unless the key belongs to the named operator, or ChainError if `judge`
@@ -54,20 +69,29 @@ class Judge:
 
         The judge slashes the owner of the key, whichever operator the file names.
         """
-        contract, chain, who = load_contract("EquivocationJudge"), self.chain, str(evidence.operator)
-        judged = await chain.view(contract, self.address, "judge", *_brought(evidence))
-        if judged != await chain.view(contract, self.address, "evidenceIdOf", _slot(evidence), who):
-            raise RefusedError(Reason.EVIDENCE_VOID, f"The key that signed both does not belong to {who}.")
+        (judged,) = await self._view(*_judging(evidence))
+        slot = evidence.slot if evidence.second_round is None else evidence.offence
+        if judged != await self._evidence_id(slot, evidence.operator):
+            detail = f"The key that signed both does not belong to {evidence.operator}."
+            raise RefusedError(Reason.EVIDENCE_VOID, detail)
+
+    async def _evidence_id(self, slot: Slot, operator: Address) -> bytes:
+        (evidence_id,) = await self._view("evidenceIdOf", _slot(slot), str(operator))
+        return bytes(evidence_id)
+
+    async def _view(self, function: str, *arguments: Any) -> tuple[Any, ...]:
+        return await self.chain.view(load_contract("EquivocationJudge"), self.address, function, *arguments)
 
 
-def _brought(evidence: Equivocation) -> tuple[object, ...]:
-    """The arguments of `judge`."""
-    statements = (_statement(evidence.first), _statement(evidence.second))
-    return (_slot(evidence), _key(evidence.key), *statements)
+def _judging(evidence: Equivocation) -> tuple[Any, ...]:
+    """The name of the function that takes this evidence, followed by its arguments."""
+    signed = (_key(evidence.key), _statement(evidence.first), _statement(evidence.second))
+    if evidence.second_round is None:
+        return ("judge", _slot(evidence.slot), *signed)
+    return ("judgeAcrossRounds", _slot(evidence.slot), evidence.second_round, *signed)
 
 
-def _slot(evidence: Equivocation) -> tuple[bytes, int, int, int, int]:
-    slot = evidence.slot
+def _slot(slot: Slot) -> tuple[bytes, int, int, int, int]:
     return (slot.execution_id, slot.phase_index, slot.attempt, slot.tick, slot.round)
 
 

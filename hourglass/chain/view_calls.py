@@ -33,6 +33,7 @@ BESIDE = (
     "ExecutionCover",
     "CoverAccount",
     "LocalCore",
+    "EquivocationJudge",
     "StreamFeed",
 )
 """Other contracts that accounts call, whose errors have names, too."""

@@ -14,6 +14,7 @@ from hourglass.bus.nats import NatsBus
 from hourglass.chain.calls import SigningAccount
 from hourglass.chain.client import EvmChain
 from hourglass.chain.deliveries.client import open_deliveries
+from hourglass.chain.equivocation_judge import Judge
 from hourglass.chain.initiators import EvmInitiators
 from hourglass.chain.reports.home import open_reports
 from hourglass.chain.reports.remote import open_remote
@@ -28,6 +29,7 @@ from hourglass.cli.context import Context
 from hourglass.cli.node_start import prepare_node
 from hourglass.cli.output import Format, Output
 from hourglass.cli.signals import Stop, run_node, say_ready
+from hourglass.workflow.identifiers import Address
 
 app = typer.Typer()
 
@@ -92,7 +94,10 @@ async def _run(path: Path | None, stop: Stop) -> None:
 
         initiators = EvmInitiators(chain, deliveries, schedules)
         reports = await open_reports(chain, config.chain)
-        contracts = Contracts(mailbox, deliveries, schedules, initiators, reports, other_chains)
+        committed_at = (
+            None if config.judge is None else Judge(chain, Address.parse(config.judge)).committed_at
+        )
+        contracts = Contracts(mailbox, deliveries, schedules, initiators, reports, other_chains, committed_at)
         await run_aggregator(config, chain, bus, account, ready, contracts, stop.asked)
 
 

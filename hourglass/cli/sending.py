@@ -33,6 +33,7 @@ CALLED = (
     "PriceFeed",
     "StreamFeed",
     "LocalCore",
+    "EquivocationJudge",
 )
 """Contracts beside the state machine that commands call."""
 ONCE = frozenset(

@@ -184,7 +184,7 @@ def _problem(
     if answer.is_conflicting:
         results = tuple(sorted(one.result for one in signed))
         return Problem(Reason.CONFLICTING.code, Source.SIGNATURE, results=results)
-    if has_counted:
+    if has_counted or (said is not None and said.code == Reason.CONFLICTING.code):
         return said if said is not None and said.code in SIGNED_TOO_MUCH else None
     if attempt.status is PhaseStatus.COMPLETED and _has_said_the_same(signed, leading):
         return None

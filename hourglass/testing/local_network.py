@@ -259,6 +259,7 @@ def _aggregator(network: LocalNetwork, plan: NetworkPlan, number: int, account: 
         # Local ether is worth nothing, and a day's tests may come from any account.
         "strangers_ether_per_day": None,
         "feeds_of": [str(network.deployment.admin.address)],
+        "judge": str(network.deployment.judge),
     } | _tracing(plan, name)
     if network.second is not None:
         settings["chains"] = [network.second.settings()]
@@ -285,6 +286,7 @@ def _network_settings(network: LocalNetwork, folder: NodeFolder) -> dict[str, An
         "aggregators": [f"http://127.0.0.1:{node.process.announced}" for node in network.aggregators],
         "chains": [] if network.second is None else [network.second.settings()],
         "bus": bus_settings(network.nats, COMMANDS),
+        "judge": str(network.deployment.judge),
         "names": {str(node.account.address): node.name for node in network.agents},
     }
 

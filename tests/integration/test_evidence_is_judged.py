@@ -6,6 +6,7 @@ from dataclasses import replace
 from pathlib import Path
 
 import commands
+import pytest
 from shared_chain import SharedChain
 
 from hourglass.bls.signatures import default_backend, sign
@@ -16,11 +17,13 @@ from hourglass.certificate.operator_table import OperatorTable
 from hourglass.certificate.slots import Slot
 from hourglass.chain.calls import ExecuteWorkflow, RegisterWorkflow
 from hourglass.chain.client import EvmChain
-from hourglass.chain.codec import load_contract
+from hourglass.chain.codec import load_contract, read_contract
 from hourglass.chain.config import ChainConfig
+from hourglass.chain.equivocation_judge import Judge
 from hourglass.chain.transactions.sender import TransactionSender
+from hourglass.errors import RevertedError
 from hourglass.testing.chain_under_test import HOME, KEYS, ONE_PHASE, OPERATORS
-from hourglass.testing.deployment import Deployment, republish
+from hourglass.testing.deployment import SETUP_GAS, Deployment, DeploymentScript, republish
 from hourglass.testing.development_chain import DevelopmentChain
 from hourglass.workflow.events import WorkflowExecutionStarted, WorkflowRegistered
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex, ReferenceTimestamp, Round, Tick
@@ -28,6 +31,7 @@ from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex, Ref
 LIAR = 3
 """By index in the operator set."""
 ONLY = PhaseIndex(0)
+RELEASED_JUDGE = Path(__file__).parents[2] / "contracts" / "test" / "fixtures" / "judge-one-slot.json"
 
 
 @asynccontextmanager
@@ -50,21 +54,27 @@ async def started(chain: EvmChain, deployed: Deployment) -> ExecutionId:
     return event.execution_id
 
 
-async def equivocation(chain: EvmChain, execution: ExecutionId) -> Equivocation:
+async def equivocation(
+    chain: EvmChain, execution: ExecutionId, rounds: tuple[int, int] = (0, 0), tick: int = 0
+) -> Equivocation:
     """What whoever has the operator's key twice would do: sign one result with each copy."""
     view = await chain.phase(execution, ONLY)
     assert view is not None
     table = await chain.operator_table(view.operator_set, view.reference_timestamp)
     assert isinstance(table, OperatorTable)
-    slot = Slot(chain.chain_id, chain.state_machine, execution, ONLY, view.attempt, Tick(0), Round(0))
+    slot = Slot(
+        chain.chain_id, chain.state_machine, execution, ONLY, view.attempt, Tick(tick), Round(rounds[0])
+    )
+    other = slot._replace(round=Round(rounds[1]))
 
-    def stated(result: bytes) -> Statement:
+    def stated(slot: Slot, result: bytes) -> Statement:
         digest = table.digest(message_hash(slot, HOME, view.inputs_hash, result))
         signature = sign(KEYS[LIAR], digest, default_backend()).to_bytes()
         return statement_of(table, OPERATORS[LIAR], view.inputs_hash, result, signature)
 
     key = key_of(table, OPERATORS[LIAR])
-    return Equivocation(OPERATORS[LIAR], slot, HOME, key, stated(b"one"), stated(b"other"))
+    statements = stated(slot, b"one"), stated(other, b"other")
+    return Equivocation(OPERATORS[LIAR], slot, HOME, key, *statements, None if other == slot else other.round)
 
 
 def write_network(folder: Path, anvil: DevelopmentChain, deployed: Deployment) -> None:
@@ -104,6 +114,63 @@ async def test_two_signatures_become_a_file_and_the_file_takes_the_stake(
         table = await chain.operator_table(HOME, await chain_timestamp(chain, deployed))
         assert table.index_of(OPERATORS[LIAR]) is None
         assert len(table.operators) == len(OPERATORS) - 1
+
+
+async def test_two_values_of_a_tick_are_slashed_once_and_only_after_a_commitment(
+    shared_chain: SharedChain,
+) -> None:
+    async with network(shared_chain) as (anvil, deployed, chain):
+        judge, sender = Judge(chain, deployed.judge), TransactionSender(chain, deployed.admin, timeout_s=10)
+        earlier = await equivocation(chain, await started(chain, deployed), (1, 2), tick=3)
+        await anvil.fund(OPERATORS[LIAR], 10**18)
+        await anvil.request("anvil_impersonateAccount", str(OPERATORS[LIAR]))
+        commit = {
+            "from": str(OPERATORS[LIAR]),
+            "to": str(judge.address),
+            "data": "0x" + judge.commit().data.hex(),
+        }
+        await anvil.request("eth_sendTransaction", commit)
+        await republish(anvil, deployed, HOME, {})
+        assert await judge.committed_at(OPERATORS[LIAR]) is not None
+        with pytest.raises(RevertedError) as refused:
+            await judge.check_owner(earlier)
+        assert refused.value.error_name == "NotCommitted"
+
+        execution = await started(chain, deployed)
+        evidence = await equivocation(chain, execution, (1, 2), tick=3)
+        await judge.check_owner(evidence)
+        assert not await judge.has_judged(evidence)
+        await sender.send(judge.call(evidence))
+        for rounds in ((1, 2), (5, 0), (4, 4)):
+            assert await judge.has_judged(await equivocation(chain, execution, rounds, tick=3))
+        assert not await judge.has_judged(await equivocation(chain, execution, (1, 2), tick=4))
+
+
+async def test_released_judge_still_takes_evidence_of_one_slot(
+    tmp_path: Path, shared_chain: SharedChain
+) -> None:
+    async with network(shared_chain) as (anvil, deployed, chain):
+        (registrar,) = await chain.view(load_contract("EquivocationJudge"), deployed.judge, "keyRegistrar")
+        code = read_contract(RELEASED_JUDGE.read_text("utf-8")).creation(
+            str(deployed.state_machine), str(registrar), str(deployed.operator_table)
+        )
+        script = await DeploymentScript.by(anvil, deployed.admin)
+        released = Judge(chain, script.create("the released judge", code, 12_000_000))
+        script.call("OperatorTable", deployed.operator_table, SETUP_GAS, "setJudge", str(released.address))
+        await script.run()
+        assert await Judge(chain, deployed.judge).judges_across_rounds()
+        assert not await released.judges_across_rounds()
+
+        execution = await started(chain, deployed)
+        write_network(tmp_path, anvil, replace(deployed, judge=released.address))
+        submit = ("evidence", "submit", "evidence.json", "-n", "network.yaml")
+        across = await equivocation(chain, execution, (1, 2), tick=3)
+        (tmp_path / "evidence.json").write_bytes(encode_evidence(across))
+        assert "of an earlier release" in commands.refusal(commands.run(*submit, cwd=tmp_path))
+        in_one_slot = await equivocation(chain, execution, (2, 2), tick=3)
+        (tmp_path / "evidence.json").write_bytes(encode_evidence(in_one_slot))
+        assert "guilty" in commands.run(*submit, cwd=tmp_path).stdout
+        assert await released.has_judged(in_one_slot)
 
 
 async def chain_timestamp(chain: EvmChain, deployed: Deployment) -> ReferenceTimestamp:

@@ -80,6 +80,9 @@ contract EquivocationJudgeTest is EcdsaOperators {
     bytes32 private constant ONE = keccak256("one");
     bytes32 private constant OTHER = keccak256("other");
     bytes32 private constant INPUTS = keccak256("inputs");
+    uint32 private constant SPECULATIVE = 2 ** 31;
+    /// @dev The reference timestamp of a table that follows a commitment at START.
+    uint32 private constant NEXT_TABLE = uint32(START) + 1;
 
     ScriptedSlasher private slasher;
     Judge private judge;
@@ -389,6 +392,112 @@ contract EquivocationJudgeTest is EcdsaOperators {
         vm.assertEq(slasher.count(), 0, "slashes");
     }
 
+    // ── Across rounds ────────────────────────────────────────────────────────────────────────────────
+
+    function test_twoResultsOfOnePhaseInTwoRoundsAreSlashed() external {
+        commit();
+        uint32[2] memory rounds = [SPECULATIVE, SPECULATIVE + 12_345];
+        for (uint32 phase = 0; phase < 2; ++phase) {
+            Pair memory pair = pairOf(phase, 0, 0, rounds[phase]);
+            vm.prank(address(0xBEEF));
+            bytes32 id = judge.judgeAcrossRounds(pair.slot, pair.secondRound, pair.key, pair.first, pair.second);
+            vm.assertEq(slasher.count(), phase + 1, "slashes");
+            vm.assertEq(slasher.operator(), operatorAt(LIAR), "whom");
+            vm.assertEq(slasher.evidenceId(), id, "for what");
+            vm.assertEq(slasher.misbehavedAt(), START, "since when");
+        }
+    }
+
+    function test_twoValuesOfOneTickAreSlashedOncePerTick() external {
+        commit();
+        submitPair(pairOf(0, 1, 0, 1));
+        submitPair(pairOf(0, 2, 7, 3));
+        vm.assertEq(slasher.count(), 2, "slashes");
+    }
+
+    /// @dev Signers of earlier releases sign such pairs honestly.
+    function test_anOperatorThatHasNotCommittedIsNotSlashedAcrossRounds() external {
+        vm.prank(operatorAt(LIAR + 1));
+        judge.commit();
+        bytes memory why = abi.encodeWithSelector(Judge.NotCommitted.selector, operatorAt(LIAR), 0, NEXT_TABLE);
+        refusesPair(why, pairOf(0, 0, 0, SPECULATIVE));
+        refusesPair(why, pairOf(1, 3, 0, 1));
+    }
+
+    function test_aCommitmentDoesNotCoverEarlierTables() external {
+        vm.warp(NEXT_TABLE);
+        commit();
+        vm.warp(NEXT_TABLE + 1 days);
+        refusesPair(
+            abi.encodeWithSelector(Judge.NotCommitted.selector, operatorAt(LIAR), NEXT_TABLE, NEXT_TABLE),
+            pairOf(0, 0, 0, SPECULATIVE)
+        );
+    }
+
+    function test_aCommitmentCannotBeMovedPastAnOffence() external {
+        commit();
+        vm.warp(START + 100);
+        vm.expectRevert(abi.encodeWithSelector(Judge.AlreadyCommitted.selector, START));
+        commit();
+        vm.assertEq(judge.committedAt(operatorAt(LIAR)), START, "since when");
+    }
+
+    function test_laterRoundsOfAPhaseMayHaveOtherResults() external {
+        commit();
+        uint32[2][5] memory rounds =
+            [[uint32(0), 1], [uint32(2), 1], [1, SPECULATIVE], [SPECULATIVE, SPECULATIVE - 1], [uint32(0), 0]];
+        for (uint256 i = 0; i < rounds.length; ++i) {
+            bytes memory why = abi.encodeWithSelector(Judge.RoundsIndependent.selector, rounds[i][0], rounds[i][1]);
+            refusesPair(why, pairOf(0, 0, rounds[i][0], rounds[i][1]));
+        }
+    }
+
+    function test_theSameResultOrOtherInputsOrAnotherTableAreNoConflictAcrossRounds() external {
+        commit();
+        for (uint256 field = 0; field < 3; ++field) {
+            Pair memory pair = pairOf(0, 0, 0, SPECULATIVE);
+            if (field == 0) pair.second.resultHash = ONE;
+            if (field == 1) pair.second.inputsHash = keccak256("another forecast");
+            if (field == 2) pair.second.referenceTimestamp += 1;
+            pair.second = signed(0, PhaseDigests.PhaseSlot(execution, 0, 1, 0, SPECULATIVE), pair.second);
+            refusesPair(abi.encodeWithSelector(Judge.NoConflict.selector), pair);
+        }
+    }
+
+    function test_signaturesOfAnotherTickOrRoundProveNothingAcrossRounds() external {
+        commit();
+        Pair memory pair = pairOf(0, 1, 0, 1);
+        pair.second = pairOf(0, 2, 0, 1).second;
+        refusesPair(abi.encodeWithSelector(Judge.SignatureNotTheKeys.selector, 1), pair);
+        pair = pairOf(0, 0, 0, 1);
+        pair.secondRound = SPECULATIVE;
+        refusesPair(abi.encodeWithSelector(Judge.SignatureNotTheKeys.selector, 1), pair);
+        pair = pairOf(0, 0, 1, SPECULATIVE);
+        pair.slot.round = 0;
+        refusesPair(abi.encodeWithSelector(Judge.SignatureNotTheKeys.selector, 0), pair);
+    }
+
+    /// @dev Equal rounds go to `judge`, different ones to `judgeAcrossRounds`: in any order they are one offence.
+    function testFuzz_oneOffenceIsSlashedOnceWhicheverRoundsProveIt(bool isTick, uint8[4] memory picks) external {
+        commit();
+        uint32[3] memory rounds = isTick ? [uint32(0), 1, 2] : [0, SPECULATIVE, SPECULATIVE + 1];
+        uint32 tick = isTick ? 5 : 0;
+        submitPair(pairOf(1, tick, rounds[picks[0] % 3], rounds[picks[1] % 3]));
+        Pair memory again = pairOf(1, tick, rounds[picks[2] % 3], rounds[picks[3] % 3]);
+        bytes32 id = judge.evidenceIdOf(PhaseDigests.PhaseSlot(execution, 1, 1, tick, 0), operatorAt(LIAR));
+        vm.expectRevert(abi.encodeWithSelector(Judge.AlreadyJudged.selector, id));
+        submitPair(again);
+        vm.assertEq(slasher.count(), 1, "slashes");
+    }
+
+    /// @dev The slasher rejects an id that it has seen, so what a replaced judge has convicted is not slashed again.
+    function test_evidenceInOneSlotKeepsTheIdOfEarlierJudges() external {
+        Pair memory pair = pairOf(0, 4, 2, 2);
+        submitPair(pair);
+        bytes32 id = keccak256(abi.encode(block.chainid, machine, pair.slot, operatorAt(LIAR)));
+        vm.assertEq(slasher.evidenceId(), id, "the id");
+    }
+
     // ── The local network's slasher ──────────────────────────────────────────────────────────────────
 
     function test_onALocalNetworkTheTableItselfTakesTheStake() external {
@@ -418,6 +527,42 @@ contract EquivocationJudgeTest is EcdsaOperators {
     }
 
     // ── How ──────────────────────────────────────────────────────────────────────────────────────────
+
+    struct Pair {
+        PhaseDigests.PhaseSlot slot;
+        uint32 secondRound;
+        bytes key;
+        Judge.Statement first;
+        Judge.Statement second;
+    }
+
+    function commit() private {
+        vm.prank(operatorAt(LIAR));
+        judge.commit();
+    }
+
+    /// @dev Two results under the same inputs and NEXT_TABLE.
+    function pairOf(uint32 phase, uint32 tick, uint32 round, uint32 secondRound)
+        private
+        view
+        returns (Pair memory pair)
+    {
+        pair.slot = PhaseDigests.PhaseSlot(execution, phase, 1, tick, round);
+        (pair.secondRound, pair.key) = (secondRound, keyOf(phase));
+        pair.first = signed(phase, pair.slot, Judge.Statement(NEXT_TABLE, INPUTS, ONE, ""));
+        PhaseDigests.PhaseSlot memory other = PhaseDigests.PhaseSlot(execution, phase, 1, tick, secondRound);
+        pair.second = signed(phase, other, Judge.Statement(NEXT_TABLE, INPUTS, OTHER, ""));
+    }
+
+    function submitPair(Pair memory pair) private {
+        if (pair.slot.round == pair.secondRound) judge.judge(pair.slot, pair.key, pair.first, pair.second);
+        else judge.judgeAcrossRounds(pair.slot, pair.secondRound, pair.key, pair.first, pair.second);
+    }
+
+    function refusesPair(bytes memory why, Pair memory pair) private {
+        vm.expectRevert(why);
+        judge.judgeAcrossRounds(pair.slot, pair.secondRound, pair.key, pair.first, pair.second);
+    }
 
     function refuses(bytes memory why, Judge.Statement memory first, Judge.Statement memory second) private {
         refusesAll(why, slotOf(0), keyOf(0), first, second);

@@ -128,7 +128,7 @@ async def _keys(settings: Settings) -> AsyncIterator[Keys]:
         case AggregatorConfig():
             yield Keys((await open_account(settings.key)).address)
         case AgentConfig(signer=RemoteSignerConfig() as signer):
-            opening = RemoteSigner.open(signer)
+            opening = RemoteSigner.open(signer, settings.committed_to_judge)
             remote = await asyncio.to_thread(opening.__enter__)
             try:
                 yield Keys(remote.operator, await asyncio.to_thread(remote.ask_keys) or None)

@@ -1,0 +1,160 @@
+"""Detects operators that sign two results in rounds that share one (`shares_result`).
+
+A session sees either the speculative rounds of a phase or its regular ones, so detection spans sessions. Signers of
+earlier releases can sign such a pair honestly. It becomes evidence only if the operator's commitment to the judge
+covers it.
+"""
+
+import asyncio
+from collections import OrderedDict, deque
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass, field
+from functools import partial
+
+import structlog
+
+from aggregator.attempt.terms import AttemptTerms
+from aggregator.turns import insist
+from hourglass.bls.curve import Backend
+from hourglass.certificate.evidence import Equivocation, is_covered, key_of, statement_of
+from hourglass.certificate.slots import ObservationSlot, shares_result
+from hourglass.errors import RefusedError, RevertedError
+from hourglass.workflow.identifiers import Address, ChainTime, InputsHash, ReferenceTimestamp
+from messages.types import Attestation
+
+MAX_OPERATORS = 512
+"""Operators whose signatures are remembered; the one that has been silent longest is dropped first."""
+MAX_BYTES_PER_OPERATOR = 128 * 1024
+"""Room for an operator's latest 250 small results. A flood evicts only the sender's own."""
+ATTESTATION_BYTES = 512
+"""The size charged for an attestation, in addition to its result."""
+MAX_RESULTS = 4
+"""Different results remembered per phase or tick. More than two, because some may have invalid signatures."""
+MAX_SUSPECTS = 8
+"""Pairs of one operator that wait for verification, which takes pairings."""
+
+Subject = tuple[ObservationSlot, InputsHash, ReferenceTimestamp]
+"""A phase attempt or tick, with the inputs and operator table under which it has one result."""
+CommittedAt = Callable[[Address], Awaitable[ChainTime | None]]
+"""Reads the time of an operator's commitment from the judge. Raises ChainError."""
+
+log = structlog.get_logger(__name__)
+
+
+@dataclass(slots=True)
+class RecentSignatures:
+    """One operator's latest attestations, and the conflicts among them that await verification."""
+
+    by_subject: OrderedDict[Subject, list[Attestation]] = field(default_factory=OrderedDict)
+    size_bytes: int = 0
+    suspects: deque[Equivocation] = field(default_factory=partial(deque, maxlen=MAX_SUSPECTS))
+    coverage: tuple[ReferenceTimestamp, bool] | None = None
+    """The table of the latest conflict, and whether a commitment covers it. No later commitment can change that."""
+
+    def add(self, attestation: Attestation) -> list[Attestation]:
+        """Remember the attestation, and return those of other rounds that it conflicts with."""
+        subject = (
+            attestation.slot.observation_slot,
+            attestation.inputs_hash,
+            attestation.reference_timestamp,
+        )
+        earlier = self.by_subject.setdefault(subject, [])
+        if len(earlier) >= MAX_RESULTS or any(known.result == attestation.result for known in earlier):
+            return []
+        conflicting = [known for known in earlier if known.slot != attestation.slot]
+        earlier.append(attestation)
+        self.size_bytes += _size(attestation)
+        while self.size_bytes > MAX_BYTES_PER_OPERATOR:
+            _, evicted = self.by_subject.popitem(last=False)
+            self.size_bytes -= sum(map(_size, evicted))
+        return conflicting
+
+
+@dataclass(slots=True)
+class RoundConflicts:
+    """Compares each operator's attestations across rounds. Owned by the event loop."""
+
+    committed_at: CommittedAt
+    backend: Backend
+    keep: Callable[[Equivocation], None]
+    """Stores verified evidence. May write a file, so it runs in a thread."""
+    announce: Callable[[Equivocation], None]
+    """Shows verified evidence in the status of its phase."""
+    operators: OrderedDict[Address, RecentSignatures] = field(default_factory=OrderedDict)
+    _has_suspects: asyncio.Event = field(default_factory=asyncio.Event)
+
+    def add(self, attestation: Attestation, terms: AttemptTerms) -> None:
+        """Compare an unverified attestation with the operator's earlier ones. `terms`: those of its phase attempt."""
+        operator, table, slot = attestation.operator, terms.table, attestation.slot
+        if (
+            not shares_result(slot)
+            or attestation.operator_set != terms.operator_set
+            or attestation.reference_timestamp != table.reference_timestamp
+            or len(attestation.result) > slot.kind.max_result_bytes
+            or table.index_of(operator) is None
+        ):
+            return
+        recent = self.operators.get(operator)
+        if recent is None:
+            recent = self.operators[operator] = RecentSignatures()
+            if len(self.operators) > MAX_OPERATORS:
+                self.operators.popitem(last=False)
+        self.operators.move_to_end(operator)
+        for earlier in recent.add(attestation):
+            first, second = (
+                statement_of(table, operator, signed.inputs_hash, signed.result, signed.signature)
+                for signed in (earlier, attestation)
+            )
+            key = key_of(table, operator)
+            recent.suspects.append(
+                Equivocation(operator, earlier.slot, terms.operator_set, key, first, second, slot.round)
+            )
+            self._has_suspects.set()
+
+    async def run(self) -> None:
+        """Verify conflicts until cancelled."""
+        while True:
+            await self._has_suspects.wait()
+            self._has_suspects.clear()
+            await self.verify_suspects()
+
+    async def verify_suspects(self) -> None:
+        """Verify all waiting conflicts, taking operators in rotation so that none can starve another."""
+        while waiting := [recent for recent in self.operators.values() if recent.suspects]:
+            for recent in waiting:
+                evidence = recent.suspects.popleft()
+                if await self._is_covered(evidence, recent) and await asyncio.to_thread(self._keep, evidence):
+                    self.announce(evidence)
+
+    async def _is_covered(self, evidence: Equivocation, recent: RecentSignatures) -> bool:
+        timestamp = evidence.first.reference_timestamp
+        if recent.coverage is None or recent.coverage[0] != timestamp:
+            operator = evidence.operator
+            committed_at = await insist(partial(self._read_commitment, operator), operator=str(operator))
+            recent.coverage = timestamp, is_covered(timestamp, committed_at)
+            if not recent.coverage[1]:
+                log.info(
+                    "an operator signed two results across rounds, but had not committed to the judge",
+                    operator=str(operator),
+                    execution=evidence.slot.execution_id.hex(),
+                    phase=evidence.slot.phase_index,
+                )
+        return recent.coverage[1]
+
+    async def _read_commitment(self, operator: Address) -> ChainTime | None:
+        try:
+            return await self.committed_at(operator)
+        except RevertedError:
+            return None  # A judge of an earlier release has no commitments.
+
+    def _keep(self, evidence: Equivocation) -> bool:
+        try:
+            evidence.check(self.backend)
+        except RefusedError:
+            return False
+        self.keep(evidence)
+        return True
+
+
+def _size(attestation: Attestation) -> int:
+    return ATTESTATION_BYTES + len(attestation.result)
