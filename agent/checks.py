@@ -73,6 +73,8 @@ class Identity:
     """The contract that calls consumers with results, as far as it knows one: for phases that wait for a delivery."""
     public_keys: Mapping[tuple[OperatorSetId, CurveType], bytes] = field(default_factory=dict)
     """What it signs with, as far as it knows: `OperatorSigner.public_keys`."""
+    is_committed: bool = False
+    """The setting `committed_to_judge`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -107,6 +109,9 @@ class Evidence:
     """The start of the execution, if the chain has yet to start the phase: the view is then simulated."""
     builds_on: tuple[tuple[PhaseIndex, PhaseView], ...] = ()
     """The phases that were completed in that simulation, or on the chain before it."""
+    speculation_since: ChainTime | None = None
+    """The earliest time at which this started attempt may have been signed speculatively. Read only for an operator
+    that has committed to the judge."""
 
     @property
     def is_ahead(self) -> bool:

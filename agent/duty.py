@@ -438,6 +438,9 @@ class Duty:
         if isinstance(signed, Attestation):
             self._attestations[signed.slot.round] = signed
             self._worked = None
+        elif signed.reason is Reason.RESULT_SIGNED:
+            # The journal has a result that this duty missed, for example because the signer's response was lost.
+            self._is_recalled = False
         return signed
 
     async def _say(self, answer: Outcome, message: AggregatorMessage) -> None:

@@ -81,6 +81,7 @@ async def run(
         confirmations=config.chain.confirmations,
         deliveries=None if config.chain.deliveries is None else Address.parse(config.chain.deliveries),
         public_keys=signer.public_keys,
+        is_committed=config.committed_to_judge,
     )
     group = asyncio.TaskGroup()
     node = AgentNode(me, connections, group)

@@ -95,7 +95,9 @@ class NodeIO:
     _checks: SharedChecks = field(default_factory=SharedChecks)
 
     def __post_init__(self) -> None:
-        self.reader = SlotReader(self.connections.chain, self.connections.mailbox)
+        self.reader = SlotReader(
+            self.connections.chain, self.connections.mailbox, is_committed=self.me.is_committed
+        )
         self.missed = MissedPhases(self.connections.chain)
         self.spans = AgentSpans(self.me.operator)
         self._searched = Searched(self.connections.others)

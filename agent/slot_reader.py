@@ -35,6 +35,8 @@ class SlotReader:
     mailbox: TaskMailbox | None
     """The contract of plain tasks; None: the agent takes none."""
     tick_clock: TickClock = field(default_factory=TickClock)
+    is_committed: bool = False
+    """True: also read `Evidence.speculation_since`, which costs one request per execution."""
     _open_since: OrderedDict[ObservationSlot, float] = field(default_factory=OrderedDict)
     """The loop time at which the chain first showed each slot as open."""
     _triggered: OrderedDict[ObservationSlot, tuple[InputsHash, BlockNumber]] = field(
@@ -127,6 +129,9 @@ class SlotReader:
         if view is None:
             raise ChainError(Reason.UNKNOWN_EXECUTION)
         evidence = await self._evidence(slot, view)
+        # Only a pending phase is signed speculatively, so only its first attempt.
+        if self.is_committed and slot.tick == 0 and slot.attempt == 1:
+            evidence = replace(evidence, speculation_since=await self._execution_start(slot.execution_id))
         if slot.tick and slot.attempt == view.attempt and evidence.phase.is_stream:
             now = asyncio.get_running_loop().time()
             self._streams[slot.at_tick(Tick(0))] = evidence, now

@@ -34,7 +34,7 @@ from hourglass.certificate.ecdsa_table import EcdsaOperatorTable
 from hourglass.certificate.slots import OBSERVED_AHEAD, ContractKind, ObservationSlot, Slot
 from hourglass.certificate.ticks import CertifiedTick, TickScope
 from hourglass.reasons import Reason
-from hourglass.workflow.ahead import FIRST_ROUND_AHEAD
+from hourglass.workflow.ahead import FIRST_ROUND_AHEAD, can_go_ahead
 from hourglass.workflow.identifiers import (
     WORD_BYTES,
     BlockNumber,
@@ -228,10 +228,11 @@ def _grant(message: Message, evidence: Evidence, signing: SigningIO) -> Verified
     view, plan, tick = evidence.view, PLANS[evidence.view.phase_type], message.slot.tick
     match message:
         case Proposal() | SeriesProposal():
-            return Verified(evidence, signing, _unsigned_result(message.slot, evidence))
+            return Verified(evidence, signing, _unsigned_result(message.slot, evidence, not plan.ticks))
         case PhaseRequest() if not plan.observes:
             slot = message.slot.in_round(FIRST_ROUND_AHEAD if evidence.is_ahead else Round(0))
-            return Verified(evidence, signing, _unsigned_result(slot, evidence))
+            can_speculate = can_go_ahead(evidence.phase, message.dependency_results)
+            return Verified(evidence, signing, _unsigned_result(slot, evidence, can_speculate))
         case PhaseRequest() if plan.ticks == (tick != 0) and not evidence.seconds_until(tick):
             observed = message.slot.at_tick(OBSERVED_AHEAD) if evidence.is_ahead else message.slot
             unsigned = UnsignedObservation(observed, view.operator_set, view.inputs_hash, b"")
@@ -240,11 +241,14 @@ def _grant(message: Message, evidence: Evidence, signing: SigningIO) -> Verified
             return Verified(evidence, signing)
 
 
-def _unsigned_result(slot: Slot, evidence: Evidence) -> UnsignedAttestation:
+def _unsigned_result(slot: Slot, evidence: Evidence, can_speculate: bool) -> UnsignedAttestation:
     view = evidence.view
     if evidence.execution_start is not None:
         # A speculative round can be signed at any time after the execution's start.
         began = evidence.execution_start
+    elif can_speculate and slot.round == 0 and evidence.speculation_since is not None:
+        # Round 0 must not contradict a speculative signature, which the journal may have lost before the phase began.
+        began = evidence.speculation_since
     else:
         began = evidence.schedule.signable_since(slot.tick) if slot.tick else view.started_at
     pinned = view.operator_set, view.inputs_hash, view.reference_timestamp

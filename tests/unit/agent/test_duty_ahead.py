@@ -209,3 +209,39 @@ def test_with_a_lost_journal_nothing_is_signed_ahead_in_what_had_begun() -> None
         signer.attest(SIGNED_AHEAD)
     assert refused.value.reason is Reason.BELOW_WATERMARK
     assert signer.attest(SIGNED_LATER).result == b"result", "nobody can have signed it before it started"
+
+
+def test_speculative_result_that_the_duty_missed_is_repeated_in_round_0() -> None:
+    signer = Signer(MemoryJournal(), samples.operator_keys(0))
+
+    def attest(unsigned: UnsignedAttestation) -> object:
+        try:
+            return signer.attest(unsigned)
+        except SignerError as error:
+            return Objection(error.reason, error.detail)
+
+    operator = Operator(started(), work=b"another result", attest=attest)
+    signer.attest(SIGNED_AHEAD)
+    operator.hears(LATER)
+    assert operator.refusals == [Reason.RESULT_SIGNED.code]
+    operator.outcomes["recall"] = signer.recall
+    operator.hears(LATER)
+    assert operator.published[-1] == samples.attestation(0, SIGNED_AHEAD.result)
+
+
+@pytest.mark.parametrize(
+    ("phase", "began"),
+    [
+        (samples.phase(PhaseType.IMMEDIATE), BEGAN),
+        (
+            samples.phase(PhaseType.CONDITIONAL, trigger_condition=encode_condition(price_above(7))),
+            samples.STARTED_AT,
+        ),
+    ],
+)
+def test_committed_operator_dates_round_0_by_the_execution_if_it_may_have_speculated(
+    phase: Any, began: ChainTime
+) -> None:
+    operator = Operator(replace(started(phase.phase_type), phase=phase, speculation_since=BEGAN))
+    operator.hears(LATER)
+    assert operator.did("attest") == [("attest", replace(SIGNED_LATER, began=began))]
