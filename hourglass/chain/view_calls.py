@@ -33,7 +33,6 @@ BESIDE = (
     "ExecutionCover",
     "CoverAccount",
     "LocalCore",
-    "EquivocationJudge",
     "StreamFeed",
 )
 """Other contracts that accounts call, whose errors have names, too."""

@@ -232,7 +232,8 @@ contract EquivocationJudge {
     ///      were made after the commitment.
     function _requireCommitted(address operator, uint32 referenceTimestamp) private view {
         uint64 since = committedAt[operator];
-        if (since == 0 || referenceTimestamp <= since) revert NotCommitted(operator, since, referenceTimestamp);
+        if (since != 0 && referenceTimestamp > since) return;
+        revert NotCommitted(operator, since, referenceTimestamp);
     }
 
     /// @dev Must match `shares_result` in hourglass/certificate/slots.py, which signers enforce. The other rounds of a whole
