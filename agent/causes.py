@@ -45,7 +45,7 @@ class CauseChecks:
     _verified: OrderedDict[tuple[ExecutionId, bool], _Cause] = field(default_factory=OrderedDict)
 
     def __post_init__(self) -> None:
-        self._events = StartingEvents(self.chain, self.confirmations)
+        self._events = StartingEvents(self.chain)
 
     async def check(self, origin: Origin) -> bytes | Objection | None:
         """Implement `PipelineIO.check_cause`. Raises ChainError."""

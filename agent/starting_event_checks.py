@@ -34,7 +34,6 @@ class StartingEvents:
     """Judges each execution by its schedule as it was at the start: the owner may pause and resume it later."""
 
     chain: Chain
-    confirmations: int
     _judged: OrderedDict[tuple[ExecutionId, Block], Objection | None] = field(default_factory=OrderedDict)
     """Verdicts by execution and event block. A reorg that changes their order also changes that block's hash."""
 

@@ -54,6 +54,7 @@ from hourglass.bls.signatures import default_backend
 from hourglass.bus.connect_retries import until_streams
 from hourglass.bus.port import Bus
 from hourglass.certificate.slots import ContractKind
+from hourglass.chain.authorization import Authorization
 from hourglass.chain.calls import SigningAccount
 from hourglass.chain.deliveries.port import Deliveries
 from hourglass.chain.endpoints.shared_reads import RecentRead
@@ -242,7 +243,12 @@ def _wired(
     if contracts.schedules is not None:
         starting: Any = {"schedules": contracts.schedules, "send": order.after_certificates, **shared}
         payments = PaymentWork(**starting)
-        node.schedules = StartWork(payments=payments, poll_interval_s=feed.poll_interval_s, **starting)
+        node.schedules = StartWork(
+            payments=payments,
+            authorization=Authorization(chain, contracts.initiators),
+            poll_interval_s=feed.poll_interval_s,
+            **starting,
+        )
         node.works += [payments, node.schedules]
         causes.schedule = node.schedules.known
     feed.followers = node.works

@@ -24,6 +24,7 @@ from aggregator.work.due_starts import DueStart, DueStarts
 from aggregator.work.kind import Work
 from aggregator.work.schedule_events import EventReader
 from aggregator.work.schedule_payments import MOST_UNPAID, PaymentWork
+from hourglass.chain.authorization import Authorization
 from hourglass.chain.port import Block
 from hourglass.chain.schedules.errors import OVER, starts_unpaid
 from hourglass.chain.schedules.listing import claim
@@ -35,8 +36,10 @@ from hourglass.chain.schedules.port import (
     Overview,
     Run,
     Schedules,
+    StartOccurrence,
 )
 from hourglass.chain.schedules.status import MAKE_AGAIN, LeftOut, PossibleStart, is_active, left_out
+from hourglass.chain.schedules.upstream import check_upstream
 from hourglass.chain.watcher import HeadAdvanced
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
@@ -118,6 +121,7 @@ class StartWork(Work[DueStart]):
 
     name: str = "schedules"
     schedules: Schedules
+    authorization: Authorization
     send: SendCall
     payments: PaymentWork
     poll_interval_s: float
@@ -268,7 +272,7 @@ class StartWork(Work[DueStart]):
         """Simulate and send it."""
         occurrence, schedule = one.occurrence, one.occurrence.schedule
         try:
-            ready = await self.schedules.prepare(occurrence, self.turns.me)
+            ready = await self._prepare(occurrence)
             if isinstance(ready, NotStarted):
                 self._not_started(one, ready)
                 return
@@ -301,11 +305,21 @@ class StartWork(Work[DueStart]):
         self._is_started(one, may_restart=occurrence.event is not None)
         log.info("started by schedule", gas_used=receipt.gas_used, **self.named(one))
 
+    async def _prepare(self, occurrence: Occurrence) -> StartOccurrence | NotStarted:
+        if occurrence.event is not None:
+            known = self.known(occurrence.schedule)
+            if known is None:
+                return NotStarted(Reason.NOT_DUE, "The schedule is no longer served.")
+            if (rejection := await check_upstream(self.authorization, known.creator, occurrence)) is not None:
+                return rejection
+        return await self.schedules.prepare(occurrence, self.turns.me)
+
     def _not_started(self, one: DueStart, refusal: NotStarted) -> None:
         occurrence, before = one.occurrence, one.progress.error
         if refusal.is_over:
-            if refusal.reason is Reason.EVENT_TOO_OLD and not one.is_started:
-                self.tell(one, "an event starts no execution", refusal.reason, refusal.detail, is_bad=True)
+            if refusal.reason in (Reason.EVENT_TOO_OLD, Reason.START_UNAUTHORIZED) and not one.is_started:
+                is_lost = refusal.reason is Reason.EVENT_TOO_OLD
+                self.tell(one, "an event starts no execution", refusal.reason, refusal.detail, is_bad=is_lost)
             self._is_started(one, refusal.may_restart)
             return
         self._missed.refused[occurrence.schedule] = occurrence.at, refusal.detail

@@ -6,6 +6,7 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
+from hourglass.chain.deliveries.client import open_deliveries
 from hourglass.chain.schedules.client import open_schedules
 from hourglass.chain.schedules.status_reader import inquire
 from hourglass.cli.arguments import address_of, execution_known, phase_of
@@ -52,7 +53,8 @@ async def _about_schedule(context: Context, address: str) -> dict[str, Any]:
         raise unknown_name(
             f"{address} may be a schedule's address, but the network's file names no `chain.schedules`."
         )
-    found = (await inquire(schedules, address_of(address))).standing
+    deliveries = await open_deliveries(schedules.chain, context.network.chain)
+    found = (await inquire(schedules, address_of(address), deliveries)).standing
     cause = None if found.cause is None else found.cause.code
     told = {"sentence": found.sentence, "cause": cause, "advice": found.advice, "schedule": address}
     return told | WITHOUT_EXECUTION

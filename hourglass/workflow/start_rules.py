@@ -116,6 +116,8 @@ class AutomaticStarts:
         """Execute it once for each certified result of another workflow's phase.
 
         Handlers read the result as `ctx.result(phase)`, or `ctx.event.result(int)` if only names are known.
+        Results of executions that a third party started do not count, unless one of the two workflows' creators trusts
+        that account (`Deliveries.setStarter`).
 
         - `creator`: the account that registers the other workflow; by default the same that registers this one;
         - `state_machine`: where it is registered, if another AVS has its own.

@@ -238,8 +238,9 @@ async def test_each_result_of_another_workflow_starts_one_execution_and_a_strang
             await admin.send(CallContract(chain.state_machine, let_in))
             theirs = await register(stranger, oracle.compile())
             own = await register(admin, oracle.compile())
-            for workflow, payload in ((theirs, b"a stranger's"), (own, b"1234"), (own, b"12345")):
-                await stranger.send(ExecuteWorkflow(workflow.event.workflow_id, payload))
+            await stranger.send(ExecuteWorkflow(theirs.event.workflow_id, b"a stranger's"))
+            for payload in (b"1234", b"12345"):
+                await admin.send(ExecuteWorkflow(own.event.workflow_id, payload))
 
             started = (await chain.latest_workflow(play.admin.address, "desk")).workflow_id
 

@@ -11,15 +11,19 @@ from local_network_driver import WORKFLOWS, LocalNetworkDriver
 from released_schedules import deploy_released_schedules
 
 from aggregator.work.schedule_payments import MOST_UNPAID
-from hourglass.chain.calls import CallContract
+from hourglass.chain.calls import CallContract, ExecuteWorkflow
 from hourglass.chain.client import EvmChain
+from hourglass.chain.deliveries.client import open_deliveries
 from hourglass.chain.registration import register
 from hourglass.chain.schedules.client import EvmSchedules, Limits
 from hourglass.chain.schedules.port import EventSchedule, Occurrence, StartOccurrence
+from hourglass.chain.schedules.status_reader import inquire
 from hourglass.chain.transactions.plan import Transaction, TransactionPlan
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.network import load_network
+from hourglass.cli.schedule.written import run_written
 from hourglass.keccak import keccak
+from hourglass.reasons import Reason
 from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local
 from hourglass.workflow.events import WorkflowExecutionStarted
 from hourglass.workflow.execution import ExecutionStatus
@@ -32,6 +36,7 @@ from hourglass.workflow_files import load_workflow
 
 SHORT = f"{WORKFLOWS / 'short_moved.py'}:moved"
 AUDIT = f"{WORKFLOWS / 'audit.py'}:audit"
+ORACLE, DESK = (f"{WORKFLOWS / 'after.py'}:{name}" for name in ("oracle", "desk"))
 SINGLE = f"{WORKFLOWS / 'single.py'}:single"
 ETHER = 10**18
 LIMITS = Limits(ETHER, 100 * 10**9)
@@ -127,6 +132,35 @@ async def test_an_early_start_is_replaced_and_the_handler_reads_the_state_after_
         _, replacement = await on.started()
         assert await on.play.until_ended(replacement.execution_id) is ExecutionStatus.COMPLETED
         assert await on.results() == [5 * ETHER]
+
+
+async def test_a_third_party_s_result_starts_nothing_through_after_and_a_trusted_starter_s_does() -> None:
+    async with scene(ORACLE, DESK) as on:
+        config, creator = load_network(on.play.network.network_file), on.play.admin.address
+        await run_written(config, load_workflow(DESK), "10")
+        waits = await on.schedules.newest_of(creator, for_events=True)
+        oracle = await on.chain.latest_workflow(creator, "oracle")
+        deliveries = await open_deliveries(on.chain, config.chain)
+        assert oracle is not None
+        assert deliveries is not None
+        trusted = TransactionSender(on.chain, on.play.network.anvil.accounts[6])
+        await on.me.send(deliveries.trusting(trusted.account.address))
+
+        await on.stranger.send(ExecuteWorkflow(oracle.workflow_id, b"1"))
+        (foreign,) = await on.started()
+        assert await on.play.until_ended(foreign.execution_id) is ExecutionStatus.COMPLETED
+        status = (await inquire(on.schedules, waits, deliveries)).standing
+        assert status.cause is Reason.START_UNAUTHORIZED
+        assert str(on.stranger.account.address) in status.sentence
+
+        await trusted.send(ExecuteWorkflow(oracle.workflow_id, b"123"))
+        await on.me.send(ExecuteWorkflow(oracle.workflow_id, b"12345"))
+
+        async def are_doubled() -> bool:
+            return {6, 10} <= set(await on.results())
+
+        await on.play.until("an execution for each authorized result", are_doubled)
+        assert sum(started.initiator == waits for started in await on.started()) == 2
 
 
 @pytest.mark.soak

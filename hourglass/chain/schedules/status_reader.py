@@ -2,9 +2,13 @@
 
 from dataclasses import dataclass
 
+from hourglass.chain.authorization import Authorization
+from hourglass.chain.deliveries.client import EvmDeliveries
+from hourglass.chain.initiators import EvmInitiators
 from hourglass.chain.schedules.client import EvmSchedules
 from hourglass.chain.schedules.port import NotStarted, Occurrence, Overview, Run
 from hourglass.chain.schedules.status import LeftOut, PossibleStart, ScheduleStatus, left_out, standing
+from hourglass.chain.schedules.upstream import check_upstream
 from hourglass.workflow.identifiers import Address, BlockNumber
 
 RUNS = 10
@@ -21,8 +25,11 @@ class Found:
     standing: ScheduleStatus
 
 
-async def inquire(schedules: EvmSchedules, which: Address) -> Found:
-    """Raises ConfigError(UNKNOWN_NAME) if there is no schedule at the address."""
+async def inquire(schedules: EvmSchedules, which: Address, deliveries: EvmDeliveries | None = None) -> Found:
+    """Raises ConfigError(UNKNOWN_NAME) if there is no schedule at the address.
+
+    `deliveries` records the starters that a creator trusts.
+    """
     one, runs = await schedules.named(await schedules.one(which)), await schedules.latest_runs(which, RUNS)
     now = (await schedules.chain.head()).timestamp
     if await schedules.chain.latest_workflow(one.creator, one.workflow) is None:
@@ -32,6 +39,13 @@ async def inquire(schedules: EvmSchedules, which: Address) -> Found:
     sender = next(iter(await schedules.aggregators()), one.owner)
     occurrence, due = await _due(schedules, one, now)
     if occurrence is not None and not one.is_paused:
+        authorization = Authorization(schedules.chain, EvmInitiators(schedules.chain, deliveries, schedules))
+        if (rejection := await check_upstream(authorization, one.creator, occurrence)) is not None:
+            status = standing(one, now)
+            if status.cause is None:
+                sentence = f"{status.sentence} The latest one starts nothing. {rejection.detail}"
+                status = ScheduleStatus(sentence, rejection.reason, rejection.reason.advice)
+            return Found(one, runs, status)
         ready = await schedules.prepare(occurrence, sender)
         if not isinstance(ready, NotStarted):
             return Found(one, runs, standing(one, now, due))

@@ -6,6 +6,7 @@ from typing import Annotated
 import typer
 
 from hourglass.chain.calls import CallContract
+from hourglass.chain.deliveries.client import open_deliveries
 from hourglass.chain.deliveries.consumers import require_deliveries
 from hourglass.chain.fees.tokens import ETHER
 from hourglass.chain.schedules.port import Limits
@@ -132,8 +133,9 @@ async def list_(
 @app.command(name="show")
 async def show_(context: Context, which: ScheduleAddress, output: Output = Format.table) -> None:
     """Show a schedule: its terms, next occurrence, executions, and missed occurrences with reasons."""
-    schedules = (await with_schedules(await context.payer())).schedules
-    found, timed = await during("Asking the chain", inquire(schedules, address_of(which))), None
+    account = await with_schedules(await context.payer())
+    schedules, deliveries = account.schedules, await open_deliveries(account.chain, account.network.chain)
+    found, timed = await during("Asking the chain", inquire(schedules, address_of(which), deliveries)), None
     if not found.stands.is_for_events:
         timed = await schedules.view(found.stands.schedule, SHOWN_OCCURRENCES)
     show_one(output, details(found, timed))

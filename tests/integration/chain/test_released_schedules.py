@@ -122,7 +122,7 @@ async def test_a_result_that_it_takes_in_two_forms_is_worked_for_in_one(shared_c
         (logged,) = (await schedules.happened((made,), None)).occurrences
         assert logged.event is not None
         named = replace(logged.event, topics=logged.event.topics + origin_topics(me, ONE_PHASE.name, "first"))
-        judge = StartingEvents(world.chain, 0)
+        judge = StartingEvents(world.chain)
         for event, is_refused in ((logged.event, False), (named, True)):
             ready = await schedules.prepare(replace(logged, event=event), me)
             assert isinstance(ready, StartOccurrence), "the contract takes both"
@@ -150,7 +150,7 @@ async def test_second_version_restarts_an_early_start_once_it_has_failed_and_ope
             events = (logged.event for logged in (await world.send(call)).events)
             (started,) = (e.execution_id for e in events if isinstance(e, WorkflowExecutionStarted))
             seen = (await world.chain.head()).number
-            found = await StartingEvents(world.chain, 0).check(started, event, BlockNumber(happened.at), seen)
+            found = await StartingEvents(world.chain).check(started, event, BlockNumber(happened.at), seen)
             return started, None if found is None else found.reason
 
         await world.advance(TIMEOUT_S + 1)

@@ -525,9 +525,7 @@ async def rejection(scene: Scene, execution: ExecutionId, occurrence: Occurrence
     assert occurrence.event is not None
     chain = scene.world.chain
     seen = (await chain.head()).number
-    found = await StartingEvents(chain, 0).check(
-        execution, occurrence.event, BlockNumber(occurrence.at), seen
-    )
+    found = await StartingEvents(chain).check(execution, occurrence.event, BlockNumber(occurrence.at), seen)
     return None if found is None else found.reason
 
 

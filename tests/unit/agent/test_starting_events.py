@@ -20,7 +20,6 @@ from hourglass.workflow.starting_event import COMPLETED, MAX_EVENT_AGE_S, Starti
 SCHEDULE, EXECUTION = Address(b"\3" * 20), ExecutionId(b"\5" * 32)
 CREATOR, WORKFLOW = Address(b"\4" * 20), WorkflowId(b"\6" * 32)
 BLOCK_S = 12
-CONFIRMATIONS = 6
 CONTRACT = load_contract("EventSchedule")
 LOGGED = (COMPLETED, bytes(32), bytes(32))
 WITH_ORIGIN = *LOGGED, *origin_topics(SCHEDULE, "oracle", "update")
@@ -79,7 +78,7 @@ class Chain:
 
 
 def judge(chain: Chain) -> StartingEvents:
-    return StartingEvents(cast("Any", chain), CONFIRMATIONS)
+    return StartingEvents(cast("Any", chain))
 
 
 async def refused(judging: StartingEvents, at: int, seen: int = 200, topics: tuple[bytes, ...] = ()) -> bool:

@@ -4,7 +4,7 @@ import asyncio
 from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
-from typing import Any
+from typing import Any, cast
 
 import pytest
 import structlog
@@ -12,6 +12,7 @@ import structlog
 from aggregator.turns import Pace, Turns
 from aggregator.work.schedule_payments import MOST_UNPAID, PaymentWork
 from aggregator.work.schedules import Scheduled, StartWork, drawn_by
+from hourglass.chain.authorization import Authorization
 from hourglass.chain.calls import Call, Receipt
 from hourglass.chain.port import NO_TRANSACTION, Block, LoggedEvent
 from hourglass.chain.schedules.port import (
@@ -139,8 +140,15 @@ class Contract:
 def aggregator(contract: Contract, me: Address, turn_s: float = NEVER_S, poll_s: float = 1.0) -> StartWork:
     turns = Turns(me, Pace(turn_s=turn_s), (ME, OTHER))
     payments = PaymentWork(turns=turns, schedules=contract, send=contract.send)
+    # None of these events is a result, so the rules read no chain.
+    authorization = Authorization(cast("Any", None))
     return StartWork(
-        turns=turns, schedules=contract, send=contract.send, payments=payments, poll_interval_s=poll_s
+        authorization=authorization,
+        turns=turns,
+        schedules=contract,
+        send=contract.send,
+        payments=payments,
+        poll_interval_s=poll_s,
     )
 
 
