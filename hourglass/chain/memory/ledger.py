@@ -246,7 +246,7 @@ class Ledger:
         """The block as if these results had been submitted in it. Those that it refuses are left out."""
         state = at.state
         for one in certified:
-            with suppress(RevertedError, ValueError, KeyError):
+            with suppress(RevertedError, ValueError, LookupError):
                 workflow = state.workflows[state.executions[which].workflow_id]
                 table = state.table(workflow.operator_set(one.phase_index), one.claim.reference_timestamp)
                 if table is None:

@@ -1,0 +1,96 @@
+"""Authorization follows the whole chain of executions that started each other through `after`."""
+
+from dataclasses import dataclass, field
+from types import SimpleNamespace
+
+import pytest
+
+from hourglass.chain.authorization import MAX_CAUSES, Authorization
+from hourglass.chain.port import ChainLog
+from hourglass.workflow.identifiers import Address
+from hourglass.workflow.starting_event import COMPLETED, StartingEvent, origin_topics, payload_of
+
+ALICE, BOB, TRUSTED, MALLORY, MACHINE = (Address(bytes([number]) * 20) for number in range(1, 6))
+ALICES_SCHEDULE, BOBS_SCHEDULE, MALLORYS_SCHEDULE = (Address(bytes([number]) * 20) for number in (11, 12, 13))
+OWNERS = {ALICES_SCHEDULE: ALICE, BOBS_SCHEDULE: BOB, MALLORYS_SCHEDULE: MALLORY}
+
+
+@dataclass
+class World:
+    """A chain and its accounts. Alice trusts TRUSTED."""
+
+    executions: dict = field(default_factory=dict)
+    logs: dict = field(default_factory=dict)
+
+    def result(self, creator, initiator, cause=None):
+        """Add a completed execution of the creator's workflow, and return its result's event."""
+        number = len(self.executions).to_bytes(32, "big")
+        payload = b"" if cause is None else payload_of(cause)
+        self.executions[number] = SimpleNamespace(initiator=initiator, payload=payload)
+        topics = COMPLETED, number, bytes(32), *origin_topics(creator, "workflow", "phase")
+        self.logs[number] = (ChainLog(1, MACHINE, topics, b""),)
+        return StartingEvent(MACHINE, number, 0, topics, b"")
+
+    def beside(self, machine):
+        assert machine == MACHINE
+        return self
+
+    async def execution(self, execution_id):
+        return self.executions[execution_id]
+
+    async def logs_of(self, tx_hash):
+        return self.logs.get(tx_hash, ())
+
+    async def owner_of(self, account):
+        return OWNERS.get(account, account)
+
+    async def is_trusted(self, creator, account):
+        return (creator, account) == (ALICE, TRUSTED)
+
+    async def culprit(self, event):
+        """Return the unauthorized initiator upstream of one of Alice's workflows."""
+        upstream = await Authorization(self, self).unauthorized_cause(ALICE, event)
+        return upstream and upstream.initiator
+
+
+@pytest.mark.parametrize(
+    ("hops", "culprit"),
+    [
+        ([(ALICE, ALICE)], None),
+        ([(ALICE, TRUSTED)], None),
+        ([(ALICE, ALICES_SCHEDULE)], None),
+        ([(BOB, BOBS_SCHEDULE)], None),
+        ([(BOB, ALICES_SCHEDULE)], None),
+        ([(ALICE, BOB)], BOB),
+        ([(ALICE, MALLORYS_SCHEDULE)], MALLORYS_SCHEDULE),
+        ([(BOB, BOB), (ALICE, ALICES_SCHEDULE)], None),
+        ([(BOB, MALLORY), (BOB, BOBS_SCHEDULE), (ALICE, ALICES_SCHEDULE)], MALLORY),
+        ([(ALICE, MALLORY), (ALICE, ALICE)], None),
+    ],
+)
+async def test_every_upstream_initiator_must_act_for_a_creator(hops, culprit):
+    world, event = World(), None
+    for creator, initiator in hops:
+        event = world.result(creator, initiator, event)
+    assert await world.culprit(event) == culprit
+
+
+async def test_an_upstream_execution_for_an_invented_event_is_not_authorized():
+    world = World()
+    event = world.result(ALICE, ALICES_SCHEDULE, StartingEvent(MACHINE, b"\x77" * 32, 0, (), b""))
+    assert await world.culprit(event) == ALICES_SCHEDULE
+
+
+async def test_a_cycle_of_workflows_is_traced_back_a_bounded_number_of_steps():
+    world, event = World(), None
+    for _ in range(100):
+        event = world.result(ALICE, ALICES_SCHEDULE, event)
+    world.executions = dict(list(world.executions.items())[-MAX_CAUSES:])
+    assert await world.culprit(event) is None
+
+
+async def test_without_the_contracts_only_the_creator_is_authorized():
+    world = World()
+    rules = Authorization(world)
+    assert await rules.unauthorized_cause(ALICE, world.result(ALICE, ALICE)) is None
+    assert await rules.unauthorized_cause(ALICE, world.result(ALICE, ALICES_SCHEDULE)) is not None
