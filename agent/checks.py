@@ -17,7 +17,7 @@ from hourglass.certificate.ecdsa import is_authentic, recover_signer
 from hourglass.certificate.operator_table import CurveType
 from hourglass.certificate.slots import OBSERVED_AHEAD, ContractKind, ObservationSlot, Slot
 from hourglass.certificate.stake_tally import quorum_reached
-from hourglass.chain.port import Block, PhaseView
+from hourglass.chain.port import PhaseView
 from hourglass.reasons import Reason
 from hourglass.redaction import without_secrets
 from hourglass.workflow.aggregator_order import ROUND_LOOK_AHEAD, proposer, round_at
@@ -26,6 +26,7 @@ from hourglass.workflow.definition import PhaseDefinition
 from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
 from hourglass.workflow.identifiers import (
     Address,
+    BlockNumber,
     ChainId,
     ChainTime,
     ExecutionId,
@@ -135,16 +136,14 @@ class Evidence:
 
 @dataclass(frozen=True, slots=True)
 class ReportEvidence:
-    """A report for another chain, as the contract `Reports` returned it at a block that is final enough."""
+    """A report for another chain, as the contract `Reports` returned it for a result that is final enough."""
 
     table: AnyTable
-    report: bytes
-    report_id: bytes
+    signable: Mapping[bytes, bytes]
+    """The bytes to sign, by report id: one entry for each permitted expiry."""
     execution_id: ExecutionId
     payload: bytes
-    began: ChainTime
-    """The earliest time at which an operator could have signed the report."""
-    head: Block
+    head: tuple[BlockNumber, ChainTime]
 
 
 def unless(holds: bool, reason: Reason, detail: str = "") -> Objection | None:
@@ -256,13 +255,13 @@ def check_membership(table: AnyTable, me: Identity) -> Objection | None:
 
 def check_report(request: ReportRequest, evidence: ReportEvidence, me: Identity) -> Objection | None:
     """Check everything that must hold before a report is signed."""
-    size = len(evidence.report)
+    size = len(evidence.signable.get(request.slot.execution_id, b""))
     return (
         check_membership(evidence.table, me)
         or unless(
-            request.slot.execution_id == evidence.report_id,
+            request.slot.execution_id in evidence.signable,
             Reason.RESULT_NOT_FINAL,
-            "It is another report here: the consumer was named anew.",
+            "The slot belongs to another report: the consumer or starter changed, or the expiry is not permitted.",
         )
         or unless(
             size <= request.slot.kind.max_result_bytes,

@@ -1,22 +1,27 @@
-"""Reads a report for another chain from the contract `Reports`, at a block that is final enough."""
+"""Reads a report for another chain from the contract `Reports`, and checks that its result is final enough.
+
+The report is read at the latest block, so a replaced consumer or a withdrawn starter counts at once. Finality is a
+property of the result's event, so no archive state is needed.
+"""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any
 
 from agent.checks import Objection, ReportEvidence
-from hourglass.certificate.digests import report_id
 from hourglass.chain.codec import load_contract
 from hourglass.chain.decoding import in_words
-from hourglass.chain.port import Block, Chain
-from hourglass.errors import ChainError, RevertedError
+from hourglass.chain.port import Chain, PhaseView
+from hourglass.chain.reports.expiry import signable_reports
+from hourglass.chain.reports.finality import completed_by, last_final_block
+from hourglass.errors import RevertedError
 from hourglass.reasons import Reason
-from hourglass.workflow.identifiers import BlockNumber, ChainTime, ReferenceTimestamp
+from hourglass.workflow.identifiers import BlockNumber, ReferenceTimestamp
 from messages.types import ReportRequest
 
 CONSUMER, CERTIFIED = 1, 3
 """Field positions in the contract's `Report`."""
-CONFIRMATIONS, PHASE_STARTED_AT, PAYLOAD = 3, 9, 10
+CONFIRMATIONS, PAYLOAD = 3, 10
 """Field positions in its `Consumer` and its `CertifiedResult`."""
 
 
@@ -33,52 +38,53 @@ class ReportReader:
         table = await self.chain.operator_table(
             request.operator_set, ReferenceTimestamp(request.slot.attempt)
         )
-        head = await self.chain.head()
-        found = await self._report(request, head, self.confirmations)
+        # Read before the report, so that its lifetime counts from a time at which the creator had not changed it.
+        view = await self.chain.phase(request.execution_id, request.phase_index)
+        if view is None:
+            return Objection(Reason.RESULT_NOT_FINAL, "The chain has no such execution or phase.")
+        found = await self._report(request)
         if isinstance(found, Objection):
             return found
         report, fields = found
         required = fields[CONSUMER][CONFIRMATIONS]
-        if required > self.confirmations:
-            found = await self._report(request, head, required)
-            if isinstance(found, Objection):
-                return found
-            report, fields = found
+        if required or self.confirmations:
+            if objection := await self._check_final(request, view, required):
+                return objection
+            # The first answer may come from a fork that lost before the finality check.
+            if await self._report(request) != found:
+                return Objection(Reason.RESULT_NOT_FINAL, "The report changed while it was being read.")
         return ReportEvidence(
             table,
-            report,
-            report_id(request.operator_set, fields),
+            signable_reports(request.operator_set, report, fields, view.as_of),
             request.execution_id,
             fields[CERTIFIED][PAYLOAD],
-            began=ChainTime(fields[CERTIFIED][PHASE_STARTED_AT]),
-            head=head,
+            (view.block, view.as_of),
         )
 
-    async def _report(
-        self, request: ReportRequest, head: Block, confirmations: int
-    ) -> tuple[bytes, Sequence[Any]] | Objection:
-        """Return the report at a block with this many confirmations, encoded and decoded. Raises ChainError."""
+    async def _report(self, request: ReportRequest) -> tuple[bytes, Sequence[Any]] | Objection:
+        """Return the report at the latest block, encoded and decoded. Raises ChainError."""
         contract, reports = load_contract("Reports"), request.slot.state_machine
         which = request.chain_id, request.execution_id, request.phase_index, request.number
-        question = contract.call("reportOf", *which, request.result)
-        block = await self._block_below(head, confirmations)
         try:
-            report = await self.chain.call_at(reports, question, block)
+            report = await self.chain.call_latest(reports, contract.call("reportOf", *which, request.result))
             (fields,) = contract.answer("reportOf", report)
         except RevertedError as error:
             name, fields = contract.error(error.data)
-            why = in_words(name, fields) if name else error.detail
-            return Objection(Reason.RESULT_NOT_FINAL, f"As of block {block.number}: {why}")
+            return Objection(Reason.RESULT_NOT_FINAL, in_words(name, fields) if name else error.detail)
         except ValueError as error:
             return Objection(Reason.CONTRACT_MISSING, f"{reports} is not a Reports contract: {error}.")
         return report, fields
 
-    async def _block_below(self, head: Block, confirmations: int) -> Block:
-        """Return the latest block with this many confirmations."""
-        if not confirmations:
-            return head
-        number = BlockNumber(max(0, head.number - confirmations))
-        block = await self.chain.block(number)
-        if block is None:
-            raise ChainError(Reason.ENDPOINT_LAGS, f"It does not have block {number}.")
-        return block
+    async def _check_final(self, request: ReportRequest, view: PhaseView, required: int) -> Objection | None:
+        """Check the result against the creator's and the operator's confirmations. Raises ChainError."""
+        last = min(
+            await last_final_block(self.chain, required, view.block),
+            BlockNumber(view.block - self.confirmations),
+        )
+        if await completed_by(
+            self.chain, request.execution_id, request.phase_index, view, request.result, last
+        ):
+            return None
+        return Objection(
+            Reason.RESULT_NOT_FINAL, f"The result is not in the final blocks, which end at {last}."
+        )

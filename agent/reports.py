@@ -1,4 +1,4 @@
-"""What an operator signs for another chain: what the contract `Reports` says of a phase's result, word for word.
+"""What an operator signs for another chain: what the contract `Reports` says of a phase's result, plus an expiry.
 
     ReportRequest ─▶ journal ─▶ verification pipeline ─▶ signature ─▶ answer
 
@@ -84,4 +84,4 @@ class ReportSigner:
         verified = await verify(request, self.me, self.io)
         if isinstance(verified, Objection):
             return verified
-        return await verified.attest(verified.evidence.report)
+        return await verified.attest(verified.evidence.signable[request.slot.execution_id])

@@ -24,6 +24,7 @@ EXPORTED = (
     "Deliveries",
     "Reports",
     "RemoteDeliveries",
+    "RemoteDeliveriesWithLimits",
     "Schedules",
     "TimedSchedule",
     "EventSchedule",

@@ -309,8 +309,14 @@ class Reason(Enum):
     RESULT_NOT_FINAL = (
         "result_not_final", Fault.NOBODY,
         "This operator's endpoint does not hold the result as finally as another chain needs it.",
-        "Fewer than `chain.confirmations` blocks stand on it, a reorg removed it, or nobody is to be told of it there.",
+        "Its block is not finalized or lacks confirmations, a reorg removed it, or its consumer was changed.",
         "Nothing to do: the agent is asked again. If other operators see it, replace this node's chain endpoint.",
+    )
+    REPORT_EXPIRED = (
+        "report_expired", Fault.WORLD,
+        "The report to another chain has expired.",
+        "A signed report is valid for an hour at most, and is renewed for 30 days after its phase started.",
+        "Aggregators renew it; by hand, request a new report. After 30 days, execute the workflow again.",
     )
     EVENT_UNSEEN = (
         "event_unseen", Fault.WORLD,

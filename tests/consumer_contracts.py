@@ -49,6 +49,13 @@ async def deploy_first_deliveries(chain: EvmChain, admin: SigningAccount) -> Add
     )
 
 
+async def deploy_first_remote_deliveries(chain: EvmChain, admin: SigningAccount, *terms: object) -> Address:
+    """The first release of `RemoteDeliveries`, which has no limits and takes reports without an expiry."""
+    code = json.loads((FIXTURES / "remote-deliveries-first.json").read_text("utf-8"))["RemoteDeliveries"]
+    arguments = encode(load_contract("RemoteDeliveries").constructor, terms)
+    return await create(chain, admin, bytes.fromhex(code[2:]) + arguments)
+
+
 def _returning(code: bytes) -> bytes:
     """Creation code for this one, which follows its 11 bytes."""
     return bytes([0x60, len(code)]) + bytes.fromhex("80600b6000396000f3") + code

@@ -57,6 +57,9 @@ from messages.types import (
 
 NO_INPUTS = InputsHash(bytes(WORD_BYTES))
 """A report's inputs hash: no handler computes a report."""
+ABOVE_ANY_WATERMARK = ChainTime(2**40)
+"""A report's `began`. The journal's watermark protects against slashing, and reports are not slashable. This is the
+largest time that remote signers of all releases accept."""
 NOT_CERTIFIED = Objection(Reason.TICK_NOT_CERTIFIED, "Its aggregate signature does not verify.")
 
 Message = AggregatorMessage | ReportRequest
@@ -194,8 +197,7 @@ def _check_rules(
 
 def _origin(slot: ObservationSlot, message: Message, evidence: Evidence | ReportEvidence) -> Origin:
     if isinstance(evidence, ReportEvidence):
-        head = evidence.head.number, evidence.head.timestamp
-        return Origin(slot.kind, evidence.execution_id, head, evidence.payload)
+        return Origin(slot.kind, evidence.execution_id, evidence.head, evidence.payload)
     # The rules have compared a request's payload with the inputs hash on the chain.
     payload = message.payload if isinstance(message, PhaseRequest) else None
     head = evidence.view.block, evidence.view.as_of
@@ -258,7 +260,9 @@ def _unsigned_result(slot: Slot, evidence: Evidence, can_speculate: bool) -> Uns
 def _unsigned_report(slot: ObservationSlot, evidence: ReportEvidence) -> UnsignedAttestation:
     table = evidence.table
     pinned = table.operator_set, NO_INPUTS, table.reference_timestamp
-    return UnsignedAttestation(slot.in_round(Round(0)), *pinned, b"", evidence.began, _ecdsa_domain(table))
+    return UnsignedAttestation(
+        slot.in_round(Round(0)), *pinned, b"", ABOVE_ANY_WATERMARK, _ecdsa_domain(table)
+    )
 
 
 def _ecdsa_domain(table: AnyTable) -> bytes | None:

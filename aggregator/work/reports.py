@@ -8,19 +8,20 @@ takes a report first: operators sign what the contract `Reports` says here, and 
 Nothing at home waits for any of it: each chain has its own endpoint, account and budget, and only its own results wait.
 """
 
+import asyncio
 from collections import Counter
-from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Coroutine, Iterable, Iterator, Sequence
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 from prometheus_client.metrics_core import Metric as Family
 
 from aggregator.metrics import REMOTE_DELIVERIES, REMOTE_WAIT
 from aggregator.report_signatures import CertifiedReport, ReportSignatures
-from aggregator.turns import WorkState
+from aggregator.turns import WorkState, insist
 from aggregator.work.deliveries import DeliveryWork
 from aggregator.work.owed_results import OwedResult
-from hourglass.certificate.digests import report_id
+from hourglass.certificate.digests import expiring_report_id, report_id
 from hourglass.certificate.slots import report_slot
 from hourglass.chain.deliveries.port import (
     Deliveries,
@@ -32,15 +33,18 @@ from hourglass.chain.deliveries.port import (
 )
 from hourglass.chain.past_events import Earlier
 from hourglass.chain.port import Block, Chain, LoggedEvent
-from hourglass.chain.reports.port import LoggedNaming, RemoteDeliveries, Reports
+from hourglass.chain.reports.expiry import MAX_RESULT_AGE_S, next_expiry
+from hourglass.chain.reports.port import LoggedNaming, RemoteDeliveries, Reports, is_settled
 from hourglass.chain.watcher import HeadAdvanced
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
-from hourglass.workflow.definition import Consumer
+from hourglass.workflow.definition import UNTIL_FINALIZED, Consumer
 from hourglass.workflow.identifiers import Address, BlockNumber, ChainId, ExecutionId, PhaseIndex, WorkflowId
 from messages.types import ReportRequest
 
 WAITING = (WorkState.DUE, WorkState.FAILING)
+FINALITY_POLL_S = 12.0
+"""One Ethereum slot. Finality advances once per epoch of 32 slots."""
 SETTLED_LOOKS = 2
 """What is still delivered when it is looked at again stays so: no reorg of that chain has taken it back."""
 
@@ -96,9 +100,14 @@ class ReportedDeliveries:
         workflow = arguments.workflow_id or await self.home.workflow_of(execution_id)
         if workflow is None:
             return DeliveryRefusal(Refused.TRY_AGAIN, "the endpoint does not know the execution yet")
-        if await self.remote.is_delivered(workflow, phase_index, arguments.number):
+        if await is_settled(self.reports, self.remote, workflow, phase_index, arguments.number):
             return DeliveryRefusal(Refused.DELIVERED, "it has acted on the result")
-        signed = await self.certified(arguments, sender)
+        try:
+            signed = await self.certified(arguments, sender)
+        except ChainError as error:
+            if error.reason is not Reason.REPORT_EXPIRED:
+                raise
+            return DeliveryRefusal(Refused.HOPELESS, f"{error.reason.summary} {error.detail}", error.reason)
         certificate = signed.certificate.encode()
         return await self.remote.prepare(execution_id, signed.report, certificate, sender)
 
@@ -125,6 +134,12 @@ class ReportedDeliveries:
             # No consumer is at fault, so nothing is given up.
             raise ChainError(Reason.RESULT_NOT_FINAL, error.detail) from error
         which = report_id(terms.operator_set, told)
+        if terms.limits is not None:
+            expires_at = next_expiry(told, (await self.chain.head()).timestamp)
+            if expires_at is None:
+                detail = f"Its phase started {MAX_RESULT_AGE_S // 86_400} days ago or earlier."
+                raise ChainError(Reason.REPORT_EXPIRED, detail)
+            which = expiring_report_id(which, expires_at)
         request = ReportRequest(
             report_slot(self.chain.chain_id, self.reports.address, which, timestamp),
             terms.operator_set,
@@ -147,6 +162,23 @@ class ReportWork(DeliveryWork):
     deliveries: ReportedDeliveries
     _newest: BlockNumber = BlockNumber(0)
     """The newest block of the state machine's chain."""
+    _finalized: BlockNumber = BlockNumber(-1)
+    """Its latest finalized block, as last read."""
+    _needs_finality: asyncio.Event = field(default_factory=asyncio.Event)
+    """Set when a result waits for `_finalized` to advance."""
+
+    def reads(self) -> Iterable[Coroutine[Any, Any, None]]:
+        """Also follow the finalized block."""
+        return *super().reads(), self._follow_finality()
+
+    async def _follow_finality(self) -> None:
+        """Poll the finalized block, but only while a result waits for it."""
+        while True:
+            await self._needs_finality.wait()
+            self._needs_finality.clear()
+            self._finalized = await insist(self.deliveries.chain.finalized, what="the finalized block")
+            self.news.set()
+            await asyncio.sleep(FINALITY_POLL_S)
 
     def add(self, logged: Any) -> None:
         """An event. Consumers at home are none of its business."""
@@ -185,7 +217,10 @@ class ReportWork(DeliveryWork):
         """Turns begin once the result is as final as the workflow's creator wants it."""
         consumer = self.owed.consumer_of(*one.place)
         wanted = 0 if consumer is None else consumer.confirmations or 0
-        if self._newest < one.completed + wanted:
+        final = self._finalized if wanted == UNTIL_FINALIZED else self._newest - wanted
+        if final < one.completed:
+            if wanted == UNTIL_FINALIZED:
+                self._needs_finality.set()
             one.progress.since = self.now
             return float("inf")
         return super().ready_at(one)

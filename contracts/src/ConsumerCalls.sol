@@ -45,15 +45,25 @@ abstract contract ConsumerCalls {
 
     mapping(bytes32 workflowId => mapping(uint32 phaseIndex => mapping(uint256 word => uint256))) private _delivered;
 
-    /// @notice The number of the latest execution whose result a contract written for CRE acted on, for each creator's workflow of a
-    ///         name (keccak256), in any version.
-    mapping(address consumer => mapping(address creator => mapping(bytes32 nameHash => uint64))) public latestDelivered;
+    /// @dev An execution's position in the order of results. The start time decides first, as in ResultConsumer.
+    struct Position {
+        uint64 startedAt;
+        uint64 number;
+    }
+
+    mapping(address consumer => mapping(address creator => mapping(bytes32 nameHash => Position))) private _latest;
 
     // ── Views ────────────────────────────────────────────────────────────────────────────────────────
 
     /// @notice Whether the consumer has acted on the phase's result, in the workflow's execution of this number.
     function isDelivered(bytes32 workflowId, uint32 phaseIndex, uint64 number) external view returns (bool) {
         return _deliveredAmong(workflowId, phaseIndex, number / WORD_BITS) >> (number % WORD_BITS) & 1 == 1;
+    }
+
+    /// @notice The number of the latest execution whose result a contract written for CRE acted on, for each creator's workflow of a
+    ///         name (keccak256), in any version.
+    function latestDelivered(address consumer, address creator, bytes32 nameHash) external view returns (uint64) {
+        return _latest[consumer][creator][nameHash].number;
     }
 
     // ── Internals ────────────────────────────────────────────────────────────────────────────────────
@@ -67,7 +77,7 @@ abstract contract ConsumerCalls {
 
     /// @dev Has the consumer act on the result, or reverts.
     function _deliver(Consumer memory consumer, CertifiedResult memory certified) internal {
-        _markDelivered(certified);
+        if (!_claim(consumer, certified)) revert AlreadyDelivered(certified.executionId, certified.phaseIndex);
         if (consumer.account.supportsInterface(type(IResultConsumer).interfaceId)) {
             _call(consumer, abi.encodeCall(IResultConsumer.onResult, (certified)));
         } else {
@@ -78,13 +88,14 @@ abstract contract ConsumerCalls {
         emit Delivered(certified.executionId, certified.phaseIndex, consumer.account);
     }
 
-    function _markDelivered(CertifiedResult memory certified) private {
+    /// @dev Marks the result as delivered. Returns false if the consumer must not get it.
+    function _claim(Consumer memory, CertifiedResult memory certified) internal virtual returns (bool) {
         uint64 number = certified.executionNumber;
         mapping(uint256 word => uint256) storage bits = _delivered[certified.workflowId][certified.phaseIndex];
         uint256 bit = 1 << (number % WORD_BITS);
         uint256 word = bits[number / WORD_BITS];
-        if (word & bit != 0) revert AlreadyDelivered(certified.executionId, certified.phaseIndex);
         bits[number / WORD_BITS] = word | bit;
+        return word & bit == 0;
     }
 
     /// @dev An execution of the second in which the contract was named counts: both may share a transaction.
@@ -95,17 +106,22 @@ abstract contract ConsumerCalls {
     }
 
     function _report(Consumer memory consumer, CertifiedResult memory certified) private {
-        uint64 number = certified.executionNumber;
-        mapping(bytes32 nameHash => uint64) storage latest = latestDelivered[consumer.account][certified.creator];
-        bytes32 nameHash = keccak256(bytes(certified.workflowName));
-        if (number < latest[nameHash]) revert OldResult(latest[nameHash], number);
-        latest[nameHash] = number;
+        Position storage latest = _latest[consumer.account][certified.creator][keccak256(bytes(certified.workflowName))];
+        _requireNotOlder(latest, certified);
+        (latest.startedAt, latest.number) = (certified.startedAt, certified.executionNumber);
         bytes memory metadata = abi.encodePacked(
             certified.workflowId, _shortName(certified.workflowName), certified.creator, uint16(certified.phaseIndex)
         );
         _call(consumer, abi.encodeCall(IReceiver.onReport, (metadata, certified.result)));
         // Somebody whom the consumer called may have delivered a later result within this call, whose effect would end first.
-        if (number < latest[nameHash]) revert OldResult(latest[nameHash], number);
+        _requireNotOlder(latest, certified);
+    }
+
+    function _requireNotOlder(Position memory latest, CertifiedResult memory certified) private pure {
+        bool isOlder = certified.startedAt == latest.startedAt
+            ? certified.executionNumber < latest.number
+            : certified.startedAt < latest.startedAt;
+        if (isOlder) revert OldResult(latest.number, certified.executionNumber);
     }
 
     /// @dev CRE's: the first ten characters of sha256(name) in lower-case hexadecimal.

@@ -36,8 +36,8 @@ contract Reports is CertifiedResults {
 
     /// @notice Names who is to be called with a phase's results on another chain from now on. Zero: nobody any longer. To name the same
     ///         account again, with other numbers, does not change since when it is named.
-    /// @param confirmations So many blocks have to stand on a result here before operators sign it for that chain: once it has taken effect
-    ///                      there, no reorg takes it back.
+    /// @param confirmations The confirmations that a result needs here before operators sign it, since a reorg cannot undo its delivery
+    ///                      on that chain. The largest value, 2^24 - 1, means that its block must be finalized.
     /// Requirements: the caller registered the workflow (NotTheCreator); 1 to MAX_GAS_LIMIT gas (GasLimitOutOfRange).
     function setConsumer(
         bytes32 workflowId,
@@ -53,8 +53,8 @@ contract Reports is CertifiedResults {
         emit RemoteConsumerSet(workflowId, phaseIndex, chainId, consumer, gasLimit, confirmations);
     }
 
-    /// @notice What the phase's consumer on that chain is to be told: what operators sign, as of a block on which the consumer's
-    ///         `confirmations` stand.
+    /// @notice What the phase's consumer on that chain is to be told: operators sign it with an expiry, once the result has
+    ///         the consumer's `confirmations`.
     /// @param number The execution's, counted from 1 over all executions of the state machine.
     /// Requirements: the phase has completed (NotCompleted) with this result (OtherResult), in the execution of this number
     /// (OtherNumber); a consumer is named there (NoConsumer).

@@ -54,6 +54,11 @@ SECTIONS = (
     Section("Deliveries", ("Deliveries.sol", *RESULTS)),
     Section("Reports", ("Reports.sol", *RESULTS)),
     Section("RemoteDeliveries", ("RemoteDeliveries.sol", *RESULTS)),
+    Section(
+        "RemoteDeliveriesWithLimits",
+        ("RemoteDeliveriesWithLimits.sol", "RemoteDeliveries.sol", *RESULTS),
+        "RemoteDeliveries",
+    ),
     Section("Schedules", ("Schedules.sol",)),
     Section("TimedSchedule", ("schedules/TimedSchedule.sol", "schedules/ScheduleAccount.sol")),
     Section("EventSchedule", ("schedules/EventSchedule.sol", "schedules/ScheduleAccount.sol")),

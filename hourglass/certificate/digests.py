@@ -181,6 +181,11 @@ def report_id(operator_set: OperatorSetId, report: Sequence[Any]) -> bytes:
     return _hash(operator_set.key, destination, execution, phase_index, *consumer, is_own_start)
 
 
+def expiring_report_id(base_id: bytes, expires_at: int) -> bytes:
+    """`ReportDigests.expiringId`: the id of a report that is signed with an expiry. `base_id` is its `report_id`."""
+    return _hash(base_id, expires_at)
+
+
 def report_message_hash(slot: Slot, report: bytes) -> MessageHash:
     """`ReportDigests.messageHash`: binds the contract whose word it is, the report's id and the stake table."""
     return MessageHash(

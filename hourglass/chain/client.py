@@ -64,6 +64,7 @@ class EvmChain:
 
         events = self._event_reader = EventReader(calls)
         self.head, self.block, self.start_block = events.head, events.block, events.start_block
+        self.finalized, self.call_latest = events.finalized, calls.call_latest
         self.events, self.events_of, self.events_about = events.events, events.events_of, events.events_about
         self.other_events, self.other_events_of = events.other_events, events.other_events_of
         self.logs, self.logs_of, self.logs_matching = events.logs, events.logs_of, events.logs_matching

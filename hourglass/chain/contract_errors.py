@@ -119,6 +119,9 @@ REASONS = {
     "InvalidReferenceTimestamp": Reason.CERTIFICATE_REJECTED,
     "InvalidRound": Reason.CERTIFICATE_REJECTED,
     "WeightColumnsMismatch": Reason.CERTIFICATE_REJECTED,
+    # Reports
+    "ReportExpired": Reason.REPORT_EXPIRED,
+    "StartedInFuture": Reason.CERTIFICATE_REJECTED,
     # The certificate verifiers
     "CertificateStale": Reason.TABLE_STALE,
     "TableExpired": Reason.TABLE_STALE,

@@ -70,6 +70,10 @@ class EventReader:
         found = await self.calls.ask("eth_getBlockByNumber", hex(number), False)
         return None if found is None else self.calls.understood(decoding.block, found)
 
+    async def finalized(self) -> BlockNumber:
+        """The number of the latest finalized block."""
+        return (await self.calls.answer(decoding.block, "eth_getBlockByNumber", "finalized", False)).number
+
     async def start_block(self) -> BlockNumber:
         """The block in which the state machine was initialised."""
         (number,) = await self.calls.read("startBlock")

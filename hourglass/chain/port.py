@@ -156,6 +156,10 @@ class Chain(Protocol):
         """None if the chain does not have the block (yet, or any more)."""
         ...
 
+    async def finalized(self) -> BlockNumber:
+        """The number of the latest finalized block. Raises ChainError if the endpoint does not know that tag."""
+        ...
+
     async def start_block(self) -> BlockNumber:
         """The block in which the state machine was initialised, which precedes all its events."""
         ...
@@ -226,6 +230,10 @@ class Chain(Protocol):
 
     async def logs_of(self, tx_hash: TxHash) -> tuple[ChainLog, ...]:
         """All events of a mined transaction, in order; empty for any other."""
+        ...
+
+    async def call_latest(self, to: Address, data: bytes) -> bytes:
+        """Like `call_at`, at the latest block. With `chain.quorum`, no single endpoint chooses that block."""
         ...
 
     async def call_at(self, to: Address, data: bytes, block: Block) -> bytes:

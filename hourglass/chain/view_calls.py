@@ -53,10 +53,17 @@ class ContractCalls:
 
     async def call_at(self, to: Address, data: bytes, block: Block) -> bytes:
         """What any contract answers as of exactly this block (EIP-1898)."""
+        return await self._call_any(to, data, exactly(block))
+
+    async def call_latest(self, to: Address, data: bytes) -> bytes:
+        """Like `call_at`, at the latest block."""
+        return await self._call_any(to, data, "latest")
+
+    async def _call_any(self, to: Address, data: bytes, block: dict[str, Any] | str) -> bytes:
         # Endpoints differ in how much gas they give a call that names none.
         question = {"to": str(to), "data": "0x" + data.hex(), "gas": hex(GAS_CAP)}
         try:
-            answer = await self.rpc.request("eth_call", question, exactly(block))
+            answer = await self.rpc.request("eth_call", question, block)
         except RpcRefusedError as error:
             if error.is_revert:
                 from hourglass.workflow.abi_signatures import revert_in

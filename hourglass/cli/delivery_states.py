@@ -7,7 +7,9 @@ from typing import Any
 
 from hourglass.chain.client import EvmChain
 from hourglass.chain.deliveries.client import open_deliveries
+from hourglass.chain.reports.finality import last_final_block
 from hourglass.chain.reports.home import open_reports
+from hourglass.chain.reports.port import is_settled
 from hourglass.chain.reports.remote import open_remote
 from hourglass.cli.network import token_of
 from hourglass.cli.network_config import NetworkConfig
@@ -15,6 +17,7 @@ from hourglass.errors import ChainError
 from hourglass.monitoring.status_client import ask_deliveries, ask_feeds, ask_remote_deliveries
 from hourglass.reasons import Reason
 from hourglass.records.event_log import EventLog
+from hourglass.workflow.definition import UNTIL_FINALIZED
 from hourglass.workflow.events import PhaseCompleted
 from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId, PhaseIndex, WorkflowId
@@ -42,6 +45,8 @@ class DeliveryState:
     """The consumer's chain; None: the state machine's."""
     blocks_left: int = 0
     """Until the result is final enough for that chain."""
+    needs_finality: bool = False
+    """True if `blocks_left` counts from the finalized block instead of the head."""
 
     @property
     def has_failed(self) -> bool:
@@ -62,7 +67,9 @@ class DeliveryState:
         where = "" if self.chain_id is None else f" on chain {self.chain_id}"
         if self.is_delivered:
             return f"delivered to {self.consumer}{where}"
-        if self.blocks_left:
+        if self.blocks_left and self.needs_finality:
+            where += f": its block is not finalized yet ({self.blocks_left} blocks to go)"
+        elif self.blocks_left:
             where += f", but once {self.blocks_left} more blocks stand on the result"
         then = f" ({self.next_step})" if self.next_step else ""
         trouble = f": {self.error}{then}" if self.error else ""
@@ -167,11 +174,14 @@ async def _remote_states(
                 consumer = await reports.consumer_of(workflow, phase, remote.chain_id)
                 if consumer is None:
                     continue
-                left = max(0, completed + (consumer.confirmations or 0) - newest)
-                state = DeliveryState(consumer.account, False, chain_id=remote.chain_id, blocks_left=left)
+                wanted = consumer.confirmations or 0
+                state = DeliveryState(consumer.account, False, chain_id=remote.chain_id)
                 try:
-                    is_delivered = await remote.is_delivered(workflow, phase, number)
-                    state = replace(state, is_delivered=is_delivered)
+                    if await is_settled(reports, remote, workflow, phase, number):
+                        state = replace(state, is_delivered=True)
+                    else:
+                        left = max(0, completed - await last_final_block(chain, wanted, newest))
+                        state = replace(state, blocks_left=left, needs_finality=wanted == UNTIL_FINALIZED)
                 except ChainError as error:
                     state = replace(state, error=f"{error.reason.summary} {error.detail}")
                 if not state.is_delivered:

@@ -65,10 +65,17 @@ def _with_delivery(
 ) -> Explanation:
     """A phase may be complete, and its consumer refuse the result. `asked`: about which phase; None: any."""
     explained = None if asked is None or found.verdict is None else found.verdict.attempt.slot.phase_index
-    for phase, state in ((phase, one) for phase, known in states.items() for one in known):
-        if state.has_failed and explained in (None, phase):
+    relevant = [
+        (phase, state) for phase, known in states.items() for state in known if explained in (None, phase)
+    ]
+    for phase, state in relevant:
+        if state.has_failed:
             sentence = f"{found.sentence} {state.sentence(phase)}"
             return replace(found, sentence=sentence, cause=found.cause or state.cause)
+    for phase, state in relevant:
+        if state.blocks_left:
+            # Waiting for finality is no failure, so it has no cause.
+            return replace(found, sentence=f"{found.sentence} {state.sentence(phase)}")
     return found
 
 

@@ -59,6 +59,8 @@ class PhaseOptions:
 
 MOST_CONFIRMATIONS = 2**24 - 1
 """The contract's 24 bits."""
+UNTIL_FINALIZED = MOST_CONFIRMATIONS
+"""The value of a consumer's `confirmations` that requires the result's block to be finalized."""
 USUAL_CONSUMER_GAS = 500_000
 """Enough for three new storage slots and some arithmetic."""
 
@@ -73,9 +75,8 @@ class Consumer:
     chain_id: int | None = None
     """The chain on which the contract is; None: the workflow's own."""
     confirmations: int | None = None
-    """How many blocks must stand on a result before another chain is told of it: there, no reorg takes it back. None:
-    64, which makes it final on Ethereum, and none on a local network. Most endpoints have no state that is older than
-    128 blocks."""
+    """The confirmations that a result needs before it is reported to the consumer's chain, where a reorg cannot undo
+    it. None: its block must be finalized, except on a local network, which does not wait."""
 
 
 KEEPS_LATEST = "keep=latest "

@@ -32,6 +32,7 @@ EXPORTED = (
     "OperatorTable",
     "PriceFeed",
     "RemoteDeliveries",
+    "RemoteDeliveriesWithLimits",
     "RemoteFixedCall",
     "RemotePriceFeed",
     "RemoteWorkflowStarter",

@@ -9,6 +9,7 @@ from pathlib import Path
 from urllib.request import Request
 
 import pytest
+from consumer_contracts import deploy_first_remote_deliveries
 from local_network_driver import WORKFLOWS, LocalNetworkDriver
 from typer.testing import CliRunner
 
@@ -34,6 +35,7 @@ from hourglass.monitoring.status_client import ask_remote_deliveries, ask_report
 from hourglass.reasons import Reason
 from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local
 from hourglass.testing.second_chain import SecondChain
+from hourglass.workflow.definition import UNTIL_FINALIZED
 from hourglass.workflow.events import WorkflowExecutionStarted
 from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex, WorkflowId
@@ -142,6 +144,38 @@ async def test_prices_arrive_on_the_second_chain_whatever_happens_to_it(
     await two_chains.second.anvil.up(tmp_path / "state.json")
     await two_chains.until(1_300)
     assert await two_chains.rounds() == 2, "each once"
+
+
+async def test_a_released_contract_gets_a_finalized_result_after_all_agents_were_away(
+    two_chains: TwoChains,
+) -> None:
+    play, remote, network = two_chains.play, two_chains.remote, two_chains.play.network
+    terms = await EvmRemoteDeliveries(remote.chain, remote.address).terms()
+    (is_ecdsa,) = await remote.read("isEcdsa")
+    trusted = terms.home_chain, str(terms.reports), str(terms.verifier), is_ecdsa
+    operator_set = str(terms.operator_set.avs), terms.operator_set.number
+    released = await deploy_first_remote_deliveries(
+        remote.chain, play.admin, *trusted, operator_set, terms.threshold
+    )
+    code = await remote.chain.code(released)
+    await two_chains.second.anvil.request("anvil_setCode", str(remote.address), "0x" + code.hex())
+    assert (await remote.terms()).limits is None
+
+    await two_chains.name(confirmations=UNTIL_FINALIZED)
+    execution = await two_chains.execute(1_234)
+    why = ["why", "0x" + execution.hex(), "-n", str(network.network_file)]
+    told = await asyncio.to_thread(CliRunner().invoke, app, why)
+    assert "is not finalized yet" in " ".join(told.output.split())
+
+    # Two minutes of downtime raise every journal's watermark above the phase's start.
+    await asyncio.gather(*(agent.process.stop(at_once=True) for agent in network.agents))
+    for anvil in (network.anvil, two_chains.second.anvil):
+        await anvil.request("evm_increaseTime", 120)
+        await anvil.mine()
+    await asyncio.gather(*(agent.process.start() for agent in network.agents))
+    assert await two_chains.answers() == 0
+    await network.anvil.request("anvil_mine", 64, 0)
+    await two_chains.until(1_234)
 
 
 async def test_a_phase_waits_until_a_result_has_arrived_on_the_second_chain(

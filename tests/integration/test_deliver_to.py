@@ -15,6 +15,7 @@ from hourglass.chain.registration import register
 from hourglass.chain.reports.naming import name_remote_consumers, reports_for
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.errors import ConfigError, DefinitionError
+from hourglass.workflow.definition import UNTIL_FINALIZED
 from hourglass.workflow.identifiers import Address, ChainId, PhaseIndex
 
 FEED, GUARD = Address(b"\x11" * 20), Address(b"\x22" * 20)
@@ -72,7 +73,7 @@ async def test_consumers_are_named_once_and_follow_the_definition(shared_chain: 
 
 
 async def test_consumers_on_other_chains_are_named_here_and_follow_the_definition(
-    shared_chain: SharedChain,
+    shared_chain: SharedChain, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     async with shared_chain.as_deployed() as (anvil, deployed):
         config = ChainConfig(
@@ -95,6 +96,12 @@ async def test_consumers_on_other_chains_are_named_here_and_follow_the_definitio
             assert await reports.consumer_of(workflow_id, PhaseIndex(0), ChainId(8_453)) == Consumer(
                 GUARD, chain_id=8_453, confirmations=0
             )
+            # On a public chain the default is finality, and an explicit number is kept.
+            monkeypatch.setattr("hourglass.chain.reports.naming.LOCAL_CHAIN", 0)
+            for given, stored in ((None, UNTIL_FINALIZED), (64, 64), (0, 0)):
+                await named(oracle(Consumer(GUARD, chain_id=8_453, confirmations=given), None).compile())
+                found = await reports.consumer_of(workflow_id, PhaseIndex(0), ChainId(8_453))
+                assert found == Consumer(GUARD, chain_id=8_453, confirmations=stored)
             assert await named(oracle(FEED, None).compile(), others=[8_453]) > 0
             assert await reports.consumer_of(workflow_id, PhaseIndex(0), ChainId(8_453)) is None
 

@@ -347,14 +347,14 @@ MUTANTS = (
         "a result is told elsewhere before it is final",
         "an operator signs for another chain what a reorg may take back",
         "agent/report_reader.py",
-        "        if required > self.confirmations:",
-        "        if required < 0:",
+        "        if required or self.confirmations:",
+        "        if self.confirmations:",
     ),
     Mutant(
         "reports are signed in any slot",
         "whoever asks can spoil another report's slot",
         CHECKS,
-        "            request.slot.execution_id == evidence.report_id,",
+        "            request.slot.execution_id in evidence.signable,",
         "            True,",
     ),
     Mutant(

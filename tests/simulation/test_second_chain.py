@@ -10,7 +10,7 @@ from hourglass.chain.memory import chain as memory_chain
 from hourglass.chain.memory.report_rules import report_on
 from hourglass.chain.memory.rules import ContractState
 from hourglass.testing.simulation import second_chain
-from hourglass.testing.simulation.plan import ALL, FORGETFUL, Plan, lying_aggregators
+from hourglass.testing.simulation.plan import ALL, Plan, lying_aggregators
 from hourglass.testing.simulation.simulate import simulate
 
 PLAN = Plan(operators=4, phases=6, other_chain=True)
@@ -20,7 +20,7 @@ LIED_TO = tuple(seed for seed in range(40) if lying_aggregators(PLAN, seed))
 
 @pytest.mark.parametrize("seed", LIED_TO[:4])
 def test_every_result_takes_effect_there_once(seed: int) -> None:
-    found = simulate(Plan(4, 2, 6, ALL - FORGETFUL, other_chain=True), seed)
+    found = simulate(Plan(4, 2, 6, ALL, other_chain=True), seed)
     assert found.violations == ()
     assert found.counts.elsewhere > 0
 

@@ -8,8 +8,9 @@ import {ResultConsumer} from "./ResultConsumer.sol";
 /// @notice `pause()` of a protocol, say. The target must let this contract call it. A result counts as a yes if it has a byte that
 ///         is not zero, as True and any number but 0 have.
 ///
-///         Each yes makes the call, and anybody can deliver several in one block. One that the target refuses, since it is paused
-///         already, say, can be delivered later: have the workflow's creator call `ignoreEarlier` before the pause is lifted.
+///         Each yes makes the call, unless a later execution's yes has made it already. A no never blocks a yes. Anybody can deliver
+///         several results in one block. A yes that the target rejects, for example because it is paused already, can be delivered
+///         later: the workflow's creator should call `ignoreEarlier` before the pause is lifted.
 contract FixedCall is ResultConsumer {
     /// @notice There is no contract to call: deploy another guard, with the right target.
     error NoTarget(address target);
@@ -35,6 +36,10 @@ contract FixedCall is ResultConsumer {
         assembly ("memory-safe") {
             revert(add(reason, 0x20), mload(reason))
         }
+    }
+
+    function _supersedes(CertifiedResult calldata certified) internal pure override returns (bool) {
+        return _isYes(certified.result);
     }
 
     function _isYes(bytes calldata result) private pure returns (bool) {

@@ -4,7 +4,7 @@ pragma solidity ^0.8.30;
 import {CertifiedResult} from "./IResultConsumer.sol";
 
 /// @notice A contract that is called with a phase's results.
-/// @param confirmations So many blocks have to stand on a result before another chain is told of it.
+/// @param confirmations The confirmations that a result needs before it is reported to another chain; 2^24 - 1: finality.
 struct Consumer {
     address account; //       160: zero if there is none
     uint32 gasLimit; //       192

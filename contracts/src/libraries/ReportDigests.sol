@@ -27,9 +27,15 @@ library ReportDigests {
         );
     }
 
+    /// @notice The id of a report that is signed with an expiry. Each expiry has its own id, so renewing a report is not
+    ///         double-signing, and a signature without an expiry cannot pass for one with it.
+    function expiringId(bytes32 reportId_, uint256 expiresAt) internal pure returns (bytes32) {
+        return keccak256(abi.encode(reportId_, expiresAt));
+    }
+
     /// @notice What a certificate for a report is about.
     /// @param homeChain The chain on which `reports` answers.
-    /// @param reportHash keccak256 of what it answers.
+    /// @param reportHash keccak256 of its answer, followed by the expiry.
     function messageHash(
         uint256 homeChain,
         address reports,

@@ -66,7 +66,7 @@ contract Liar is Reported {
         try reports.reportOf(ELSEWHERE, _executions[which], 0, uint64(which + 1), _results[which]) returns (
             Report memory told
         ) {
-            bytes memory report = abi.encode(told);
+            bytes memory report = expiring(told);
             _kept.push(Kept(report, signedBy(bound(mask, 1, EVERYBODY), report)));
         } catch {}
     }
@@ -108,7 +108,7 @@ contract Liar is Reported {
         (told.certified.executionId, told.certified.executionNumber) = (_executions[which], uint64(which + 1));
         (told.certified.workflowId, told.certified.result) = (workflowId, result);
         (told.certified.creator, told.certified.initiator) = (address(this), address(this));
-        return abi.encode(told);
+        return expiring(told);
     }
 }
 

@@ -16,6 +16,7 @@ abstract contract Reported is EcdsaOperators {
     uint256 internal constant ELSEWHERE = 8_453;
     uint32 internal constant GAS = 500_000;
     uint256 internal constant FOUR_OF_FIVE = 30;
+    uint256 internal constant LIFETIME = 1 hours;
 
     Deliveries internal deliveries;
     Reports internal reports;
@@ -47,10 +48,14 @@ abstract contract Reported is EcdsaOperators {
         submit(executionId, 0, result, EVERYBODY);
     }
 
-    /// @dev What Reports answers, byte by byte.
+    /// @dev The answer of Reports, with the expiry that operators add to it.
     function reportOf(bytes32 executionId, uint64 which, bytes memory result) internal returns (bytes memory) {
         vm.chainId(HOME);
-        return abi.encode(reports.reportOf(ELSEWHERE, executionId, 0, which, result));
+        return expiring(reports.reportOf(ELSEWHERE, executionId, 0, which, result));
+    }
+
+    function expiring(Report memory report) internal view returns (bytes memory) {
+        return abi.encodePacked(abi.encode(report), block.timestamp + LIFETIME);
     }
 
     function messageOf(OperatorSet memory set, address source, uint32 timestamp, bytes memory report)
@@ -59,6 +64,11 @@ abstract contract Reported is EcdsaOperators {
         returns (bytes32)
     {
         bytes32 id = ReportDigests.reportId(set, abi.decode(report, (Report)));
+        uint256 expiresAt;
+        assembly ("memory-safe") {
+            expiresAt := mload(add(report, mload(report)))
+        }
+        id = ReportDigests.expiringId(id, expiresAt);
         return ReportDigests.messageHash(HOME, source, id, timestamp, keccak256(report));
     }
 

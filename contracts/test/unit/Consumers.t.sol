@@ -22,6 +22,7 @@ contract ConsumersTest is Flows {
     Deliveries private deliveries;
     bytes32 private workflowId;
     uint64 private number;
+    uint256 private alarms;
 
     function setUp() public {
         setUpFlows();
@@ -198,6 +199,28 @@ contract ConsumersTest is Flows {
         deliveries.deliver(yes, 0, 2, abi.encode(true));
         vm.expectRevert(bytes4(keccak256("EnforcedPause()")));
         machine.executeWorkflow(workflowId, "");
+    }
+
+    function test_aLaterNoNeverCancelsAnAlarm() external {
+        bytes memory call = abi.encodeCall(this.raiseAlarm, ());
+        bytes memory arguments = abi.encode(deliveries, address(this), NAME, address(this), call, address(this));
+        string[2] memory guards = ["FixedCall", "RemoteFixedCall"];
+        for (uint256 i = 0; i < guards.length; ++i) {
+            _named(deployed(guards[i], arguments));
+            bytes32 stale = _certified(address(this), abi.encode(true));
+            bytes32 alarm = _certified(address(this), abi.encode(true));
+            vm.warp(block.timestamp + 12 * i);
+            bytes32 quiet = _certified(address(this), abi.encode(false));
+            deliveries.deliver(quiet, 0, number, abi.encode(false));
+            deliveries.deliver(alarm, 0, number - 1, abi.encode(true));
+            vm.assertEq(alarms, i + 1, "the call is made");
+            bytes memory superseded = abi.encodeWithSelector(ResultConsumer.OldResult.selector, number - 1, number - 2);
+            _refused(stale, number - 2, abi.encode(true), superseded);
+        }
+    }
+
+    function raiseAlarm() external {
+        ++alarms;
     }
 
     function test_aResultStartsAnotherWorkflow() external {

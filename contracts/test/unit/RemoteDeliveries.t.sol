@@ -230,7 +230,7 @@ contract RemoteDeliveriesTest is Reported {
         bytes memory certificate = signedBy(EVERYBODY, report);
         uint32 newest = table.latestReferenceTimestamp(five);
         bytes32 signed = messageOf(five, address(reports), newest, report);
-        report[report.length - 1] = 0x02;
+        report[report.length - 33] = 0x02;
         bytes32 about = messageOf(five, address(reports), newest, report);
         refuses(report, certificate, abi.encodeWithSelector(Errors.InvalidMessageHash.selector, about, signed));
     }

@@ -4,6 +4,7 @@
     contract reads     with a quorum: all get the same request about the same block, and a quorum must answer alike
     simulations        the same
     logs, receipts     with a quorum: a quorum of those that have the block must answer alike
+    finality           with a quorum: all are asked, and the highest block that a quorum has finalized counts
     gas prices         with a quorum: all are asked, and the median counts
     all else           goes to one endpoint while it is healthy, so that a watcher sees one history; then to the next
 
@@ -124,6 +125,8 @@ class Endpoints:
                 return await self._agreed_logs(parameters[0], last)
             case (("eth_maxPriorityFeePerGas" | "eth_gasPrice"), _) if self.quorum > 1:
                 return await self._middle(method)
+            case "eth_getBlockByNumber", ("finalized", *_) if self.quorum > 1:
+                return await self._agreed_finalized(parameters)
             case "eth_getBlockByNumber", ("latest", *_):
                 await self._compare()
                 return await self._in_turn(method, parameters)
@@ -307,6 +310,16 @@ class Endpoints:
 
         votes = await self._at_least(self.quorum, ask)
         return self._counted(votes, f"eth_getLogs up to block {int(last, 16)}")
+
+    async def _agreed_finalized(self, parameters: Sequence[Any]) -> Any:
+        """Return the highest block up to which a quorum reports finality. Only its number is voted on."""
+
+        async def ask(endpoint: Endpoint) -> tuple[int, Any] | None:
+            block = await self._ask(endpoint, "eth_getBlockByNumber", *parameters)
+            return (int(str(block.get("number")), 16), block) if isinstance(block, dict) else None
+
+        answers: list[Any] = await self._at_least(self.quorum, ask)
+        return sorted(answers, key=lambda answer: answer[0])[-self.quorum][1]
 
     async def _middle(self, method: str) -> str:
         """The median, or the lower of two. Prices need not agree, but a single endpoint could make us pay anything."""

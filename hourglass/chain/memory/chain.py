@@ -47,6 +47,8 @@ from hourglass.workflow.identifiers import (
 
 PRIORITY_FEE_WEI = 10**9
 START_BLOCK = BlockNumber(0)
+FINALITY_BLOCKS = 64
+"""Two epochs, as on anvil."""
 
 Before = Callable[[str], Awaitable[None]]
 """Called with the method's name before each request. It may raise ChainError, or wait, as endpoints do."""
@@ -105,6 +107,11 @@ class MemoryChain:
         """None if the block is not visible."""
         await self.before("block")
         return next((one.header for one in self._visible(number, number)), None)
+
+    async def finalized(self) -> BlockNumber:
+        """The block `FINALITY_BLOCKS` below the visible head, or genesis."""
+        await self.before("finalized")
+        return BlockNumber(max(0, self._seen.header.number - FINALITY_BLOCKS))
 
     async def start_block(self) -> BlockNumber:
         """Genesis: the contracts exist from the start."""
@@ -235,6 +242,10 @@ class MemoryChain:
             ]
             logs += [log for log in block.logs if log.tx_hash == tx_hash]
         return tuple(sorted(logs, key=lambda log: log.log_index))
+
+    async def call_latest(self, to: Address, data: bytes) -> bytes:
+        """Like `call_at`, at the visible head."""
+        return await self.call_at(to, data, self._seen.header)
 
     async def call_at(self, to: Address, data: bytes, block: Block) -> bytes:
         """What `Reports` says as of the block; of any other contract the answer that the test set, at every block."""

@@ -7,11 +7,11 @@ from typing import Any, cast
 from hourglass.chain.codec import load_contract
 from hourglass.chain.deliveries.port import ConsumerSet, DeliveryArguments
 from hourglass.chain.memory.chain import MemoryChain
-from hourglass.chain.memory.report_rules import REPORTS
+from hourglass.chain.memory.report_rules import NAMED_AT, REPORTS
 from hourglass.chain.port import NO_TRANSACTION, Block
-from hourglass.chain.reports.port import LoggedNaming
+from hourglass.chain.reports.port import LoggedNaming, NamedConsumer
 from hourglass.workflow.definition import Consumer
-from hourglass.workflow.identifiers import Address, BlockNumber, ChainId, PhaseIndex, WorkflowId
+from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, BlockNumber, ChainId, PhaseIndex, WorkflowId
 
 NAMED_IN = BlockNumber(1)
 
@@ -52,12 +52,17 @@ class MemoryReports:
         """The consumer on that chain."""
         return self.chain.ledger.remote_consumers.get((workflow_id, phase_index, chain_id))
 
+    async def named(
+        self, workflow_id: WorkflowId, phase_index: PhaseIndex, chain_id: ChainId
+    ) -> NamedConsumer:
+        """The consumer's account, and the time at which it was named."""
+        consumer = await self.consumer_of(workflow_id, phase_index, chain_id)
+        return NamedConsumer(ZERO_ADDRESS if consumer is None else consumer.account, NAMED_AT)
+
     async def report_of(self, chain_id: ChainId, arguments: DeliveryArguments) -> Sequence[Any]:
         """What that chain is to be told now. Raises RevertedError if it is told nothing."""
         which = arguments.execution_id, arguments.phase_index, arguments.number, arguments.result
         contract = load_contract("Reports")
         question = contract.call("reportOf", chain_id, *which)
-        (told,) = contract.answer(
-            "reportOf", await self.chain.call_at(REPORTS, question, await self.chain.head())
-        )
+        (told,) = contract.answer("reportOf", await self.chain.call_latest(REPORTS, question))
         return cast("Sequence[Any]", told)

@@ -12,7 +12,8 @@ from hourglass.chain.codec import Contract, load_contract
 from hourglass.chain.config import ChainConfig
 from hourglass.chain.deliveries.port import ConsumerSet, DeliveryArguments
 from hourglass.chain.deployed_contract import FollowedContract
-from hourglass.chain.reports.port import LoggedNaming
+from hourglass.chain.reports.port import LoggedNaming, NamedConsumer
+from hourglass.chain.reports.recent_views import RecentViews
 from hourglass.workflow.definition import Consumer
 from hourglass.workflow.identifiers import (
     ZERO_ADDRESS,
@@ -28,6 +29,7 @@ class EvmReports(FollowedContract[LoggedNaming]):
     """A `port.Reports`."""
 
     contract: Contract = field(default_factory=partial(load_contract, "Reports"), init=False)
+    _recent: RecentViews = field(default_factory=RecentViews, init=False)
 
     def logged(self, log: decoding.Json, name: str, f: decoding.Json) -> LoggedNaming:
         """A consumer that was named: the contract has no other event."""
@@ -42,6 +44,14 @@ class EvmReports(FollowedContract[LoggedNaming]):
         found = await self.read_one("consumerOf", workflow_id, phase_index, chain_id)
         account, gas_limit, _, confirmations = found
         return _consumer(account, gas_limit, chain_id, confirmations)
+
+    async def named(
+        self, workflow_id: WorkflowId, phase_index: PhaseIndex, chain_id: ChainId
+    ) -> NamedConsumer:
+        """The consumer's account, and the time at which it was named. The answer may be a few seconds old."""
+        found = await self._recent.read_one(self, "consumerOf", workflow_id, phase_index, chain_id)
+        account, _, named_at, _ = found
+        return NamedConsumer(account, named_at)
 
     async def report_of(self, chain_id: ChainId, arguments: DeliveryArguments) -> Sequence[Any]:
         """What that chain is to be told of the result now, as the ABI decodes it."""

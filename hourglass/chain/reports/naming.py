@@ -10,11 +10,8 @@ from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.contract_addresses import LOCAL_CHAIN
 from hourglass.errors import ConfigError
 from hourglass.reasons import Reason
-from hourglass.workflow.definition import Consumer, WorkflowDefinition
+from hourglass.workflow.definition import UNTIL_FINALIZED, Consumer, WorkflowDefinition
 from hourglass.workflow.identifiers import ChainId, PhaseIndex, WorkflowId
-
-USUAL_CONFIRMATIONS = 64
-"""Two of Ethereum's epochs: a block with so many on it is final."""
 
 
 async def reports_for(
@@ -63,7 +60,7 @@ async def name_remote_consumers(
 
 
 def _settled(consumer: Consumer, home: ChainId) -> Consumer:
-    """The consumer with the usual confirmations on this chain, if the author names none."""
+    """Apply the default for `confirmations`: finality, except on a local chain, which may mine only on demand."""
     if consumer.confirmations is not None:
         return consumer
-    return replace(consumer, confirmations=0 if home == LOCAL_CHAIN else USUAL_CONFIRMATIONS)
+    return replace(consumer, confirmations=0 if home == LOCAL_CHAIN else UNTIL_FINALIZED)

@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
-from typing import Any, Protocol
+from typing import Any, NamedTuple, Protocol
 
 from hourglass.chain.deliveries.port import ConsumerSet, DeliverResult, DeliveryArguments, DeliveryRefusal
 from hourglass.chain.port import Block
@@ -41,6 +41,20 @@ class DeliverReport(DeliverResult):
     """The execution whose result it is."""
 
 
+class NamedConsumer(NamedTuple):
+    """A consumer's account, and the chain time at which the workflow's creator named it."""
+
+    account: Address
+    named_at: int
+
+
+class RemoteLimits(NamedTuple):
+    """The conditions under which a `RemoteDeliveries` accepts a stake table."""
+
+    min_stake: int
+    max_table_age_s: int
+
+
 @dataclass(frozen=True, slots=True)
 class RemoteTerms:
     """What a `RemoteDeliveries` believes, fixed when it was deployed."""
@@ -51,6 +65,8 @@ class RemoteTerms:
     verifier: Address
     operator_set: OperatorSetId
     threshold: BasisPoints
+    limits: RemoteLimits | None = None
+    """None for a contract of an earlier release, which has no limits and accepts only reports without an expiry."""
 
 
 class Reports(Protocol):
@@ -73,6 +89,12 @@ class Reports(Protocol):
         self, workflow_id: WorkflowId, phase_index: PhaseIndex, chain_id: ChainId
     ) -> Consumer | None:
         """The consumer on that chain that is called with the phase's results now."""
+        ...
+
+    async def named(
+        self, workflow_id: WorkflowId, phase_index: PhaseIndex, chain_id: ChainId
+    ) -> NamedConsumer:
+        """The consumer's account, and the time at which it was named. The answer may be a few seconds old."""
         ...
 
     async def report_of(self, chain_id: ChainId, arguments: DeliveryArguments) -> Sequence[Any]:
@@ -102,8 +124,17 @@ class RemoteDeliveries(Protocol):
         """The stake table by which the contract judges now. Raises ChainError(TABLE_UNAVAILABLE) without one."""
         ...
 
-    async def is_delivered(self, workflow_id: WorkflowId, phase_index: PhaseIndex, number: int) -> bool:
-        """Has the consumer there processed the phase's result in the execution with this number?"""
+    async def is_delivered(
+        self,
+        workflow_id: WorkflowId,
+        phase_index: PhaseIndex,
+        number: int,
+        named: NamedConsumer | None = None,
+    ) -> bool:
+        """Return True if the phase's result in the execution with this number was delivered.
+
+        With `named`, a delivery to a predecessor after its replacement does not count. That needs `terms().limits`.
+        """
         ...
 
     async def prepare(
@@ -111,3 +142,15 @@ class RemoteDeliveries(Protocol):
     ) -> DeliverReport | DeliveryRefusal:
         """Simulate the delivery: the call to send, or why it would fail. `certificate`: as the verifier reads it."""
         ...
+
+
+async def is_settled(
+    reports: Reports, remote: RemoteDeliveries, workflow_id: WorkflowId, phase_index: PhaseIndex, number: int
+) -> bool:
+    """Return True if the result was delivered and the current consumer can no longer get it. Raises ChainError."""
+    if not await remote.is_delivered(workflow_id, phase_index, number):
+        return False
+    if (await remote.terms()).limits is None:
+        return True
+    named = await reports.named(workflow_id, phase_index, remote.chain_id)
+    return await remote.is_delivered(workflow_id, phase_index, number, named)

@@ -12,9 +12,9 @@ from hourglass.chain.deliveries.port import DeliveryRefusal
 from hourglass.chain.deliveries.simulation import gas_to_deliver
 from hourglass.chain.deployed_contract import DeployedContract
 from hourglass.chain.endpoints.opening import open_endpoints
-from hourglass.chain.loop_time import loop_time
-from hourglass.chain.reports.port import DeliverReport, RemoteTerms
-from hourglass.errors import ChainError
+from hourglass.chain.reports.port import DeliverReport, NamedConsumer, RemoteLimits, RemoteTerms
+from hourglass.chain.reports.recent_views import RecentViews
+from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import (
     Address,
@@ -27,9 +27,6 @@ from hourglass.workflow.identifiers import (
 )
 
 WORD_BITS = 256
-FRESH_S = 2.0
-"""How long an answer about deliveries serves. What is delivered meanwhile is refused when it is simulated."""
-MAX_WORDS = 1_024
 TERMS = ("homeChain", "reports", "verifier", "avs", "operatorSetId", "threshold")
 
 
@@ -39,10 +36,7 @@ class EvmRemoteDeliveries(DeployedContract):
 
     contract: Contract = field(default_factory=partial(load_contract, "RemoteDeliveries"), init=False)
     _terms: RemoteTerms | None = field(default=None, init=False)
-    _delivered: dict[tuple[WorkflowId, PhaseIndex, int], tuple[float, int]] = field(
-        default_factory=dict, init=False
-    )
-    """What was read lately, with the loop's time then."""
+    _recent: RecentViews = field(default_factory=RecentViews, init=False)
 
     @property
     def chain_id(self) -> ChainId:
@@ -56,8 +50,15 @@ class EvmRemoteDeliveries(DeployedContract):
             with self._named():
                 await self.chain.check_id()
                 home, reports, verifier, avs, number, threshold = [await self.read_one(one) for one in TERMS]
-            self._terms = RemoteTerms(home, reports, verifier, OperatorSetId(avs, number), threshold)
+                limits = await self._limits()
+            self._terms = RemoteTerms(home, reports, verifier, OperatorSetId(avs, number), threshold, limits)
         return self._terms
+
+    async def _limits(self) -> RemoteLimits | None:
+        try:
+            return RemoteLimits(await self.read_one("minStake"), await self.read_one("maxTableAge"))
+        except RevertedError:
+            return None
 
     async def newest_table(self) -> ReferenceTimestamp:
         """The stake table by which the contract judges now."""
@@ -71,21 +72,22 @@ class EvmRemoteDeliveries(DeployedContract):
             raise ChainError(Reason.TABLE_UNAVAILABLE, detail)
         return ReferenceTimestamp(newest)
 
-    async def is_delivered(self, workflow_id: WorkflowId, phase_index: PhaseIndex, number: int) -> bool:
-        """Has the consumer there processed the phase's result in the execution with this number?
+    async def is_delivered(
+        self,
+        workflow_id: WorkflowId,
+        phase_index: PhaseIndex,
+        number: int,
+        named: NamedConsumer | None = None,
+    ) -> bool:
+        """Return True if the result was delivered; with `named`, only if that consumer can no longer get it.
 
-        One request tells it of 256 executions: after a start there may be thousands of results to ask for.
+        One request covers 256 executions.
         """
         word, bit = divmod(number, WORD_BITS)
-        place = workflow_id, phase_index, word
-        read_at, known = self._delivered.get(place, (-FRESH_S, 0))
-        if loop_time() - read_at >= FRESH_S:
-            with self._named():
-                known = await self.read_one("deliveredAmong", *place)
-            if len(self._delivered) >= MAX_WORDS:
-                self._delivered.clear()
-            self._delivered[place] = loop_time(), known
-        return bool(known >> bit & 1)
+        function = "deliveredAmong" if named is None else "deliveredAmongFor"
+        with self._named():
+            bits = await self._recent.read_one(self, function, workflow_id, phase_index, word, *(named or ()))
+        return bool(bits >> bit & 1)
 
     async def prepare(
         self, execution_id: ExecutionId, report: bytes, certificate: bytes, sender: Address

@@ -4,21 +4,25 @@ from typing import Annotated
 
 import typer
 
+from hourglass.certificate.operator_set_checks import OperatorSetState
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
 from hourglass.chain.config import EndpointConfig
 from hourglass.chain.deliveries.consumers import require_deliveries
 from hourglass.chain.endpoints.opening import open_endpoint
+from hourglass.chain.quorum_limits import DAY_S, DEFAULT_TABLE_AGE_S, MAX_TABLE_AGE_S, default_min_stake
 from hourglass.chain.reports.config import OtherChainConfig
 from hourglass.chain.reports.home import open_reports
+from hourglass.chain.reports.port import RemoteLimits
 from hourglass.chain.reports.remote import open_remote
-from hourglass.cli.arguments import address_of
+from hourglass.chain.tables.operator_sets import operator_set_state
+from hourglass.cli.arguments import address_of, span_of
 from hourglass.cli.context import Context
 from hourglass.cli.output import Format, Output, show_one
 from hourglass.cli.refusals import invalid_config
 from hourglass.cli.screen import note
 from hourglass.cli.sending import Payer, payer_with
-from hourglass.workflow.identifiers import ZERO_ADDRESS, Address
+from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, OperatorSetId
 from hourglass.workflow.phase_arguments import basis_points
 
 ANSWER_S = 10.0
@@ -59,12 +63,25 @@ async def remote_deliveries(
         str, typer.Option(help="The share of its stake that must sign, such as 66.67%.")
     ] = "66.67%",
     avs: Annotated[str | None, typer.Option(help="The set's AVS. Default: the state machine's own.")] = None,
+    min_stake: Annotated[
+        int | None,
+        typer.Option(
+            min=1,
+            max=2**256 - 1,
+            help="The contract rejects operator tables with less total stake, in the table's units. Default: half "
+            "of today's stake.",
+        ),
+    ] = None,
+    max_table_age: Annotated[
+        str, typer.Option(help="The contract rejects older operator tables; at most 13d.")
+    ] = f"{DEFAULT_TABLE_AGE_S // DAY_S}d",
     output: Output = Format.table,
 ) -> None:
     """Deploy what takes results on another chain: contracts there act on them as on this one.
 
     The account needs ether there. All that the contract trusts is fixed for ever: this state machine's Reports, the
-    operator set, its threshold, and EigenLayer's verifier, which has the same address on every chain.
+    operator set, its threshold, the minimum stake, the maximum table age, and EigenLayer's verifier, which has the same
+    address on every chain.
     """
     home = await context.chain()
     named = await open_reports(home, context.network.chain)
@@ -75,22 +92,52 @@ async def remote_deliveries(
     share = basis_points(threshold, "--threshold")
     whose = address_of(avs) if avs else (await home.view(home.machine, home.state_machine, "avs"))[0]
     verifier, is_ecdsa = await verifier_of(home, whose, operator_set)
+    state = await operator_set_state(home, OperatorSetId(whose, operator_set))
+    limits = _limits(min_stake, max_table_age, state)
+    if (await home.head()).timestamp > (state.reference_timestamp or 0) + limits.max_table_age_s:
+        note(
+            "! The set's latest table is older than --max-table-age. Results wait until a new one is published."
+        )
     payer = await _payer_at(context, rpc_url)
     there = payer.chain
     if there.chain_id == home.chain_id:
         raise invalid_config(f"{rpc_url} is the state machine's own chain, {home.chain_id}.")
     await require_verifier(there, verifier)
     believed = str(verifier), is_ecdsa, (str(whose), operator_set), share
-    code = load_contract("RemoteDeliveries").creation(home.chain_id, str(named.address), *believed)
+    code = load_contract("RemoteDeliveriesWithLimits").creation(
+        home.chain_id, str(named.address), *believed, tuple(limits)
+    )
     address, gas_used = await payer.deploy("RemoteDeliveries", code)
     fields = {
         "chain id": there.chain_id,
         "deliveries": str(address),
         "operator set": f"{whose}/{operator_set}",
+        "threshold": f"{share / 100:g} %",
+        "min stake": str(limits.min_stake),
+        "max table age": f"{limits.max_table_age_s / DAY_S:g} days",
+        "gas used": gas_used,
     }
-    show_one(output, fields | {"threshold": f"{share / 100:g} %", "gas used": gas_used})
+    show_one(output, fields)
     entry = f'{{chain_id: {there.chain_id}, rpc_url: "…", deliveries: "{address}"}}'
     note(f"→ Add this to `chains` in {context.file}, and in the settings of every aggregator: {entry}")
+
+
+def _limits(min_stake: int | None, max_table_age: str, state: OperatorSetState) -> RemoteLimits:
+    """Validate the flags and apply the default minimum. Raises ConfigError(INVALID_CONFIG)."""
+    total = state.total_weights[0]
+    minimum = min_stake or max(default_min_stake(total), 1)
+    if minimum > total:
+        raise invalid_config(
+            f"The minimum stake is {minimum:,}, but operator set {state.operator_set} holds {total:,}: the contract "
+            "would reject every report. Lower --min-stake, or have more stake allocated."
+        )
+    age_s = span_of(max_table_age, "--max-table-age")
+    if not 0 < age_s <= MAX_TABLE_AGE_S:
+        raise invalid_config(
+            f"--max-table-age {max_table_age}: choose 1m to 13d. Stake stops being slashable 14 days after an "
+            "operator leaves."
+        )
+    return RemoteLimits(minimum, age_s)
 
 
 async def verifier_of(chain: EvmChain, avs: Address, number: int) -> tuple[Address, bool]:

@@ -45,6 +45,16 @@ async def _judged(name: str, home: EvmChain, remote: EvmRemoteDeliveries, config
         return fails(seen, Reason.CONTRACT_MISSING, "Name the `deliveries` of this network.", about=name)
     timestamp = await remote.newest_table()
     table = await home.operator_table(terms.operator_set, timestamp)
+    if terms.limits is not None:
+        total, minimum = table.total_weights[0], terms.limits.min_stake
+        if total < minimum:
+            seen = f"Set {terms.operator_set} holds {total:,} stake, but reports need {minimum:,}."
+            return fails(
+                seen, Reason.REQUIRED_STAKE_NOT_MET, "Have more stake allocated to the set.", about=name
+            )
+        if (await remote.chain.head()).timestamp > timestamp + terms.limits.max_table_age_s:
+            seen = f"The latest stake table of set {terms.operator_set} has expired there."
+            return fails(seen, Reason.TABLE_STALE, "Have a new table transported to that chain.", about=name)
     return passes(f"{len(table.operators)} operators of set {terms.operator_set} count there.", about=name)
 
 

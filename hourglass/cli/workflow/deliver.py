@@ -9,6 +9,7 @@ from hourglass.chain.deliveries.client import EvmDeliveries
 from hourglass.chain.deliveries.consumers import require_deliveries
 from hourglass.chain.deliveries.port import DeliveryArguments, DeliveryRefusal, Refused
 from hourglass.chain.reports.home import open_reports
+from hourglass.chain.reports.port import is_settled
 from hourglass.chain.reports.remote import EvmRemoteDeliveries
 from hourglass.cli.arguments import executed_workflow, phase_of
 from hourglass.cli.context import Context
@@ -57,7 +58,7 @@ async def deliver_elsewhere(
     if consumer is None:
         detail = f"Phase {arguments.phase_index} has no consumer on chain {chain_id}: see `deliver_to`."
         raise ConfigError(Reason.CALL_REFUSED, detail)
-    if await remote.is_delivered(workflow_id, arguments.phase_index, arguments.number):
+    if await is_settled(reports, remote, workflow_id, arguments.phase_index, arguments.number):
         note("The result was already delivered. Nothing was sent.")
     else:
         asking = asyncio.to_thread(signed_report, network.aggregators, token_of(network), chain_id, arguments)

@@ -4,7 +4,7 @@ from dataclasses import dataclass, field, replace
 from random import Random
 
 from hourglass.certificate.certificates import Certificate
-from hourglass.certificate.digests import message_hash, report_id
+from hourglass.certificate.digests import expiring_report_id, message_hash, report_id
 from hourglass.certificate.slots import report_slot
 from hourglass.chain.calls import Call, Receipt
 from hourglass.chain.codec import load_contract
@@ -13,12 +13,13 @@ from hourglass.chain.memory.ledger import GAS_USED, Ledger
 from hourglass.chain.memory.report_rules import REPORTS, number_of, report_on
 from hourglass.chain.memory.rules import refusal, require_about, require_quorum, verified_weights
 from hourglass.chain.port import NO_TRANSACTION
-from hourglass.chain.reports.port import DeliverReport, RemoteTerms
+from hourglass.chain.quorum_limits import DEFAULT_TABLE_AGE_S
+from hourglass.chain.reports.port import DeliverReport, NamedConsumer, RemoteLimits, RemoteTerms
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
 from hourglass.testing.simulation.invariants import InvariantChecker
 from hourglass.testing.simulation.lying_operators import wrong
-from hourglass.workflow.definition import Consumer
+from hourglass.workflow.definition import UNTIL_FINALIZED, Consumer
 from hourglass.workflow.identifiers import (
     ADDRESS_BYTES,
     WORD_BYTES,
@@ -39,8 +40,10 @@ from messages.types import PhaseRequest, ReportRequest
 ELSEWHERE = ChainId(8_453)
 DELIVERIES_THERE = Address(b"\xde" * ADDRESS_BYTES)
 THRESHOLD = BasisPoints(6_667)
-CONFIRMATIONS = 64
-"""No reorg of a simulation is deeper."""
+CONFIRMATIONS = UNTIL_FINALIZED
+"""No reorg of a simulation reaches a finalized block."""
+LIMITS = RemoteLimits(min_stake=1, max_table_age_s=DEFAULT_TABLE_AGE_S)
+"""No simulation reaches either limit."""
 DOWN = 0.3
 """The share of requests that fail until `mend`."""
 Effect = tuple[WorkflowId, PhaseIndex, int]
@@ -69,15 +72,21 @@ class SecondChain:
         """What the contract believes."""
         self._answer()
         verifier = Address(bytes(ADDRESS_BYTES))
-        return RemoteTerms(self.ledger.home.chain_id, REPORTS, verifier, self.operator_set, THRESHOLD)
+        return RemoteTerms(self.ledger.home.chain_id, REPORTS, verifier, self.operator_set, THRESHOLD, LIMITS)
 
     async def newest_table(self) -> ReferenceTimestamp:
         """The stake table by which it judges now."""
         self._answer()
         return self._table_time()
 
-    async def is_delivered(self, workflow_id: WorkflowId, phase_index: PhaseIndex, number: int) -> bool:
-        """Has the result taken effect here?"""
+    async def is_delivered(
+        self,
+        workflow_id: WorkflowId,
+        phase_index: PhaseIndex,
+        number: int,
+        named: NamedConsumer | None = None,
+    ) -> bool:
+        """Return True if the result was delivered. No simulation replaces a consumer, so `named` changes nothing."""
         self._answer()
         return (workflow_id, phase_index, number) in self.acted
 
@@ -138,12 +147,15 @@ class SecondChain:
         (told,) = load_contract("Reports").answer("reportOf", report)
         state, home = self.ledger.newest.state, self.ledger.home
         newest, signed = self._table_time(), Certificate.decode(certificate)
-        which = report_slot(home.chain_id, REPORTS, report_id(self.operator_set, told), newest)
+        now, expires_at = self.ledger.head.timestamp, int.from_bytes(report[-WORD_BYTES:], "big")
+        if now > expires_at:
+            raise refusal("ReportExpired", expires_at)
+        expiring = expiring_report_id(report_id(self.operator_set, told), expires_at)
+        which = report_slot(home.chain_id, REPORTS, expiring, newest)
         about = message_hash(
             which.in_round(Round(0)), self.operator_set, InputsHash(bytes(WORD_BYTES)), report
         )
         require_about(signed, newest, about)
-        now = self.ledger.head.timestamp
         require_quorum(*verified_weights(state, self.operator_set, signed, now, home.backend), THRESHOLD)
         _, number, workflow, *_, index, _, _, result = told[3]
         return (WorkflowId(workflow), PhaseIndex(index), number), result

@@ -13,7 +13,7 @@ import structlog
 from hourglass.testing.simulation.faults import mend, strike
 from hourglass.testing.simulation.invariants import Counts
 from hourglass.testing.simulation.network import SimulatedNetwork
-from hourglass.testing.simulation.plan import FORGETFUL, InjectedFault, Plan, pinpricks, schedule
+from hourglass.testing.simulation.plan import InjectedFault, Plan, pinpricks, schedule
 from hourglass.testing.simulation.schedules import Services
 from hourglass.testing.simulation.second_chain import SecondChain
 from hourglass.testing.simulation.workflows import TIMEOUT_S, works
@@ -215,11 +215,8 @@ async def until_delivered(world: SimulatedNetwork) -> None:
 
 
 async def until_reported(world: SimulatedNetwork, second: SecondChain) -> None:
-    """Wait until the second chain has acted on all results, and check that it has.
-
-    Operators that have lost their journals sign no report about what began before, until a new stake table comes.
-    """
-    if not await _wait_while(second.missing, DELIVERED_S) and not world.plan.faults & FORGETFUL:
+    """Wait until the second chain has acted on all results, and check that it has."""
+    if not await _wait_while(second.missing, DELIVERED_S):
         world.witness.broken(f"The second chain never acted on {', '.join(second.missing())}.")
 
 

@@ -2,6 +2,7 @@
 
 from collections.abc import AsyncIterator
 from dataclasses import dataclass
+from functools import partial
 
 import pytest
 from consumer_contracts import deploy
@@ -10,16 +11,20 @@ from shared_chain import SharedChain
 
 from hourglass.bls.signatures import default_backend, sign
 from hourglass.certificate.certificates import Certificate, certify
-from hourglass.certificate.digests import message_hash, report_id
+from hourglass.certificate.digests import expiring_report_id, message_hash, report_id
 from hourglass.certificate.operator_table import OperatorTable
 from hourglass.certificate.slots import report_slot
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
+from hourglass.chain.config import ChainConfig
 from hourglass.chain.deliveries.port import DeliveryRefusal, Refused
+from hourglass.chain.quorum_limits import DEFAULT_TABLE_AGE_S
+from hourglass.chain.reports.expiry import MAX_LIFETIME_S, next_expiry
 from hourglass.chain.reports.home import EvmReports
-from hourglass.chain.reports.port import DeliverReport
+from hourglass.chain.reports.port import DeliverReport, is_settled
 from hourglass.chain.reports.remote import EvmRemoteDeliveries
 from hourglass.chain.transactions.sender import TransactionSender
+from hourglass.cli.doctor.other_chains import _judged
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import (
@@ -31,7 +36,15 @@ from hourglass.testing.chain_under_test import (
     chain_with_contracts,
 )
 from hourglass.workflow.definition import Consumer
-from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId, InputsHash, OperatorSetId, Round
+from hourglass.workflow.identifiers import (
+    Address,
+    BlockNumber,
+    ExecutionId,
+    InputsHash,
+    OperatorSetId,
+    Round,
+    WorkflowId,
+)
 
 PRICE = (5_008).to_bytes(32, "big")
 NO_INPUTS = InputsHash(bytes(32))
@@ -48,11 +61,22 @@ class Scene:
     remote: EvmRemoteDeliveries
     feed: Address
     execution: ExecutionId
+    workflow: WorkflowId
+    standby: Address
+    """A second feed, which is not named."""
+
+    async def wait(self, seconds: int) -> None:
+        await self.chain.rpc.request("evm_increaseTime", seconds)
+        await self.chain.rpc.request("evm_mine")
 
     async def report(self) -> bytes:
         which = self.chain.chain_id, self.execution, FIRST, 1, PRICE
         question = load_contract("Reports").call("reportOf", *which)
-        return await self.chain.call_at(self.reports.address, question, await self.chain.head())
+        answer = await self.chain.call_latest(self.reports.address, question)
+        (told,) = load_contract("Reports").answer("reportOf", answer)
+        expiry = next_expiry(told, (await self.chain.head()).timestamp)
+        assert expiry is not None
+        return answer + expiry.to_bytes(32, "big")
 
     async def signed(self, report: bytes, *signers: int) -> Certificate:
         """A certificate of these members of the set."""
@@ -60,7 +84,7 @@ class Scene:
         table = await self.chain.operator_table(terms.operator_set, timestamp)
         assert isinstance(table, OperatorTable)
         (told,) = load_contract("Reports").answer("reportOf", report)
-        which = report_id(terms.operator_set, told)
+        which = expiring_report_id(report_id(terms.operator_set, told), int.from_bytes(report[-32:], "big"))
         slot = report_slot(self.chain.chain_id, self.reports.address, which, timestamp).in_round(Round(0))
         about = message_hash(slot, terms.operator_set, NO_INPUTS, report)
         keys = {one.operator: one.key for one in MEMBERS[terms.operator_set]}
@@ -88,6 +112,7 @@ async def scene(shared_chain: SharedChain) -> AsyncIterator[Scene]:
         remote = EvmRemoteDeliveries(chain, await create(chain, admin, code))
         trusted = str(remote.address), str(admin.address), ONE_PHASE.name
         feed = await deploy(chain, admin, "PriceFeed", *trusted, 2, "ETH / USD")
+        standby = await deploy(chain, admin, "PriceFeed", *trusted, 2, "standby")
         workflow = await world.registered(ONE_PHASE)
         there = Consumer(feed, 300_000, chain.chain_id, confirmations=3)
         naming = reports.naming(workflow, FIRST, chain.chain_id, there)
@@ -97,7 +122,7 @@ async def scene(shared_chain: SharedChain) -> AsyncIterator[Scene]:
         assert (named.chain_id, named.event.consumer) == (chain.chain_id, there)
         execution = await world.executed(workflow)
         await world.send(await world.submission(execution, FIRST, PRICE))
-        yield Scene(world, chain, reports, remote, feed, execution)
+        yield Scene(world, chain, reports, remote, feed, execution, workflow, standby)
 
 
 async def test_a_report_that_a_quorum_has_signed_takes_effect_once(scene: Scene) -> None:
@@ -121,10 +146,55 @@ async def test_what_the_contract_refuses_is_told_by_name(scene: Scene) -> None:
     assert caught.value.reason is Reason.THRESHOLD_NOT_MET
     certificate = await scene.signed(report, 1, 2, 3, 4)
     operator_set = (await scene.remote.terms()).operator_set
-    await scene.world.republish(operator_set, [(10,)] * 5, 0)
+    await scene.world.republish(operator_set, [(20,)] * 5, 0)
     with pytest.raises(ChainError, match=r"OtherTable\("):
         await scene.prepared(report, certificate)
     assert isinstance(await scene.prepared(report, await scene.signed(report, 1, 2, 3, 4)), DeliverReport)
+
+
+async def test_an_expired_report_is_rejected_and_its_renewal_is_accepted(scene: Scene) -> None:
+    report = await scene.report()
+    await scene.wait(MAX_LIFETIME_S)
+    with pytest.raises(ChainError, match=r"ReportExpired\(") as caught:
+        await scene.prepared(report, await scene.signed(report, 1, 2, 3, 4))
+    assert caught.value.reason is Reason.REPORT_EXPIRED
+    renewed = await scene.report()
+    assert isinstance(await scene.prepared(renewed, await scene.signed(renewed, 1, 2, 3, 4)), DeliverReport)
+
+
+async def test_a_result_stays_owed_after_a_kept_report_reached_the_replaced_consumer(scene: Scene) -> None:
+    chain, sender = scene.chain, TransactionSender(scene.chain, scene.world.admin)
+
+    async def deliver(report: bytes) -> bool:
+        ready = await scene.prepared(report, await scene.signed(report, 1, 2, 3, 4))
+        assert isinstance(ready, DeliverReport)
+        await sender.send(ready)
+        uncached = EvmRemoteDeliveries(chain, scene.remote.address)
+        return await is_settled(scene.reports, uncached, scene.workflow, FIRST, 1)
+
+    kept = await scene.report()
+    await scene.wait(10)
+    successor = Consumer(scene.standby, 300_000, chain.chain_id)
+    await sender.send(scene.reports.naming(scene.workflow, FIRST, chain.chain_id, successor))
+    assert not await deliver(kept)
+    assert await deliver(await scene.report())
+    assert await chain.view(load_contract("PriceFeed"), scene.standby, "latestAnswer") == (5_008,)
+
+
+async def test_doctor_names_a_table_that_is_too_old_or_too_small(scene: Scene) -> None:
+    chain = scene.chain
+    config = ChainConfig(
+        rpc_url=chain.rpc.url,
+        chain_id=chain.chain_id,
+        state_machine=str(chain.state_machine),
+        reports=str(scene.reports.address),
+    )
+    diagnose = partial(_judged, "chain", chain, scene.remote, config)
+    assert (await diagnose()).reason is None
+    await scene.wait(DEFAULT_TABLE_AGE_S + 1)
+    assert (await diagnose()).reason is Reason.TABLE_STALE
+    await scene.world.republish((await scene.remote.terms()).operator_set, [(10,)] * 5, 0)
+    assert (await diagnose()).reason is Reason.REQUIRED_STAKE_NOT_MET
 
 
 async def test_an_address_without_the_contract_or_table_is_named_with_its_chain(scene: Scene) -> None:
@@ -135,7 +205,7 @@ async def test_an_address_without_the_contract_or_table_is_named_with_its_chain(
     avs = (await scene.remote.terms()).operator_set.avs
     (table,) = await chain.view(load_contract("RemoteDeliveries"), scene.remote.address, "verifier")
     believed = chain.chain_id, str(scene.reports.address), table, False, (str(avs), 99), TWO_THIRDS
-    code = load_contract("RemoteDeliveries").creation(*believed)
+    code = load_contract("RemoteDeliveriesWithLimits").creation(*believed, (1, 86_400))
     without = EvmRemoteDeliveries(chain, await create(chain, scene.world.admin, code))
     with pytest.raises(ChainError, match=f"no stake table of operator set {OperatorSetId(avs, 99)}"):
         await without.newest_table()

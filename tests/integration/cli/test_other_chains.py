@@ -10,6 +10,9 @@ import yaml
 from shared_chain import SharedChain
 from typer.testing import CliRunner
 
+from hourglass.chain.reports.config import WatchedChainConfig
+from hourglass.chain.reports.port import RemoteLimits
+from hourglass.chain.reports.remote import open_remote
 from hourglass.cli.app import app
 from hourglass.errors import ConfigError
 from hourglass.testing.anvil import Anvil
@@ -38,6 +41,12 @@ async def ask(network: Path, *arguments: str) -> Any:
         raise result.exception
     assert result.exit_code == 0, result.output
     return json.loads(result.stdout)
+
+
+async def limits_of(anvil: Anvil, deliveries: str) -> RemoteLimits | None:
+    config = WatchedChainConfig(chain_id=anvil.chain_id, rpc_url=anvil.rpc_url, deliveries=deliveries)
+    async with open_remote(config.settings()) as remote:
+        return (await remote.terms()).limits
 
 
 def settings_of(home: Any, deployed: Deployment, key: Path) -> dict[str, Any]:
@@ -76,7 +85,14 @@ async def test_a_network_gets_another_chain_command_by_command(
 
         with pytest.raises(ConfigError, match="is the state machine's own chain"):
             await ask(network, "deploy", "remote-deliveries", home.rpc_url, "--operator-set", OWN_SET)
+        for flag, value in (("--min-stake", "151"), ("--max-table-age", "14d")):
+            with pytest.raises(ConfigError, match=flag):
+                await ask(network, *takes, flag, value)
+        chosen = await ask(network, *takes, "--min-stake", "150", "--max-table-age", "8d")
+        assert await limits_of(there, chosen["deliveries"]) == (150, 8 * 86_400)
         made = await ask(network, *takes)
+        assert await limits_of(there, made["deliveries"]) == (75, 10 * 86_400)
+        assert (made["min stake"], made["max table age"]) == ("75", "10 days")
         assert (made["chain id"], made["threshold"]) == (8_453, "66.67 %")
         feed = "deploy", "price-feed", PRICES, "--decimals", "2", "--chain", "8453"
         with pytest.raises(ConfigError, match="has no chain 8453 in `chains`"):

@@ -9,16 +9,29 @@ import report_samples
 import samples
 
 from agent.checks import Identity, Objection
+from agent.journal.memory import MemoryJournal
 from agent.report_reader import ReportReader
 from agent.reports import ReportSigner
 from agent.signer.port import SignedBefore
+from agent.signer.signer import Signer
 from agent.signer.unsigned import UnsignedAttestation
+from agent.signer.wire import LATEST_TIME
 from agent.verification.pipeline import Origin
 from hourglass.chain.codec import load_contract
-from hourglass.chain.port import Block
+from hourglass.chain.port import LoggedEvent, PhaseView
+from hourglass.chain.reports.expiry import (
+    MAX_LIFETIME_S,
+    MAX_RESULT_AGE_S,
+    PERIOD_S,
+    next_expiry,
+    valid_expiries,
+)
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
-from hourglass.workflow.identifiers import Address, BlockNumber, ChainTime, OperatorSetId
+from hourglass.testing.node_files import new_account, operator_keys
+from hourglass.workflow.definition import UNTIL_FINALIZED
+from hourglass.workflow.events import PhaseCompleted
+from hourglass.workflow.identifiers import Address, ExecutionId, OperatorSetId
 from messages.types import Attestation, Refusal, ReportRequest
 
 REQUEST = report_samples.request()
@@ -33,8 +46,8 @@ QUESTION = load_contract("Reports").call(
 )
 
 
-def block(number: int) -> Block:
-    return Block(BlockNumber(number), bytes([number]) * 32, b"", ChainTime(samples.STARTED_AT + number))
+HEAD, STARTED, COMPLETED = 30_000, 10, 20_000
+EXPIRY = (samples.STARTED_AT // PERIOD_S + 2) * PERIOD_S
 
 
 @dataclass(slots=True)
@@ -43,8 +56,13 @@ class Scene:
 
     says: bytes | ChainError = field(default_factory=report_samples.answer)
     """What `Reports` answers."""
+    says_later: bytes | None = None
+    logged: bytes = report_samples.RESULT
+    """The result in the phase's event."""
+    now: int = samples.STARTED_AT + 1
+    final: int = 0
     before: SignedBefore | Objection = NOTHING
-    asked: list[tuple[Address, bytes, int]] = field(default_factory=list)
+    asked: list[tuple[Address, bytes]] = field(default_factory=list)
     signed: list[UnsignedAttestation] = field(default_factory=list)
     published: list[Attestation | Refusal] = field(default_factory=list)
     reported: list[Objection] = field(default_factory=list)
@@ -65,18 +83,32 @@ class Scene:
         assert (origin.execution_id, origin.payload) == (samples.EXECUTION, samples.PAYLOAD)
         return self.cause
 
-    async def head(self) -> Block:
-        return block(20)
+    async def phase(self, *_: object) -> PhaseView:
+        return samples.view(as_of=self.now, block=HEAD, started_block=STARTED)
 
-    async def block(self, number: BlockNumber) -> Block:
-        return block(number)
+    async def finalized(self) -> int:
+        return self.final
+
+    async def events_about(self, execution: ExecutionId, first: int, last: int) -> list[LoggedEvent]:
+        if last - first >= 10_000:
+            raise ChainError(Reason.ENDPOINT_REFUSED, "The range is too large.")
+        results = {STARTED: (0, report_samples.RESULT), COMPLETED: (report_samples.PHASE, self.logged)}
+        return [
+            LoggedEvent(
+                block, b"", 0, b"", PhaseCompleted(execution, phase, 1, 0, result, 1, 1, samples.MACHINE)
+            )
+            for block, (phase, result) in results.items()
+            if first <= block <= last
+        ]
 
     async def operator_table(self, *which: object) -> Any:
         assert which[1] == samples.TIMESTAMP
         return samples.TABLE
 
-    async def call_at(self, to: Address, data: bytes, at: Block) -> bytes:
-        self.asked.append((to, data, at.number))
+    async def call_latest(self, to: Address, data: bytes) -> bytes:
+        self.asked.append((to, data))
+        if len(self.asked) > 1 and self.says_later is not None:
+            return self.says_later
         if isinstance(self.says, ChainError):
             raise self.says
         return self.says
@@ -104,26 +136,98 @@ class Scene:
 
 
 async def test_the_contracts_word_is_signed_as_it_stands() -> None:
+    """Without an expiry, for a `RemoteDeliveries` of an earlier release."""
     scene = Scene()
-    await scene.hears(REQUEST, me=replace(report_samples.ME, confirmations=5))
-    assert scene.asked == [(report_samples.REPORTS, QUESTION, 15)], "as it stood five blocks ago"
+    await scene.hears(REQUEST)
+    assert scene.asked == [(report_samples.REPORTS, QUESTION)]
     (unsigned,) = scene.signed
     assert unsigned.result == scene.says
     assert unsigned.slot.observation_slot == REQUEST.slot
-    assert unsigned.began == samples.STARTED_AT, (
-        "a journal that is younger than the phase signs nothing about it"
-    )
     assert scene.published == [unsigned.signed(samples.OPERATORS[0], b"signature")]
 
 
-async def test_the_workflow_s_creator_may_want_it_to_be_more_final() -> None:
-    scene = Scene(report_samples.answer(confirmations=12))
+@pytest.mark.parametrize(
+    ("now", "expiry", "is_signed"),
+    [
+        (EXPIRY - 1, EXPIRY, True),
+        (EXPIRY - MAX_LIFETIME_S, EXPIRY, True),
+        (EXPIRY - MAX_LIFETIME_S - 1, EXPIRY, False),
+        (EXPIRY, EXPIRY, False),
+        (EXPIRY - 60, EXPIRY + 1, False),
+        (EXPIRY + MAX_RESULT_AGE_S - 60, EXPIRY + MAX_RESULT_AGE_S, False),
+    ],
+)
+async def test_only_a_permitted_expiry_is_signed(now: int, expiry: int, is_signed: bool) -> None:
+    scene = Scene(now=now)
+    await scene.hears(replace(REQUEST, slot=report_samples.slot(expiry)))
+    expected = [report_samples.answer() + expiry.to_bytes(32, "big")] if is_signed else []
+    assert [unsigned.result for unsigned in scene.signed] == expected
+
+
+def test_the_signatures_for_one_result_are_bounded() -> None:
+    (report,) = load_contract("Reports").answer("reportOf", report_samples.answer())
+    times = range(samples.STARTED_AT, samples.STARTED_AT + 2 * MAX_RESULT_AGE_S, 600)
+    assert len({expiry for now in times for expiry in valid_expiries(report, now)}) == 30 * 48
+
+
+def test_operators_that_lag_15_minutes_sign_the_requested_expiry() -> None:
+    (report,) = load_contract("Reports").answer("reportOf", report_samples.answer())
+    for now in range(EXPIRY, EXPIRY + PERIOD_S):
+        assert next_expiry(report, now) in valid_expiries(report, now - 900)
+
+
+async def test_a_withdrawn_starter_stops_signatures_at_once() -> None:
+    scene = Scene(report_samples.answer(confirmations=UNTIL_FINALIZED, is_own_start=False), final=COMPLETED)
+    await scene.hears(replace(REQUEST, slot=report_samples.slot(EXPIRY, confirmations=UNTIL_FINALIZED)))
+    assert not scene.signed
+    assert "starter changed" in scene.reported[0].detail
+
+
+@pytest.mark.parametrize(
+    ("by_creator", "by_operator", "final", "is_signed"),
+    [
+        (UNTIL_FINALIZED, 0, COMPLETED, True),
+        (UNTIL_FINALIZED, 0, COMPLETED - 1, False),
+        (UNTIL_FINALIZED, HEAD - COMPLETED + 1, COMPLETED, False),
+        (HEAD - COMPLETED, 5, 0, True),
+        (HEAD - COMPLETED + 1, 5, HEAD, False),
+        (0, HEAD - COMPLETED, 0, True),
+        (0, HEAD - COMPLETED + 1, 0, False),
+        (HEAD + 1, 0, HEAD, False),
+    ],
+)
+async def test_a_report_waits_until_its_result_is_final(
+    by_creator: int, by_operator: int, final: int, is_signed: bool
+) -> None:
+    """The scene's endpoint has no old state, and limits log queries to 10,000 blocks."""
+    scene = Scene(report_samples.answer(confirmations=by_creator), final=final)
     await scene.hears(
-        replace(REQUEST, slot=report_samples.slot(confirmations=12)),
-        me=replace(report_samples.ME, confirmations=5),
+        replace(REQUEST, slot=report_samples.slot(EXPIRY, confirmations=by_creator)),
+        me=replace(report_samples.ME, confirmations=by_operator),
     )
-    assert [number for _, _, number in scene.asked] == [15, 8]
-    assert len(scene.signed) == 1
+    assert len(scene.signed) == is_signed
+    assert [objection.reason for objection in scene.reported] == (
+        [] if is_signed else [Reason.RESULT_NOT_FINAL]
+    )
+
+
+@pytest.mark.parametrize("fork", [{"logged": b"other"}, {"says_later": report_samples.answer(b"other")}])
+async def test_a_report_from_a_losing_fork_is_not_signed(fork: dict[str, Any]) -> None:
+    scene = Scene(**fork)
+    await scene.hears(REQUEST, me=replace(report_samples.ME, confirmations=5))
+    assert not scene.signed
+    assert [objection.reason for objection in scene.reported] == [Reason.RESULT_NOT_FINAL]
+
+
+async def test_a_report_is_signed_after_an_outage() -> None:
+    signer = Signer(MemoryJournal(), operator_keys(new_account(), [samples.SET], ()))
+    signer.stay_alive(samples.STARTED_AT + 100)
+    assert signer.vouch(samples.STARTED_AT + 161, 60), "the watermark is now above the phase's start"
+    scene = Scene()
+    await scene.hears(replace(REQUEST, slot=report_samples.slot(EXPIRY)))
+    (unsigned,) = scene.signed
+    assert signer.attest(unsigned).result == unsigned.result
+    assert unsigned.began <= LATEST_TIME, "remote signers accept it"
 
 
 async def test_what_was_signed_before_is_said_again() -> None:

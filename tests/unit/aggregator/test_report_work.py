@@ -12,17 +12,18 @@ from aggregator.feed import Feed
 from aggregator.report_signatures import CertifiedReport
 from aggregator.turns import Pace, Turns
 from aggregator.work.reports import ReportedDeliveries, ReportWork, remote_delivery_families
-from hourglass.certificate.digests import report_id
+from hourglass.certificate.digests import expiring_report_id, report_id
 from hourglass.certificate.ecdsa_table import EcdsaCertificate
 from hourglass.chain.calls import Call, Receipt
 from hourglass.chain.deliveries.port import ConsumerSet, DeliveryArguments, DeliveryRefusal
 from hourglass.chain.past_events import AllEvents
 from hourglass.chain.port import Block, LoggedEvent
-from hourglass.chain.reports.port import DeliverReport, LoggedNaming, RemoteTerms
+from hourglass.chain.reports.expiry import MAX_RESULT_AGE_S
+from hourglass.chain.reports.port import DeliverReport, LoggedNaming, NamedConsumer, RemoteLimits, RemoteTerms
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.testing.virtual_time import run_simulated
-from hourglass.workflow.definition import Consumer
+from hourglass.workflow.definition import UNTIL_FINALIZED, Consumer
 from hourglass.workflow.events import PhaseCompleted, WorkflowExecutionStarted
 from hourglass.workflow.identifiers import (
     Address,
@@ -45,6 +46,7 @@ ELSEWHERE, THIRD = ChainId(8_453), ChainId(10)
 WORKFLOW, PHASE = WorkflowId(b"\x01" * 32), PhaseIndex(0)
 TX = TxHash(b"\x07" * 32)
 BLOCK_S = 2.0
+LIMITS = RemoteLimits(1, 86_400)
 CERTIFICATE = EcdsaCertificate(samples.TIMESTAMP, samples.INPUTS, b"")
 
 
@@ -55,7 +57,7 @@ def hash_of(number: int) -> bytes:
 def told_of(chain_id: ChainId, execution: ExecutionId) -> Any:
     """What `Reports` answers, as far as it tells one report from another."""
     consumer = FEED, 500_000, 0, 0
-    return chain_id, consumer, True, (execution, *[None] * 7, PHASE, *[None] * 3)
+    return chain_id, consumer, True, (execution, *[None] * 7, PHASE, 0, None, None)
 
 
 @dataclass(slots=True)
@@ -68,6 +70,10 @@ class Home:
     blocks: list[list[Any]] = field(default_factory=lambda: [[]])
     pool: list[Any] = field(default_factory=list)
     lacks_table: bool = False
+    final: int = 0
+    finality_reads: int = 0
+    skipped_s: int = 0
+    """Added to block timestamps."""
 
     def name(self, chain_id: ChainId, confirmations: int = 0) -> None:
         consumer = Consumer(FEED, chain_id=chain_id, confirmations=confirmations)
@@ -95,7 +101,16 @@ class Home:
     async def block(self, number: BlockNumber) -> Block | None:
         if number >= len(self.blocks):
             return None
-        return Block(number, hash_of(number), hash_of(max(0, number - 1)), ChainTime(2 * number))
+        return Block(
+            number, hash_of(number), hash_of(max(0, number - 1)), ChainTime(2 * number + self.skipped_s)
+        )
+
+    async def finalized(self) -> BlockNumber:
+        self.finality_reads += 1
+        return BlockNumber(self.final)
+
+    async def named(self, *_: object) -> NamedConsumer:
+        return NamedConsumer(FEED, 0)
 
     async def events(self, first: BlockNumber, last: BlockNumber) -> tuple[Any, ...]:
         found: list[Any] = []
@@ -139,18 +154,26 @@ class Elsewhere:
     delivered: list[int] = field(default_factory=list)
     asked: list[ReportRequest] = field(default_factory=list)
     sent: int = 0
+    limits: RemoteLimits | None = LIMITS
+    rejects: bool = False
+    to_predecessor: set[int] = field(default_factory=set)
+    """Results that a kept report delivered to a replaced consumer."""
 
     async def terms(self) -> RemoteTerms:
         self._answer()
-        return RemoteTerms(samples.CHAIN_ID, self.reports, Address(bytes(20)), samples.SET, samples.THRESHOLD)
+        return RemoteTerms(
+            samples.CHAIN_ID, self.reports, Address(bytes(20)), samples.SET, samples.THRESHOLD, self.limits
+        )
 
     async def newest_table(self) -> ReferenceTimestamp:
         self._answer()
         return ReferenceTimestamp(self.table)
 
-    async def is_delivered(self, _workflow: WorkflowId, _phase: PhaseIndex, number: int) -> bool:
+    async def is_delivered(
+        self, _workflow: WorkflowId, _phase: PhaseIndex, number: int, named: NamedConsumer | None = None
+    ) -> bool:
         self._answer()
-        return number in self.delivered
+        return number in self.delivered or (named is None and number in self.to_predecessor)
 
     async def certified(self, request: ReportRequest, *_: object) -> CertifiedReport:
         self.asked.append(request)
@@ -160,6 +183,8 @@ class Elsewhere:
         self, execution: ExecutionId, report: bytes, *_: object
     ) -> DeliverReport | DeliveryRefusal:
         self._answer()
+        if self.rejects:
+            raise ChainError(Reason.REPORT_EXPIRED, "Chain 8453: ReportExpired(1800)")
         return DeliverReport(self.address, report, execution_id=execution)
 
     async def send(self, call: Call) -> Receipt:
@@ -224,7 +249,7 @@ def test_results_reach_the_chain_that_is_named_once_and_in_order() -> None:
     assert there.sent == 3
     request = there.asked[0]
     which = report_id(samples.SET, told_of(ELSEWHERE, request.execution_id))
-    assert request.slot[:3] == (samples.CHAIN_ID, REPORTS, which)
+    assert request.slot[:3] == (samples.CHAIN_ID, REPORTS, expiring_report_id(which, 1_800))
     assert (request.slot.attempt, request.number, request.result) == (samples.TIMESTAMP, 2, b"r")
 
 
@@ -235,6 +260,75 @@ def test_operators_are_asked_once_a_result_is_as_final_as_its_author_wants_it() 
         await asyncio.sleep(30 * BLOCK_S)
         assert not there.asked
         await asyncio.sleep(10)
+
+    assert play(story).delivered == [1]
+
+
+def test_by_default_operators_are_asked_once_the_result_is_finalized() -> None:
+    async def story(home: Home, there: Elsewhere, work: ReportWork) -> None:
+        home.name(ELSEWHERE, confirmations=UNTIL_FINALIZED)
+        home.complete(1)
+        await asyncio.sleep(200 * BLOCK_S)
+        assert not there.asked
+        assert work.longest_wait_s < 15, "waiting for finality raises no alert"
+        home.complete(2)
+        home.final = 1
+        await asyncio.sleep(30)
+        assert there.delivered == [1]
+        home.final = len(home.blocks) - 1
+        await asyncio.sleep(60)
+        reads = home.finality_reads
+        await asyncio.sleep(300)
+        assert home.finality_reads == reads, "an idle aggregator does not poll"
+
+    assert play(story).delivered == [1, 2]
+
+
+def test_an_expired_report_is_signed_again_once_per_period() -> None:
+    async def story(home: Home, there: Elsewhere, _: ReportWork) -> None:
+        home.name(ELSEWHERE)
+        there.rejects = True
+        home.complete(1)
+        await asyncio.sleep(3_000)
+        there.rejects = False
+        await asyncio.sleep(400)
+
+    there = play(story)
+    assert there.delivered == [1]
+    which = report_id(samples.SET, told_of(ELSEWHERE, there.asked[0].execution_id))
+    slots = {request.slot.execution_id for request in there.asked}
+    assert slots == {expiring_report_id(which, expiry) for expiry in (1_800, 3_600, 5_400)}
+
+
+def test_a_result_that_is_too_old_to_be_signed_is_given_up() -> None:
+    async def story(home: Home, _: Elsewhere, work: ReportWork) -> None:
+        home.name(ELSEWHERE)
+        home.complete(1)
+        await asyncio.sleep(20)
+        (status,) = work.status(ExecutionId((1).to_bytes(32, "big")))
+        assert status["state"] == "given up"
+        assert "30 days" in status["error"]
+
+    assert not play(story, Home(skipped_s=MAX_RESULT_AGE_S)).asked
+
+
+def test_a_contract_of_an_earlier_release_gets_reports_without_expiry() -> None:
+    async def story(home: Home, there: Elsewhere, _: ReportWork) -> None:
+        there.limits = None
+        home.name(ELSEWHERE)
+        home.complete(1)
+        await asyncio.sleep(20)
+
+    (request,) = play(story).asked
+    assert request.slot.execution_id == report_id(samples.SET, told_of(ELSEWHERE, request.execution_id))
+
+
+def test_a_delivery_to_a_replaced_consumer_does_not_count_for_the_new_one() -> None:
+    async def story(home: Home, there: Elsewhere, _: ReportWork) -> None:
+        there.to_predecessor.add(1)
+        home.name(ELSEWHERE)
+        home.complete(1)
+        await asyncio.sleep(300)
 
     assert play(story).delivered == [1]
 

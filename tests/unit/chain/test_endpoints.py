@@ -34,6 +34,8 @@ class Node:
 
     url: str
     head: int = 100
+    finalized: int | None = 36
+    """None: the node does not know the tag."""
     fork: str = "a"
     answer: Any = "truth"
     fails: bool = False
@@ -62,6 +64,8 @@ class Node:
                 return hex(self.chain_id)
             case "eth_getBlockByNumber", ("latest", _):
                 return self.header(self.head) | self.claims
+            case "eth_getBlockByNumber", ("finalized", _):
+                return None if self.finalized is None else {"number": hex(self.finalized)}
             case "eth_getBlockByNumber", (number, _):
                 return self.header(int(number, 16)) if int(number, 16) <= self.head else None
             case "eth_simulateV1", _ if self.answer == "unsupported":
@@ -188,6 +192,34 @@ def test_a_receipt_counts_once_a_quorum_has_the_same() -> None:
         assert await endpoints.request("eth_getTransactionReceipt", "0x5") is None
         three[1].receipt, three[2].receipt = receipt("real"), receipt("real") | {"l1Fee": "0x1"}
         assert await endpoints.request("eth_getTransactionReceipt", "0x5") == receipt("real")
+
+    among(three, 2, scenario)
+
+
+@pytest.mark.parametrize(
+    ("claims", "agreed"),
+    [
+        ((100, 36, 36), 36),
+        ((0, 36, 36), 36),
+        ((68, 36, 4), 36),
+        ((100, None, 36), 36),
+        ((100, None, None), None),
+    ],
+)
+def test_a_block_is_finalized_once_a_quorum_says_so(
+    claims: tuple[int | None, ...], agreed: int | None
+) -> None:
+    three = nodes(3)
+    for node, claim in zip(three, claims, strict=True):
+        node.finalized = claim
+
+    async def scenario(endpoints: Endpoints) -> None:
+        reading = endpoints.request("eth_getBlockByNumber", "finalized", False)
+        if agreed is None:
+            with pytest.raises(ChainError, match="Only 1 of 3"):
+                await reading
+        else:
+            assert await reading == {"number": hex(agreed)}
 
     among(three, 2, scenario)
 

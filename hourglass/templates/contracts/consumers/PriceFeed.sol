@@ -25,7 +25,8 @@ contract PriceFeed is ResultConsumer, IAggregatorV3, IAggregator {
     /// @notice Rounds take each other's place: a new slot costs nine times what a used one does (EIP-8037).
     uint80 public constant HISTORY = 64;
 
-    uint80 private _latest;
+    /// @dev 48 bits, so that all the fields that a delivery writes share one slot with ResultConsumer's.
+    uint48 private _latest;
     /// @dev When the phase of the latest round started. It shares a slot that is written anyway.
     uint40 private _latestPhaseStart;
     Round[HISTORY] private _rounds;
@@ -83,7 +84,7 @@ contract PriceFeed is ResultConsumer, IAggregatorV3, IAggregator {
         // Of several phases, or executions that overlap, whoever delivers chooses the order.
         uint64 asked = certified.phaseStartedAt;
         if (asked < _latestPhaseStart) revert OldAnswer(_latestPhaseStart, asked);
-        uint80 roundId = _latest + 1;
+        uint48 roundId = _latest + 1;
         (_latest, _latestPhaseStart) = (roundId, uint40(asked));
         _rounds[roundId % HISTORY] = Round(int192(answer), certified.startedAt);
     }

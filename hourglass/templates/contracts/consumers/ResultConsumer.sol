@@ -31,11 +31,14 @@ abstract contract ResultConsumer is IResultConsumer {
     address public immutable workflowCreator;
     bytes32 public immutable workflowNameHash;
 
-    /// @notice The number of the execution whose result was acted on last.
+    /// @notice The number of the execution whose result is in effect.
     uint64 public latestExecution;
     /// @notice Executions that started before this second don't count. Those of the second of the deployment do: both may share a
     ///         transaction.
     uint64 public notBefore = uint64(block.timestamp);
+
+    /// @dev The start time of `latestExecution`.
+    uint40 private _latestStartedAt;
 
     bool private transient _isActing;
 
@@ -59,9 +62,11 @@ abstract contract ResultConsumer is IResultConsumer {
         if (!_isTrusted(certified.initiator)) revert InitiatorNotTrusted(certified.initiator);
         if (certified.startedAt < notBefore) revert StartedTooEarly(notBefore, certified.startedAt);
         if (_isActing) revert StillActing();
-        uint64 latest = latestExecution;
-        if (certified.executionNumber >= latest) latestExecution = certified.executionNumber;
-        else if (!_takesOldResults()) revert OldResult(latest, certified.executionNumber);
+        if (_isOlder(certified)) {
+            if (!_takesOldResults()) revert OldResult(latestExecution, certified.executionNumber);
+        } else if (_supersedes(certified)) {
+            (_latestStartedAt, latestExecution) = (uint40(certified.startedAt), certified.executionNumber);
+        }
         _isActing = true;
         _act(certified);
         _isActing = false;
@@ -95,5 +100,18 @@ abstract contract ResultConsumer is IResultConsumer {
     /// @dev Whether each result counts for itself, and not the latest alone. Anybody can then choose the order, and which is the last.
     function _takesOldResults() internal view virtual returns (bool) {
         return false;
+    }
+
+    /// @dev Returns true if this result makes the results of earlier executions obsolete. Return false for a result that has no
+    ///      effect, such as "no alarm": anybody could otherwise deliver it first to block an earlier alarm.
+    function _supersedes(CertifiedResult calldata) internal view virtual returns (bool) {
+        return true;
+    }
+
+    /// @dev Start times and numbers put real executions in the same order. The time decides first because a destination chain can
+    ///      check it against its clock, whereas one false report with the largest number would block this contract for ever.
+    function _isOlder(CertifiedResult calldata certified) private view returns (bool) {
+        if (certified.startedAt != _latestStartedAt) return certified.startedAt < _latestStartedAt;
+        return certified.executionNumber < latestExecution;
     }
 }

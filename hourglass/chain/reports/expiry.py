@@ -1,0 +1,59 @@
+"""Expiry of cross-chain reports. Pure.
+
+Operators append an expiry to the answer of `Reports`, so a report stops counting soon after the workflow's creator
+replaces its consumer or withdraws a starter. Each expiry has its own slot, so a renewal is never a second digest in one
+slot. Expiries lie on a fixed grid and end with the result's age, which bounds the signatures that anybody can request.
+"""
+
+from collections.abc import Sequence
+from typing import Any
+
+from hourglass.certificate.digests import expiring_report_id, report_id
+from hourglass.workflow.identifiers import WORD_BYTES, ChainTime, OperatorSetId
+
+PERIOD_S = 1_800
+"""Every expiry is a multiple of this."""
+MAX_LIFETIME_S = 3_600
+"""The longest validity that an operator signs, counted from the block at which it read the report."""
+MIN_LIFETIME_S = 900
+"""The shortest validity that an aggregator requests. With `PERIOD_S`, it lets an operator lag by 15 minutes."""
+MAX_RESULT_AGE_S = 30 * 86_400
+"""The time after a phase's start at which its last report expires."""
+CERTIFIED, PHASE_STARTED_AT = 3, 9
+"""Positions in the contract's `Report` and `CertifiedResult`."""
+
+
+def valid_expiries(report: Sequence[Any], now: ChainTime) -> tuple[ChainTime, ...]:
+    """Return the expiries that an operator may sign at chain time `now`, in ascending order.
+
+    Args:
+        report: The decoded answer of `Reports.reportOf`.
+        now: A block timestamp of the source chain.
+    """
+    last = min(now + MAX_LIFETIME_S, report[CERTIFIED][PHASE_STARTED_AT] + MAX_RESULT_AGE_S)
+    return tuple(map(ChainTime, range((now // PERIOD_S + 1) * PERIOD_S, last + 1, PERIOD_S)))
+
+
+def next_expiry(report: Sequence[Any], now: ChainTime) -> ChainTime | None:
+    """Return the expiry that an aggregator requests at chain time `now`, or None if the result is too old."""
+    return next((expiry for expiry in valid_expiries(report, now) if expiry >= now + MIN_LIFETIME_S), None)
+
+
+def signable_reports(
+    operator_set: OperatorSetId, encoded: bytes, report: Sequence[Any], now: ChainTime
+) -> dict[bytes, bytes]:
+    """Return the bytes that an operator may sign at chain time `now`, by report id.
+
+    The first entry has no expiry. Only a `RemoteDeliveries` of an earlier release accepts it.
+
+    Args:
+        operator_set: The set that signs.
+        encoded: The answer of `Reports.reportOf`.
+        report: The same answer, decoded.
+        now: A block timestamp of the source chain, no later than the block that answered.
+    """
+    base_id = report_id(operator_set, report)
+    return {base_id: encoded} | {
+        expiring_report_id(base_id, expiry): encoded + expiry.to_bytes(WORD_BYTES, "big")
+        for expiry in valid_expiries(report, now)
+    }

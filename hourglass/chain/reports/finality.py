@@ -1,0 +1,49 @@
+"""Checks that a phase's result is final enough to be reported to another chain."""
+
+from functools import partial
+
+from hourglass.chain.endpoints.block_ranges import in_ranges, wide_ranges
+from hourglass.chain.port import Chain, PhaseView
+from hourglass.workflow.definition import UNTIL_FINALIZED
+from hourglass.workflow.events import PhaseCompleted
+from hourglass.workflow.identifiers import BlockNumber, ExecutionId, PhaseIndex
+
+
+async def last_final_block(chain: Chain, confirmations: int, head: BlockNumber) -> BlockNumber:
+    """Return the highest block that has a consumer's `confirmations`; negative if there is none.
+
+    Raises:
+        ChainError: If the `finalized` block is needed and cannot be read.
+    """
+    return await chain.finalized() if confirmations == UNTIL_FINALIZED else BlockNumber(head - confirmations)
+
+
+async def completed_by(
+    chain: Chain,
+    execution_id: ExecutionId,
+    phase_index: PhaseIndex,
+    view: PhaseView,
+    result: bytes,
+    last: BlockNumber,
+) -> bool:
+    """Return True if the phase completed with `result` in block `last` or earlier.
+
+    This reads the `PhaseCompleted` event, because most endpoints keep only 128 blocks of state and a rollup's finalized
+    block is thousands of blocks old.
+
+    Raises:
+        ChainError: If the events cannot be read.
+    """
+    ranges = in_ranges(
+        partial(chain.events_about, execution_id),
+        view.started_block,
+        last,
+        # A phase that started under a release without start blocks has 0 there.
+        newest_first=not view.started_block,
+        size=wide_ranges(),
+    )
+    async for _, events in ranges:
+        for logged in events:
+            if isinstance(logged.event, PhaseCompleted) and logged.event.phase_index == phase_index:
+                return logged.event.result == result
+    return False
