@@ -12,7 +12,6 @@ from duty_driver import ME, Operator
 
 from agent.checks import Evidence, Objection, ReportEvidence
 from agent.verification.pipeline import Verified, verify
-from hourglass.chain.port import Block
 from hourglass.reasons import Reason
 from hourglass.workflow.aggregator_order import proposer
 from hourglass.workflow.phases import PhaseType
@@ -30,7 +29,7 @@ def state(phase_type=PhaseType.IMMEDIATE, **changes):
 
 
 REPORT = report_samples.request()
-HEAD = Block(20, bytes(32), bytes(32), samples.STARTED_AT)
+HEAD = 20, samples.STARTED_AT
 OVER = samples.STARTED_AT + 11 * samples.INTERVAL_S + 25
 CASES = {
     "request": (samples.request(), state()),
@@ -45,7 +44,7 @@ CASES = {
     "task": (samples.request(slot=task_samples.OBSERVATION_SLOT), state(attempt=0)),
     "report": (
         REPORT,
-        ReportEvidence(samples.TABLE, b"report", REPORT.slot.execution_id, samples.EXECUTION, b"", 0, HEAD),
+        ReportEvidence(samples.TABLE, {REPORT.slot.execution_id: b"report"}, samples.EXECUTION, b"", HEAD),
     ),
 }
 
