@@ -6,6 +6,7 @@ import json
 import logging
 import os
 from collections.abc import Sequence
+from enum import Enum
 from pathlib import Path
 from typing import Annotated, Any
 
@@ -14,12 +15,14 @@ from rich.table import Column, Table
 from rich.text import Text
 
 import hourglass
-from hourglass.cli.arguments import ConfigFile
+from hourglass.cli.arguments import ConfigFile, address_of
 from hourglass.cli.config.models import NodeType, model_of
 from hourglass.cli.doctor.results import CheckResult, CheckStatus, Grade, grade, stops
 from hourglass.cli.exit_codes import Exit
+from hourglass.cli.network import NetworkOption, load_network
 from hourglass.cli.output import ANY_WIDTH, Format, Output
 from hourglass.cli.progress import working
+from hourglass.cli.refusals import invalid_config
 from hourglass.cli.screen import Screen, out
 
 STYLES = {
@@ -33,9 +36,29 @@ OURS = ("agent", "aggregator", "messages")
 HOME = Path(hourglass.__file__).resolve().parents[1]
 
 
+class Subject(Enum):
+    """A type of node, or a network's contracts."""
+
+    agent = "agent"
+    aggregator = "aggregator"
+    signer = "signer"
+    contracts = "contracts"
+
+
 def doctor(
-    node: Annotated[NodeType, typer.Argument(help="`agent`, `aggregator` or `signer`.")] = NodeType.agent,
+    node: Annotated[
+        Subject, typer.Argument(help="`agent`, `aggregator`, `signer` or `contracts`.")
+    ] = Subject.agent,
     config: ConfigFile = None,
+    network: NetworkOption = None,
+    addresses: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--address",
+            metavar="[CHAIN:]ADDRESS",
+            help="With `contracts`: also check this contract, such as a feed that no workflow names. Repeatable.",
+        ),
+    ] = None,
     output: Output = Format.table,
     as_json: Annotated[bool, typer.Option("--json", help="The same as `--output json`.")] = False,
 ) -> None:
@@ -45,9 +68,20 @@ def doctor(
     Changes nothing, and takes none of the node's messages. Grades: A all checks pass, B one or two warnings, C more
     warnings, D part of the node's work is lost, F the node cannot work. A check that could not be made counts as a
     warning. Exits with 0 for A to C, and with 1 for D and F.
+
+    `hourglass doctor contracts` needs no node. It names the contracts of a network, of its workflows and of the project
+    in this folder that should be replaced or upgraded.
     """
+    if node is Subject.contracts and config is not None:
+        raise invalid_config("`doctor contracts` reads a network's file: give --network instead of --config.")
+    if node is not Subject.contracts and addresses:
+        raise invalid_config("--address belongs to `hourglass doctor contracts`.")
     with working(f"Checking the {node.value}"):
-        findings = foreign_packages() or asyncio.run(_examine(node, config))
+        findings = foreign_packages() or asyncio.run(
+            _examine_contracts(network, addresses or ())
+            if node is Subject.contracts
+            else _examine(NodeType(node.value), config)
+        )
     given = grade(findings)
     if as_json or output is Format.json:
         typer.echo(json.dumps({"grade": given.name, "checks": [_plain(one) for one in findings]}, indent=2))
@@ -88,6 +122,22 @@ async def _examine(node: NodeType, config: ConfigFile) -> list[CheckResult]:
     logging.getLogger("asyncio").setLevel(logging.ERROR)
     model: Any = model_of(node)
     return await examine(node, check_settings(given_to_node(config, model, os.environ), model))
+
+
+async def _examine_contracts(network_file: Path | None, addresses: Sequence[str]) -> list[CheckResult]:
+    from hourglass.cli.doctor.contracts import examine_network
+
+    network = load_network(network_file)
+    chain_ids = [str(network.chain.chain_id), *(str(other.chain_id) for other in network.chains)]
+    extra = []
+    for text in addresses:
+        chain_id, _, address = text.rpartition(":")
+        if chain_id and chain_id not in chain_ids:
+            raise invalid_config(
+                f"--address {text}: the network's file has only chains {', '.join(chain_ids)}."
+            )
+        extra.append((int(chain_id or chain_ids[0]), address_of(address)))
+    return await examine_network(network, Path.cwd(), extra)
 
 
 def _plain(finding: CheckResult) -> dict[str, str | None]:

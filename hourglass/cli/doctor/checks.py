@@ -15,6 +15,7 @@ from hourglass.cli.doctor.chain import (
     history_is_there,
 )
 from hourglass.cli.doctor.clock import clock_is_right
+from hourglass.cli.doctor.contracts import CHECK_NAME, contracts_are_current
 from hourglass.cli.doctor.handlers import workflows_fit
 from hourglass.cli.doctor.journal import journal_is_usable
 from hourglass.cli.doctor.keys import (
@@ -76,6 +77,7 @@ CHECKS = (
     Check("listed", AGGREGATOR, aggregator_is_listed, CheckStatus.FAILS),
     Check("account", AGGREGATOR, account_can_pay, CheckStatus.FAILS),
     Check("other chains", ON_NETWORK, other_chains_take_results, CheckStatus.FAILS),
+    Check(CHECK_NAME, ON_NETWORK, contracts_are_current, CheckStatus.UNKNOWN),
 )
 
 

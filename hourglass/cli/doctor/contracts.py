@@ -1,0 +1,217 @@
+"""Finds the deployed contracts that a node or a network relies on, and names those that should be replaced."""
+
+from collections.abc import AsyncIterator, Iterable, Sequence
+from dataclasses import dataclass, field, replace
+from functools import partial
+from pathlib import Path
+
+from hourglass.chain import decoding
+from hourglass.chain.client import EvmChain
+from hourglass.chain.codec import Contract, load_contract
+from hourglass.chain.config import ChainConfig
+from hourglass.chain.endpoints.block_ranges import in_ranges, wide_ranges
+from hourglass.chain.reports.config import WatchedChainConfig
+from hourglass.chain.reports.remote import open_remote
+from hourglass.chain.tables.operator_sets import max_table_age
+from hourglass.chain.upgrades import VERSIONS
+from hourglass.cli.doctor.released_contracts import NO_TABLE_AGE, OLD_STATE_MACHINE, Flaw, identify
+from hourglass.cli.doctor.resources import NodeResources
+from hourglass.cli.doctor.results import CheckResult, passes, unclear, warns
+from hourglass.cli.network_config import NetworkConfig
+from hourglass.contract_addresses import project_folder, read_addresses
+from hourglass.errors import HourglassError
+from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, BlockNumber, PhaseIndex, WorkflowId
+
+CHECK_NAME = "contract versions"
+REVIEW = (
+    "If a contract of yours uses ResultConsumer or StreamProofs, compare it with this release's: "
+    "docs/contracts.md#earlier-contracts."
+)
+Location = tuple[int, Address]
+"""A chain id and an address."""
+
+
+async def contracts_are_current(examined: NodeResources) -> AsyncIterator[CheckResult]:
+    """Check the contracts in a node's settings, and the consumers of the network's workflows."""
+    settings = examined.on_network
+    async for result in check_contracts(examined.chain.get(), settings.chain, settings.chains):
+        yield result
+
+
+async def examine_network(
+    network: NetworkConfig, folder: Path, extra: Sequence[Location]
+) -> list[CheckResult]:
+    """Check a network's contracts, those of the project around `folder`, and `extra`.
+
+    Raises:
+        HourglassError: The state machine's chain is unreachable, or the project's addresses are unreadable.
+    """
+    located = list(extra)
+    if network.judge is not None:
+        located.append((network.chain.chain_id, Address.parse(network.judge)))
+    for chain_id in (network.chain.chain_id, *(other.chain_id for other in network.chains)):
+        located += [
+            (chain_id, address) for address in read_addresses(project_folder(folder), chain_id).values()
+        ]
+    async with EvmChain.connect(network.chain) as chain:
+        results = check_contracts(chain, network.chain, network.chains, located)
+        return [replace(result, check=CHECK_NAME) async for result in results]
+
+
+async def check_contracts(
+    home: EvmChain,
+    config: ChainConfig,
+    destinations: Sequence[WatchedChainConfig],
+    extra: Iterable[Location] = (),
+) -> AsyncIterator[CheckResult]:
+    """Yield a result for each outdated contract, and one each for the current and the unknown ones.
+
+    The configured contracts come first: finding the consumers reads all past events, and may exceed a time limit.
+    """
+    yield await _check_state_machine(home, config)
+    configured = [
+        *(
+            (home.chain_id, Address.parse(text))
+            for text in (config.deliveries, config.reports, config.schedules)
+            if text
+        ),
+        *((other.chain_id, Address.parse(other.deliveries)) for other in destinations),
+        *extra,
+    ]
+    survey = _Survey(home, config, destinations)
+    async for result in survey.check(configured):
+        yield result
+    try:
+        consumers = await _find_consumers(home, config)
+    except HourglassError as error:
+        yield unclear(f"The workflows' consumers could not be listed: {error}")
+    else:
+        async for result in survey.check(consumers):
+            yield result
+    if survey.unknown:
+        yield unclear(f"No release has the code of {', '.join(survey.unknown)}.", advice=REVIEW)
+    if survey.current:
+        yield passes(f"No known flaw in {', '.join(dict.fromkeys(survey.current))}.")
+
+
+async def _check_state_machine(home: EvmChain, config: ChainConfig) -> CheckResult:
+    (version,) = await home.view(home.machine, home.state_machine, "version")
+    about = f"WorkflowStateMachine {version} at {home.state_machine}"
+    if version not in VERSIONS:
+        return unclear("This release does not know that version.", advice="Use a newer release.", about=about)
+    age_s = await max_table_age(home)
+    if age_s is None:
+        return _outdated(OLD_STATE_MACHINE, about)
+    # No deallocation delay applies to a network's own tables.
+    if age_s == 0 and config.eigenlayer is not None:
+        return _outdated(NO_TABLE_AGE, about)
+    return passes("It is up to date.", about=about)
+
+
+def _outdated(flaw: Flaw, about: str) -> CheckResult:
+    """A warning: the contract still works for honest users."""
+    return warns(flaw.description, advice=flaw.remedy, about=about)
+
+
+@dataclass(slots=True)
+class _Survey:
+    """Identifies each contract once, and collects those that need no result of their own."""
+
+    home: EvmChain
+    config: ChainConfig
+    destinations: Sequence[WatchedChainConfig]
+    current: list[str] = field(default_factory=list)
+    unknown: list[str] = field(default_factory=list)
+    _seen: set[Location] = field(default_factory=set)
+
+    async def check(self, located: Iterable[Location]) -> AsyncIterator[CheckResult]:
+        by_chain: dict[int, list[Address]] = {}
+        for chain_id, address in located:
+            if (chain_id, address) not in self._seen:
+                self._seen.add((chain_id, address))
+                by_chain.setdefault(chain_id, []).append(address)
+        for chain_id, addresses in by_chain.items():
+            destination = next((other for other in self.destinations if other.chain_id == chain_id), None)
+            listed = ", ".join(map(str, addresses))
+            try:
+                if chain_id == self.home.chain_id:
+                    results = await self._check_on(self.home, addresses)
+                elif destination is not None:
+                    async with open_remote(destination.settings()) as remote:
+                        results = await self._check_on(remote.chain, addresses)
+                else:
+                    advice = "Add the chain to `chains`, or run `hourglass doctor contracts` with a file that has it."
+                    results = [unclear(f"Chain {chain_id} has no endpoint to check {listed}.", advice=advice)]
+            except HourglassError as error:
+                results = [unclear(f"The code of {listed} on chain {chain_id} could not be read: {error}")]
+            for result in results:
+                yield result
+
+    async def _check_on(self, chain: EvmChain, addresses: Iterable[Address]) -> list[CheckResult]:
+        is_destination, results = chain is not self.home, []
+        for address in addresses:
+            place = f"{address} on chain {chain.chain_id}" if is_destination else str(address)
+            code = await self._code(chain, address)
+            if not code:
+                results.append(unclear(f"There is no contract at {place}.", advice="Check the address."))
+            elif (build := identify(code)) is None:
+                self.unknown.append(place)
+            elif build.flaw is None or (build.flaw.only_on_destination and not is_destination):
+                self.current.append(build.name)
+            else:
+                results.append(_outdated(build.flaw, f"{build.name} at {place}"))
+        return results
+
+    async def _code(self, chain: EvmChain, address: Address) -> bytes:
+        """Read the code that identifies a contract. Releases of `Schedules` differ in their `eventSchedule()`."""
+        schedules = self.config.schedules
+        if chain is self.home and schedules is not None and address == Address.parse(schedules):
+            (address,) = await chain.view(load_contract("Schedules"), address, "eventSchedule")
+        return await chain.code(address)
+
+
+async def _find_consumers(home: EvmChain, config: ChainConfig) -> list[Location]:
+    """Return the consumers that the latest version of each workflow names. Raises ChainError."""
+    named: dict[tuple[WorkflowId, PhaseIndex, int], Address] = {}
+    first, last = await home.start_block(), (await home.head()).number
+    sources = (
+        ("Deliveries", "ConsumerSet", config.deliveries),
+        ("Reports", "RemoteConsumerSet", config.reports),
+    )
+    for name, event_name, address in sources:
+        if address is None:
+            continue
+        read = partial(_consumer_events, home, load_contract(name), event_name, address)
+        async for _, events in in_ranges(read, first, last, size=wide_ranges()):
+            for event in events:
+                chain_id = event.get("chainId", home.chain_id)
+                named[event["workflowId"], event["phaseIndex"], chain_id] = event["consumer"]
+    named = {key: consumer for key, consumer in named.items() if consumer != ZERO_ADDRESS}
+    latest = {workflow_id for workflow_id in {key[0] for key in named} if await _is_latest(home, workflow_id)}
+    return [
+        (chain_id, consumer)
+        for (workflow_id, _, chain_id), consumer in named.items()
+        if workflow_id in latest
+    ]
+
+
+async def _consumer_events(
+    home: EvmChain, contract: Contract, event_name: str, address: str, first: BlockNumber, last: BlockNumber
+) -> tuple[decoding.Json, ...]:
+    """Return the fields of the named events in these blocks, without the far more numerous deliveries."""
+
+    def decode(logs: list[decoding.Json]) -> tuple[decoding.Json, ...]:
+        return tuple(event[1] for log in logs if (event := decoding.named(contract, log)))
+
+    topics = ["0x" + contract.topic(event_name).hex()]
+    return await home.logs(
+        {"address": address, "fromBlock": hex(first), "toBlock": hex(last), "topics": topics}, decode
+    )
+
+
+async def _is_latest(home: EvmChain, workflow_id: WorkflowId) -> bool:
+    workflow = await home.workflow(workflow_id)
+    if workflow is None:
+        return False
+    latest = await home.latest_workflow(workflow.creator, workflow.definition.name)
+    return latest is not None and latest.workflow_id == workflow_id

@@ -1,0 +1,110 @@
+"""The contracts of earlier releases, and their known flaws. Pure.
+
+When a released contract's bytecode changes, add the old build's `fingerprint` here. Otherwise `doctor` reports its
+deployments as unknown.
+"""
+
+from dataclasses import dataclass
+
+from hourglass.chain.code_identity import bundled_name, fingerprint
+
+
+@dataclass(frozen=True, slots=True)
+class Flaw:
+    """A reason to replace or upgrade a contract."""
+
+    description: str
+    remedy: str
+    only_on_destination: bool = False
+    """True if the contract is sound on the state machine's own chain."""
+
+
+@dataclass(frozen=True, slots=True)
+class Build:
+    """One build of a contract."""
+
+    name: str
+    flaw: Flaw | None = None
+
+
+REDEPLOY = "Deploy it again, move its permissions and readers, and name the new address in `deliver_to`."
+
+OLD_STATE_MACHINE = Flaw(
+    "It accepts any number of speculative rounds, and has no limit of its own on the age of operator tables.",
+    "Run `hourglass deploy upgrade`. On EigenLayer's tables, then have the admin call `setMaxTableAge(1123200)`.",
+)
+NO_TABLE_AGE = Flaw(
+    "Its `maxTableAge` is 0, so unless the verifier limits it, stake that is no longer slashable can certify results.",
+    "Have the admin call `setMaxTableAge(1123200)`, which is 13 days.",
+)
+UNLIMITED_FEED = Flaw(
+    "It has no minimum stake, accepts tables whose stake is no longer slashable, and one false version number blocks "
+    "it for ever.",
+    "Run `hourglass deploy stream-feed`, then move its readers and `deliver_to` to the new address.",
+)
+UNLIMITED_REPORTS = Flaw(
+    "It has no minimum stake, and neither its operator table nor its reports expire.",
+    "Run `hourglass deploy remote-deliveries`, deploy that chain's consumers again, and update `chains`.",
+)
+ONE_ROUND_JUDGE = Flaw(
+    "It does not convict conflicting signatures across rounds.",
+    "Deploy a new EquivocationJudge and move JUDGE_ROLE to it: docs/developers/slashing-and-rewards.md.",
+)
+EARLY_STARTS = Flaw(
+    "Anybody can delay or lose an event's execution by starting it early. Timed schedules are not affected.",
+    "Move to a new Schedules: docs/contracts.md#move-schedules.",
+)
+UNCHECKED_STARTERS = Flaw(
+    "It lets any account's execution drive a consumer written for CRE (`onReport`).",
+    "Move to a new Deliveries: docs/contracts.md#move-deliveries.",
+)
+CANCELLED_ALARM = Flaw('Anybody can cancel a "yes" by delivering a later "no" first.', REDEPLOY)
+OLD_RESULTS = Flaw("It acts on results of executions that started before it was deployed.", REDEPLOY)
+BLOCKED_BY_NUMBER = Flaw(
+    "One false report with a huge execution number blocks it for ever.", REDEPLOY, only_on_destination=True
+)
+
+RELEASED = {
+    # 570094b
+    "06feced1976d7d0dace29bdaf6a92e7b": Build("EquivocationJudge", ONE_ROUND_JUDGE),
+    # babd88a9
+    "2b1ebc6bdfe6536dfc90ac28b0b2b805": Build("EquivocationJudge", ONE_ROUND_JUDGE),
+    "0e466e6bfcd776819c94a2154d096ae6": Build("Deliveries", UNCHECKED_STARTERS),
+    "2d6d5afb4ed1ba7f44d032c69edd17ea": Build("Schedules", EARLY_STARTS),
+    "5a4de371e638051caebe486c8f18a3a4": Build("FixedCall", CANCELLED_ALARM),
+    "00a244157e0a591b27094812f1bc4a69": Build("PriceFeed", OLD_RESULTS),
+    "d48dce872c33d07bfcf3a9f57fca48f0": Build("WorkflowStarter", OLD_RESULTS),
+    "64f06bd26577efc619964d3ea5c604ba": Build("Freezer", OLD_RESULTS),
+    "0724d73e934235e6094ea1ea465a2f23": Build("Governor", OLD_RESULTS),
+    "34cbd0b72cbd4a9f21ecd05b068bdc1c": Build("Treasury", OLD_RESULTS),
+    # f1ac5e8d
+    "8e7548b3e22258d683e24ad04c4fa01b": Build("Deliveries"),
+    "d630d8baa386881cdab9fe8e194e213d": Build("Reports"),
+    "9bf10d05694a7707ba555e856f71d4d5": Build("Schedules", EARLY_STARTS),
+    "5800590d884af21c34794d5db2519ea3": Build("StreamFeed", UNLIMITED_FEED),
+    "b14bbed2b83650f85346b6d9c8c10eef": Build("RemoteDeliveries", UNLIMITED_REPORTS),
+    "9b50f57dce51fec1e9302d9895ee1a0b": Build("FixedCall", CANCELLED_ALARM),
+    "a6124cd159617682c8a264b7e7066b05": Build("RemoteFixedCall", CANCELLED_ALARM),
+    "36de505fc6fb4d219f2f718c7cc6c32f": Build("PriceFeed", BLOCKED_BY_NUMBER),
+    "34cec2c132094c263017b33d89d72342": Build("RemotePriceFeed", BLOCKED_BY_NUMBER),
+    "d027c980f98313b2ba246e386d11a2eb": Build("Treasury", BLOCKED_BY_NUMBER),
+    "f54ca1cf420bb42eeef6f96e8e9fd673": Build("WorkflowStarter"),
+    "d8ce91bf15ccb592422500dc38766a13": Build("RemoteWorkflowStarter"),
+    "468b8eb2c9a4decf20030be180c53019": Build("Freezer"),
+    "a54205253de37803922852267e55f860": Build("Governor"),
+}
+"""By fingerprint. A `Schedules` goes by that of its `eventSchedule()`, whose code its schedules run."""
+CURRENT = (
+    *dict.fromkeys(build.name for build in RELEASED.values()),
+    "StreamFeedWithLimits",
+    "RemoteDeliveriesWithLimits",
+)
+"""The contracts whose present build is recognised."""
+
+
+def identify(runtime_code: bytes) -> Build | None:
+    """Return the build that has this code; None if it belongs to no release."""
+    if (released := RELEASED.get(fingerprint(runtime_code))) is not None:
+        return released
+    name = bundled_name(runtime_code, CURRENT)
+    return None if name is None else Build(name)

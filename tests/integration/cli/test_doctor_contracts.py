@@ -1,0 +1,196 @@
+"""`hourglass doctor` names released contracts with known flaws, and passes nothing that it cannot identify."""
+
+import asyncio
+import json
+from collections.abc import AsyncIterator
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import pytest
+import released_schedules
+import yaml
+from consumer_contracts import deploy, deploy_first_deliveries, deploy_receiver
+from released_machines import deploy_released, put_behind_proxy
+from shared_chain import SharedChain, evm
+from typer.testing import CliRunner
+
+from hourglass.chain.calls import CallContract, SetMaxTableAge
+from hourglass.chain.codec import load_contract
+from hourglass.chain.config import ChainConfig, EigenLayerConfig
+from hourglass.chain.deliveries.consumers import naming
+from hourglass.chain.quorum_limits import MAX_TABLE_AGE_S
+from hourglass.cli.app import app
+from hourglass.cli.doctor.contracts import check_contracts
+from hourglass.cli.doctor.results import CheckStatus
+from hourglass.contract_addresses import write_addresses
+from hourglass.errors import ConfigError
+from hourglass.testing.anvil import Anvil
+from hourglass.testing.chain_under_test import (
+    FIRST,
+    HOME,
+    SECOND,
+    TWO_PHASES,
+    ChainUnderTest,
+    chain_with_contracts,
+)
+from hourglass.testing.deployment import Deployment
+from hourglass.testing.development_chain import DevelopmentChain
+from hourglass.workflow.definition import Consumer
+from hourglass.workflow.identifiers import Address
+
+DESTINATION = 31_338
+
+
+@dataclass(frozen=True)
+class Network:
+    """A chain with this release's contracts, and an empty project folder."""
+
+    anvil: DevelopmentChain
+    deployed: Deployment
+    world: ChainUnderTest
+    folder: Path
+
+    @property
+    def chain_settings(self) -> dict[str, Any]:
+        names = "state_machine", "deliveries", "schedules"
+        addresses = {name: str(getattr(self.deployed, name)) for name in names}
+        return {"rpc_url": self.anvil.rpc_url, "chain_id": self.anvil.chain_id, **addresses}
+
+    async def doctor(self, *options: str, chain: dict[str, str] | None = None, **settings: Any) -> Any:
+        file = self.folder / "network.yaml"
+        defaults = {"chain": self.chain_settings | (chain or {}), "judge": str(self.deployed.judge)}
+        file.write_text(yaml.safe_dump(defaults | settings))
+        words = "doctor", "contracts", "--network", str(file), "--json", *options
+        ran = await asyncio.to_thread(CliRunner().invoke, app, words, catch_exceptions=False)
+        assert ran.exit_code == 0, ran.output
+        return json.loads(ran.stdout)
+
+    def arguments(self, name: str) -> tuple[object, ...]:
+        """Constructor arguments that both the released and the current contract accept."""
+        machine, table = str(self.deployed.state_machine), str(self.deployed.operator_table)
+        consumer = str(self.deployed.deliveries), str(self.world.admin.address), "w"
+        operator_set = str(HOME.avs), HOME.number
+        source = 1, machine, machine, bytes(32), 0, bytes(32), operator_set, table, False, 6_667, 60
+        return {
+            "FixedCall": (*consumer, machine, b"\x01"),
+            "PriceFeed": (*consumer, 2, ""),
+            "StreamFeed": (source, 1, 60, 2, bytes(32), ""),
+            "EquivocationJudge": (machine, table, table),
+            "RemoteDeliveries": (1, machine, table, False, operator_set, 6_667),
+        }[name]
+
+    async def released(self, name: str, on: DevelopmentChain | None = None) -> Address:
+        return await deploy_released(on or self.anvil, name, *self.arguments(name))
+
+    async def current(self, name: str) -> Address:
+        return await deploy(evm(self.world), self.world.admin, name, *self.arguments(name))
+
+    async def register(self, *consumers: Address) -> None:
+        """Register the next version of one workflow, with a consumer for each phase."""
+        workflow = await self.world.registered(TWO_PHASES)
+        for index, consumer in zip((FIRST, SECOND), consumers, strict=True):
+            await self.world.send(naming(self.deployed.deliveries, workflow, index, Consumer(consumer)))
+
+
+@pytest.fixture
+async def network(
+    shared_chain: SharedChain, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> AsyncIterator[Network]:
+    monkeypatch.chdir(tmp_path)
+    async with (
+        shared_chain.as_deployed() as (anvil, deployed),
+        chain_with_contracts(anvil, deployed) as world,
+    ):
+        yield Network(anvil, deployed, world, tmp_path)
+
+
+def warnings(report: Any) -> set[str]:
+    found = [check for check in report["checks"] if check["verdict"] == "warns"]
+    assert all(check["seen"] and check["remedy"] for check in found)
+    return {check["about"] for check in found}
+
+
+def unknowns(report: Any) -> str:
+    return " ".join(check["seen"] for check in report["checks"] if check["verdict"] == "unknown")
+
+
+async def test_current_contracts_and_sound_released_ones_pass(network: Network) -> None:
+    await network.register(await network.current("FixedCall"), await network.released("PriceFeed"))
+    others = [f"--address={await network.current(name)}" for name in ("StreamFeed", "RemoteDeliveries")]
+    report = await network.doctor(*others)
+    assert report["grade"] == "A", report
+    for name in ("Deliveries", "Schedules", "EquivocationJudge", "FixedCall", "PriceFeed", "StreamFeed"):
+        assert name in report["checks"][-1]["seen"]
+
+
+@pytest.mark.parametrize(
+    "fixture", [released_schedules.FIRST, released_schedules.SECOND], ids=["first", "second"]
+)
+async def test_released_contracts_in_settings_and_project_are_named(network: Network, fixture: Path) -> None:
+    machine = network.deployed.state_machine
+    await put_behind_proxy(network.anvil, network.deployed, "0.5.0")
+    schedules = await released_schedules.deployed_beside(network.anvil, machine, fixture)
+    judge, guard, feed = [
+        await network.released(name) for name in ("EquivocationJudge", "FixedCall", "StreamFeed")
+    ]
+    deliveries = await deploy_first_deliveries(evm(network.world), network.world.admin)
+    write_addresses(network.folder, network.anvil.chain_id, {"Guard": guard})
+    chain = {"schedules": str(schedules), "deliveries": str(deliveries)}
+    report = await network.doctor("--address", str(feed), chain=chain, judge=str(judge))
+    assert warnings(report) == {
+        f"WorkflowStateMachine 0.5.0 at {machine}",
+        f"Schedules at {schedules}",
+        f"Deliveries at {deliveries}",
+        f"EquivocationJudge at {judge}",
+        f"FixedCall at {guard}",
+        f"StreamFeed at {feed}",
+    }
+
+
+async def test_consumers_are_named_until_a_new_version_replaces_them(network: Network) -> None:
+    guard, feed = await network.released("FixedCall"), await network.released("StreamFeed")
+    await network.register(guard, feed)
+    assert warnings(await network.doctor()) == {f"FixedCall at {guard}", f"StreamFeed at {feed}"}
+    await network.register(await network.current("FixedCall"), await network.current("StreamFeed"))
+    assert (await network.doctor())["grade"] == "A"
+
+
+async def test_a_destination_chain_is_checked_or_reported_as_unknown(network: Network) -> None:
+    world, deployed = network.world, network.deployed
+    reports = await deploy(
+        evm(world), world.admin, "Reports", str(deployed.state_machine), str(deployed.deliveries)
+    )
+    chain = {"reports": str(reports)}
+    async with Anvil.start(chain_id=DESTINATION) as destination:
+        remote = await network.released("RemoteDeliveries", destination)
+        feed = await network.released("PriceFeed", destination)
+        workflow = await world.registered(TWO_PHASES)
+        data = load_contract("Reports").call("setConsumer", workflow, 0, DESTINATION, str(feed), 500_000, 0)
+        await world.send(CallContract(reports, data))
+        chains = [{"chain_id": DESTINATION, "rpc_url": destination.rpc_url, "deliveries": str(remote)}]
+        assert warnings(await network.doctor(chain=chain, chains=chains)) == {
+            f"RemoteDeliveries at {remote} on chain {DESTINATION}",
+            f"PriceFeed at {feed} on chain {DESTINATION}",
+        }
+    assert str(feed) in unknowns(await network.doctor(chain=chain))
+
+
+async def test_unrecognised_code_and_empty_addresses_are_unknown(network: Network) -> None:
+    custom, empty = await deploy_receiver(evm(network.world), network.world.admin), Address(b"\x77" * 20)
+    report = await network.doctor("--address", str(custom), "--address", f"{network.anvil.chain_id}:{empty}")
+    assert report["grade"] == "B"
+    assert str(custom) in unknowns(report)
+    assert str(empty) in unknowns(report)
+    with pytest.raises(ConfigError, match="has only chains"):
+        await network.doctor("--address", f"10:{custom}")
+
+
+async def test_a_state_machine_on_eigenlayer_tables_needs_a_table_age(network: Network) -> None:
+    config = ChainConfig(**network.chain_settings, eigenlayer=EigenLayerConfig())
+    chain = evm(network.world)
+    machine, *_ = [result async for result in check_contracts(chain, config, ())]
+    assert machine.verdict is CheckStatus.WARNS
+    assert f"setMaxTableAge({MAX_TABLE_AGE_S})" in machine.remedy
+    await network.world.send(SetMaxTableAge(MAX_TABLE_AGE_S))
+    assert {result.verdict async for result in check_contracts(chain, config, ())} == {CheckStatus.PASSES}
