@@ -4,20 +4,20 @@ from typing import Annotated
 
 import typer
 
-from hourglass.certificate.operator_set_checks import OperatorSetState
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
 from hourglass.chain.config import EndpointConfig
 from hourglass.chain.deliveries.consumers import require_deliveries
 from hourglass.chain.endpoints.opening import open_endpoint
-from hourglass.chain.quorum_limits import DAY_S, DEFAULT_TABLE_AGE_S, MAX_TABLE_AGE_S, default_min_stake
+from hourglass.chain.quorum_limits import DAY_S, DEFAULT_TABLE_AGE_S
 from hourglass.chain.reports.config import OtherChainConfig
 from hourglass.chain.reports.home import open_reports
 from hourglass.chain.reports.port import RemoteLimits
 from hourglass.chain.reports.remote import open_remote
 from hourglass.chain.tables.operator_sets import operator_set_state
-from hourglass.cli.arguments import address_of, span_of
+from hourglass.cli.arguments import address_of
 from hourglass.cli.context import Context
+from hourglass.cli.deploy.limits import choose_min_stake, parse_table_age
 from hourglass.cli.output import Format, Output, show_one
 from hourglass.cli.refusals import invalid_config
 from hourglass.cli.screen import note
@@ -93,7 +93,7 @@ async def remote_deliveries(
     whose = address_of(avs) if avs else (await home.view(home.machine, home.state_machine, "avs"))[0]
     verifier, is_ecdsa = await verifier_of(home, whose, operator_set)
     state = await operator_set_state(home, OperatorSetId(whose, operator_set))
-    limits = _limits(min_stake, max_table_age, state)
+    limits = RemoteLimits(choose_min_stake(min_stake, state), parse_table_age(max_table_age))
     if (await home.head()).timestamp > (state.reference_timestamp or 0) + limits.max_table_age_s:
         note(
             "! The set's latest table is older than --max-table-age. Results wait until a new one is published."
@@ -120,24 +120,6 @@ async def remote_deliveries(
     show_one(output, fields)
     entry = f'{{chain_id: {there.chain_id}, rpc_url: "…", deliveries: "{address}"}}'
     note(f"→ Add this to `chains` in {context.file}, and in the settings of every aggregator: {entry}")
-
-
-def _limits(min_stake: int | None, max_table_age: str, state: OperatorSetState) -> RemoteLimits:
-    """Validate the flags and apply the default minimum. Raises ConfigError(INVALID_CONFIG)."""
-    total = state.total_weights[0]
-    minimum = min_stake or max(default_min_stake(total), 1)
-    if minimum > total:
-        raise invalid_config(
-            f"The minimum stake is {minimum:,}, but operator set {state.operator_set} holds {total:,}: the contract "
-            "would reject every report. Lower --min-stake, or have more stake allocated."
-        )
-    age_s = span_of(max_table_age, "--max-table-age")
-    if not 0 < age_s <= MAX_TABLE_AGE_S:
-        raise invalid_config(
-            f"--max-table-age {max_table_age}: choose 1m to 13d. Stake stops being slashable 14 days after an "
-            "operator leaves."
-        )
-    return RemoteLimits(minimum, age_s)
 
 
 async def verifier_of(chain: EvmChain, avs: Address, number: int) -> tuple[Address, bool]:

@@ -6,7 +6,7 @@ import typer
 
 from hourglass.certificate.operator_set_checks import OperatorSetState
 from hourglass.chain.codec import load_contract
-from hourglass.chain.quorum_limits import DAY_S, DEFAULT_TABLE_AGE_S, MAX_TABLE_AGE_S, default_min_stake
+from hourglass.chain.quorum_limits import DAY_S, DEFAULT_TABLE_AGE_S, MAX_TABLE_AGE_S
 from hourglass.chain.tables.operator_sets import operator_set_state
 from hourglass.cli.arguments import (
     DeployOnChain,
@@ -17,9 +17,9 @@ from hourglass.cli.arguments import (
     hexadecimal,
     payload_of,
     phase_of,
-    span_of,
 )
 from hourglass.cli.context import Context
+from hourglass.cli.deploy.limits import choose_min_stake, parse_table_age
 from hourglass.cli.deploy.other_chains import require_verifier, verifier_of
 from hourglass.cli.output import Format, Output, show_one
 from hourglass.cli.refusals import invalid_config
@@ -86,7 +86,7 @@ async def stream_feed(
     if raw_id is None or len(raw_id) not in (0, WORD_BYTES):
         raise invalid_config(f"--price-id {price_id}: an id is 0x and 64 hexadecimal digits.")
     state = await operator_set_state(home, operator_set)
-    limits = _min_stake(min_stake, one, state), table_age(max_table_age, one, state)
+    limits = choose_min_stake(min_stake, state, one.required_stake), table_age(max_table_age, one, state)
     if warning := expiry_warning(limits[1], one, state, (await home.head()).timestamp):
         note(f"! {warning}")
     payer = await context.payer(on_chain)
@@ -121,28 +121,12 @@ async def stream_feed(
     show_one(output, fields)
 
 
-def _min_stake(given: int | None, phase: PhaseDefinition, state: OperatorSetState) -> int:
-    total = state.total_weights[0]
-    minimum = given or max(default_min_stake(total), phase.required_stake, 1)
-    if minimum > total:
-        raise invalid_config(
-            f"The minimum stake is {minimum:,}, but operator set {state.operator_set} holds {total:,}: the feed "
-            "would reject every value. Lower --min-stake, or have more stake allocated."
-        )
-    return minimum
-
-
 def table_age(given: str | None, phase: PhaseDefinition, state: OperatorSetState) -> int:
     """Parse --max-table-age, or choose an age that covers the stream's executions. Raises ConfigError."""
     if given is None:
         needed_s = state.renewed_every_s + phase.timeout_s + TRANSPORT_DELAY_S
         return min(max(DEFAULT_TABLE_AGE_S, needed_s), MAX_TABLE_AGE_S)
-    age_s = span_of(given, "--max-table-age")
-    if not 0 < age_s <= MAX_TABLE_AGE_S:
-        raise invalid_config(
-            f"--max-table-age {given}: choose 1m to 13d. Stake stops being slashable 14 days after an operator leaves."
-        )
-    return age_s
+    return parse_table_age(given)
 
 
 def expiry_warning(age_s: int, phase: PhaseDefinition, state: OperatorSetState, now: ChainTime) -> str:

@@ -48,7 +48,7 @@ UNLIMITED_REPORTS = Flaw(
 )
 ONE_ROUND_JUDGE = Flaw(
     "It does not convict conflicting signatures across rounds.",
-    "Deploy a new EquivocationJudge and move JUDGE_ROLE to it: docs/developers/slashing-and-rewards.md.",
+    "Deploy a new EquivocationJudge and move JUDGE_ROLE to it: docs/contracts.md#equivocationjudge.",
 )
 EARLY_STARTS = Flaw(
     "Anybody can delay or lose an event's execution by starting it early. Timed schedules are not affected.",

@@ -1,0 +1,32 @@
+"""Validates `--min-stake` and `--max-table-age`, for contracts that verify certificates."""
+
+from hourglass.certificate.operator_set_checks import OperatorSetState
+from hourglass.chain.quorum_limits import MAX_TABLE_AGE_S, default_min_stake
+from hourglass.cli.arguments import span_of
+from hourglass.cli.refusals import invalid_config
+
+
+def choose_min_stake(given: int | None, state: OperatorSetState, required: int = 0) -> int:
+    """Return the given minimum, or else half of the set's stake and at least `required`.
+
+    Raises:
+        ConfigError: The operator set holds less than the minimum.
+    """
+    total = state.total_weights[0]
+    minimum = given or max(default_min_stake(total), required, 1)
+    if minimum > total:
+        raise invalid_config(
+            f"The minimum stake is {minimum:,}, but operator set {state.operator_set} holds {total:,}: the contract "
+            "would reject every certificate. Lower --min-stake, or have more stake allocated."
+        )
+    return minimum
+
+
+def parse_table_age(text: str) -> int:
+    """Return the age in seconds. Raises ConfigError if contracts would reject it."""
+    age_s = span_of(text, "--max-table-age")
+    if not 0 < age_s <= MAX_TABLE_AGE_S:
+        raise invalid_config(
+            f"--max-table-age {text}: choose 1m to 13d. Stake stops being slashable 14 days after an operator leaves."
+        )
+    return age_s
