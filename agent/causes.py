@@ -108,6 +108,5 @@ class CauseChecks:
 
     def _unauthorized(self, subject: str, execution: ExecutionView) -> Objection:
         detail = f"{subject} was started by {execution.initiator}."
-        if self.authorization.accounts is None:
-            detail += " This agent's settings lack `chain.deliveries` and `chain.schedules`."
-        return Objection(Reason.START_UNAUTHORIZED, detail)
+        is_blind = self.authorization.accounts is None
+        return Objection(Reason.STARTERS_UNKNOWN if is_blind else Reason.START_UNAUTHORIZED, detail)

@@ -351,14 +351,20 @@ class Reason(Enum):
     START_UNAUTHORIZED = (
         "start_unauthorized", Fault.NOBODY,
         "The workflow's creator did not authorize this execution.",
-        (
-            "A third party started this stream, or the upstream execution whose result started this one through "
-            "`after`. Or the agent lacks the contracts that record the creator's schedules and starters."
-        ),
+        "A third party started this stream, or the upstream execution whose result started this one through `after`.",
         (
             "To accept an account's executions, the creator names it with `Deliveries.setStarter`. If the creator's "
-            "own schedule is rejected, the operator sets `chain.deliveries` and `chain.schedules`."
+            "own schedule is rejected, compare the agent's `chain.deliveries` and `chain.schedules` with the network's."
         ),
+    )
+    STARTERS_UNKNOWN = (
+        "starters_unknown", Fault.OPERATOR,
+        "This agent cannot see whom the workflow's creator has authorized.",
+        (
+            "An account other than the creator started this stream, or an execution upstream of `after`. The agent's "
+            "settings lack the contracts that record the creator's schedules and starters."
+        ),
+        "Set `chain.deliveries` and `chain.schedules` to what the network's file says, and restart the agent.",
     )
     DELIVERIES_UNKNOWN = (
         "deliveries_unknown", Fault.OPERATOR,

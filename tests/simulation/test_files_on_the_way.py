@@ -64,5 +64,5 @@ async def test_one_immediate_phase_visits_few_files() -> None:
     )
     lines = sum(len((ROOT / one).read_text().splitlines()) for one in way)
     sys.stdout.write("\n".join([*way, f"{len(way)} files of {lines} lines\n"]))
-    assert "agent/signer/port.py" in way, "what is signed in a thread is on the way, too"
+    assert "agent/signer/unsigned.py" in way, "what is signed in a thread is on the way, too"
     assert len(way) <= MOST
