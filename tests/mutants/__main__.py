@@ -1,8 +1,10 @@
 """`make mutants`: plants each mutant into a copy of the project, and runs there what each change runs.
 
     PYTHONPATH=tests python -m mutants [--only WORD] [--report FILE]
+    PYTHONPATH=tests python -m mutants --simulator [--only WORD] [--seed N]
 
-Exits with 1 if more than one of all mutants survives, or any of those that were chosen.
+Exits with 1 if more than one of all mutants survives, or any of those that were chosen. With `--simulator`, only
+the simulator hunts the Byzantine mutants, and the command prints how many seeds each needed.
 """
 
 import argparse
@@ -15,8 +17,8 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from mutants.copies import snapshot
-from mutants.hunting import hunt
-from mutants.planted import MUTANTS, Mutant
+from mutants.hunting import hunt, hunt_by_simulation
+from mutants.planted import BYZANTINE, MUTANTS, Mutant
 
 LEAST = len(MUTANTS) - 1
 """How many must be caught."""
@@ -69,12 +71,31 @@ async def hunt_all(chosen: Sequence[Mutant]) -> list[Outcome]:
     return [task.result() for task in tasks]
 
 
+def count_seeds(chosen: Sequence[Mutant], first_seed: int) -> int:
+    """Print how many seeds the simulator needs for each mutant. Return the exit code."""
+    survivors = 0
+    with snapshot() as source:
+        for mutant in chosen:
+            found = hunt_by_simulation(mutant, source, first_seed)
+            survivors += found is None
+            outcome = (
+                "**survived** | " if found is None else f"{found.seed - first_seed + 1} | {found.violation}"
+            )
+            sys.stdout.write(f"| {mutant.name} | {outcome} |\n")
+            sys.stdout.flush()
+    return 1 if survivors else 0
+
+
 def main() -> int:
     """Hunt them all, and write the table."""
     arguments = argparse.ArgumentParser()
     arguments.add_argument("--only", default="", metavar="WORD", help="hunt those with this in their name")
     arguments.add_argument("--report", type=Path, metavar="FILE", help="write the table there")
+    arguments.add_argument("--simulator", action="store_true", help="hunt with the simulator alone")
+    arguments.add_argument("--seed", type=int, default=0, metavar="N", help="the simulator's first seed")
     options = arguments.parse_args()
+    if options.simulator:
+        return count_seeds([mutant for mutant in BYZANTINE if options.only in mutant.name], options.seed)
     chosen = [mutant for mutant in MUTANTS if options.only in mutant.name]
     try:
         outcomes = asyncio.run(hunt_all(chosen))

@@ -3,9 +3,11 @@
 import asyncio
 import os
 import signal
+import subprocess
 from collections.abc import Iterable, Iterator
 from itertools import groupby
 from pathlib import Path
+from typing import NamedTuple
 
 from mutants.copies import copy_of, python_in
 from mutants.planted import Mutant
@@ -18,6 +20,8 @@ be planted, which fails wherever one is."""
 FARTHER = ("tests/unit", "tests/simulation", "tests/conformance", "tests/integration", "tests")
 """Where to look when the unit tests of the changed package find nothing."""
 RUNNER = Path("tests/mutants/first_failure.py")
+SEED_RUNNER = Path("tests/mutants/first_failed_seed.py")
+MAX_SEEDS = 500
 CLOSING_S = 20.0
 """How long interrupted tests have to end the processes that they started."""
 PASSED_CODES = (0, 5)
@@ -41,6 +45,30 @@ async def hunt(mutant: Mutant, source: Path) -> str | None:
                     return failed
                 unreliable.append(f"--deselect={failed}")
     return None
+
+
+class FailedSeed(NamedTuple):
+    """A seed, and the first guarantee that it broke."""
+
+    seed: int
+    violation: str
+
+
+def hunt_by_simulation(mutant: Mutant, source: Path, first_seed: int) -> FailedSeed | None:
+    """Return the first of MAX_SEEDS seeds that fails with the mutant. Raises RuntimeError if it fails without, too."""
+    with copy_of(source) as copy:
+        with mutant.planted(copy):
+            found = _first_failed_seed(copy, first_seed, MAX_SEEDS)
+        if found is not None and (unrelated := _first_failed_seed(copy, found.seed, 1)) is not None:
+            raise RuntimeError(f"seed {found.seed} fails without the mutant: {unrelated.violation}")
+    return found
+
+
+def _first_failed_seed(copy: Path, first: int, count: int) -> FailedSeed | None:
+    command = [str(python_in(copy)), "-I", str(copy / SEED_RUNNER), str(first), str(count)]
+    output = subprocess.run(command, stdout=subprocess.PIPE, text=True, check=True).stdout
+    seed, _, violation = output.strip().partition(" ")
+    return FailedSeed(int(seed), violation) if seed else None
 
 
 def nearest_first(copy: Path, changed: str) -> Iterator[list[str]]:

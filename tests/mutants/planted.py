@@ -29,29 +29,68 @@ ARGUMENTS, EXIT_CODES = "hourglass/cli/arguments.py", "hourglass/cli/exit_codes.
 
 @dataclass(frozen=True, slots=True)
 class Mutant:
-    """One change: `old` stands in the file exactly once."""
+    """A change to one file, in which `old` occurs exactly once."""
 
     name: str
     what: str
     file: str
     old: str
     new: str
+    also: tuple[tuple[str, str], ...] = ()
+    """Further replacements in the same file."""
 
     @contextmanager
     def planted(self, root: Path) -> Iterator[None]:
         """Make the change in a copy of the project, and undo it. Raises ValueError if the code has changed."""
         path = root / self.file
-        text = path.read_text("utf-8")
-        if text.count(self.old) != 1:
-            raise ValueError(f"{self.name}: {self.file} has its text {text.count(self.old)} times")
-        path.write_text(text.replace(self.old, self.new), "utf-8")
+        text = changed = path.read_text("utf-8")
+        for old, new in ((self.old, self.new), *self.also):
+            if text.count(old) != 1:
+                raise ValueError(f"{self.name}: {self.file} has its text {text.count(old)} times")
+            changed = changed.replace(old, new)
+        path.write_text(changed, "utf-8")
         try:
             yield
         finally:
             path.write_text(text, "utf-8")
 
 
+BYZANTINE = (
+    Mutant(
+        "speculative requests skip the event check",
+        "a request with `certified` set gets signatures for an event that never happened",
+        "agent/verification/pipeline.py",
+        "    payload = await io.check_cause(_origin(slot, message, evidence))\n",
+        '    is_speculative = getattr(message, "certified", None) is not None\n'
+        "    payload = None if is_speculative else await io.check_cause(_origin(slot, message, evidence))\n",
+    ),
+    Mutant(
+        "unverified certificates are remembered",
+        "a certificate without a quorum makes operators reject all honest proposals of an attempt",
+        DUTY,
+        "        if not evidence.is_ahead:\n            # The chain has started the phase",
+        "        from hourglass.certificate.digests import message_hash\n"
+        "        for certified in request.certified or ():\n"
+        "            view, slot = evidence.view, self.slot.in_round(certified.round)\n"
+        "            about = message_hash(slot, view.operator_set, view.inputs_hash, certified.result)\n"
+        "            if certified.claim[2:] == (view.reference_timestamp, about) and not self._has_answered(replace(request, certified=None)):\n"
+        "                claimed = replace(view, result_hash=keccak(certified.result))\n"
+        "                self.io.build_on(slot.execution_id, [(certified.phase_index, claimed)])\n"
+        "        if not evidence.is_ahead:\n            # The chain has started the phase",
+        also=((" or 2 * view.as_of > view.started_at + view.deadline:", ":"),),
+    ),
+    Mutant(
+        "only aggregators check who started a stream",
+        "one request makes operators work a third party's stream",
+        "agent/causes.py",
+        "        if origin.is_stream and not await self.authorization.sponsors(creator, execution):",
+        "        if False:",
+    ),
+)
+"""Mistakes that only a Byzantine aggregator exposes. `python -m mutants --simulator` hunts them without any test."""
+
 MUTANTS = (
+    *BYZANTINE,
     Mutant(
         "the signer ignores its journal",
         "it signs a second, different result for the same slot",

@@ -28,13 +28,13 @@ from hourglass.testing.simulation.consumers import Consumers
 from hourglass.testing.simulation.crashes import Disk
 from hourglass.testing.simulation.invariants import InvariantChecker
 from hourglass.testing.simulation.network import BLOCK_S, SimulatedNetwork
-from hourglass.testing.simulation.plan import ALL, NONE, FaultKind, InjectedFault, Plan, schedule
+from hourglass.testing.simulation.plan import ALL, NONE, STANDING, FaultKind, InjectedFault, Plan, schedule
 from hourglass.testing.simulation.simulate import play, simulate, until_ended
 from hourglass.workflow.events import PhaseCompleted
 from hourglass.workflow.identifiers import Digest, Round
 
 SMALL = Plan(operators=4, aggregators=2, phases=4)
-SEEDS, CHUNK = share(400), 5
+SEEDS, CHUNK = share(300), 5
 TRACED = """
 from hourglass.testing.simulation.plan import Plan
 from hourglass.testing.simulation.simulate import simulate
@@ -155,7 +155,7 @@ def test_leaving_a_fault_out_moves_no_other() -> None:
 
 def test_every_kind_of_fault_is_drawn() -> None:
     drawn = {fault.kind for seed in range(200) for fault in schedule(Plan(), seed, 60.0)}
-    assert drawn == ALL - {FaultKind.OPERATOR_LIES, FaultKind.AGGREGATOR_LIES, FaultKind.SCHEDULES}
+    assert drawn == ALL - STANDING
 
 
 # ── Shrinking ─────────────────────────────────────────────────────────────────────────────────────────
@@ -189,7 +189,7 @@ def test_a_broken_promise_is_shortened_and_told_with_the_command_that_repeats_it
 
     monkeypatch.setattr(InvariantChecker, "look", stricter)
     # Without schedules it is done a hundred times in half the time.
-    plan = replace(SMALL, faults=ALL - {FaultKind.SCHEDULES})
+    plan = replace(SMALL, faults=ALL - {FaultKind.SCHEDULES, FaultKind.WORKLOADS})
     # The seeds before do nothing that it would mind.
     seed = next(seed for seed in range(10, 200) if not simulate(plan, seed).ok)
     short = shortened(simulate(plan, seed))

@@ -4,8 +4,8 @@ from collections.abc import Iterator, Mapping
 
 import pytest
 
-from hourglass.testing.simulation import invariants, workflows
 from hourglass.testing.simulation import network as world
+from hourglass.testing.simulation import workflows
 from hourglass.testing.simulation.network import SimulatedNetwork
 from hourglass.testing.simulation.node import SimulatedNode
 from hourglass.testing.simulation.plan import NONE, Plan
@@ -26,7 +26,6 @@ def slow_blocks(monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
     monkeypatch.setattr(world, "BLOCK_S", 12.0)
     monkeypatch.setattr(workflows, "INTERVAL_S", 6)
     monkeypatch.setattr(workflows, "TICKS", TICKS)
-    monkeypatch.setattr(invariants, "TICKS", TICKS)
     workflows.works.cache_clear()
     yield
     workflows.works.cache_clear()

@@ -1,6 +1,7 @@
 """The state machine's events as raw logs of a real chain: the reverse of `decoding`. Pure."""
 
 from dataclasses import fields
+from functools import lru_cache
 
 from hourglass.chain.codec import Contract, load_contract
 from hourglass.chain.decoding import in_camel_case
@@ -11,6 +12,7 @@ from hourglass.workflow.events import PhaseFailed, PhaseStarted, WorkflowEvent
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address
 
 
+@lru_cache(4_096)  # schedules read the same blocks again after each new one
 def raw_log(state_machine: Address, logged: LoggedEvent) -> ChainLog:
     """The log that eth_getLogs returns for this event."""
     topics, data = raw_event(load_contract("WorkflowStateMachine"), logged.event)

@@ -34,9 +34,7 @@ class CampaignTotals(Counts):
         self.seeds += 1
         self.first = outcome.seed if self.first is None else self.first
         for one in fields(Counts):
-            if isinstance(count := getattr(outcome.counts, one.name), int):
-                setattr(self, one.name, getattr(self, one.name) + count)
-        self.scheduled.update(outcome.counts.scheduled)
+            setattr(self, one.name, getattr(self, one.name) + getattr(outcome.counts, one.name))
         self.virtual_s += outcome.virtual_s
         self.cpu_s += outcome.cpu_s
         self.faults.update(fault.kind.name for fault in outcome.faults)
@@ -124,6 +122,9 @@ def report(plan: Plan, tally: CampaignTotals) -> str:
         f"| of these signed before the chain had started them | {tally.ahead:,} |",
         f"| signed ahead in vain | {tally.in_vain:,} |",
         f"| messages of honest operators | {tally.messages:,} |",
+        *(f"| {kind}s judged by the oracle | {count:,} |" for kind, count in sorted(tally.judged.items())),
+        f"| moves of the adversary | {tally.played.total():,} |",
+        f"| distinct moves, by message type and field | {len(tally.played):,} |",
         f"| submissions mined | {tally.transactions:,} |",
         f"| of these too late | {tally.duplicates:,} |",
         f"| too late per 1,000 phases | {tally.duplicates_per_thousand:.2f} |",

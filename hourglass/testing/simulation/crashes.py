@@ -210,6 +210,8 @@ class CrashableJournal:
 
     disk: Disk
     life: NodeRun
+    signed: Callable[[Observation | Attestation], None] = lambda _: None
+    """Called with each signature as soon as it is on disk, since it may be sent much later."""
 
     @property
     def watermark(self) -> ChainTime:
@@ -256,6 +258,7 @@ class CrashableJournal:
         """Passed on to the journal."""
         self._before_write()
         entry = self.disk.journal.record_attestation(digest, attestation)
+        self.signed(entry.attestation)
         self._after_write()
         return entry
 
@@ -263,6 +266,7 @@ class CrashableJournal:
         """Passed on to the journal."""
         self._before_write()
         kept = self.disk.journal.record_observation(observation)
+        self.signed(kept)
         self._after_write()
         return kept
 

@@ -7,7 +7,7 @@ from hourglass.bus.memory import Faults
 from hourglass.testing.simulation.crashes import CrashPoint
 from hourglass.testing.simulation.network import BLOCK_S, SimulatedNetwork
 from hourglass.testing.simulation.node import RESTART_S, SimulatedNode
-from hourglass.testing.simulation.plan import DEPTHS, FaultKind, InjectedFault, stakes
+from hourglass.testing.simulation.plan import DEPTHS, FaultKind, InjectedFault, liars, stakes
 from hourglass.workflow.events import PhaseCompleted
 
 MOST_LOST = 0.3
@@ -122,6 +122,7 @@ async def strike(world: SimulatedNetwork, fault: InjectedFault) -> None:
             chosen = sorted(tables)[fault.target % len(tables)]
             latest = tables[chosen][-1]
             ledger.publish_table(chosen, latest.operators, latest.max_staleness_s)
+            world.looked("table")
         case FaultKind.TRANSACTIONS_DROPPED:
             ledger.drop_transactions = True
             await asyncio.sleep(fault.lasts_s)
@@ -170,7 +171,7 @@ async def strike(world: SimulatedNetwork, fault: InjectedFault) -> None:
         case FaultKind.INSURED_CHEATS:
             if world.opponents is not None:
                 world.opponents.claim()
-        case FaultKind.OPERATOR_LIES | FaultKind.AGGREGATOR_LIES | FaultKind.SCHEDULES:
+        case FaultKind.OPERATOR_LIES | FaultKind.AGGREGATOR_LIES | FaultKind.SCHEDULES | FaultKind.WORKLOADS:
             pass  # these are active from the start
 
 
@@ -247,9 +248,10 @@ async def _crash_again_and_again(world: SimulatedNetwork, lasts_s: float) -> Non
 
 async def _waver(world: SimulatedNetwork, lasts_s: float) -> None:
     weights = stakes(world.plan, world.seed)
+    byzantine = sum(weights[index] for index in liars(world.plan, world.seed, weights))
     for node, weight in zip(world.agents, weights, strict=True):
-        # An operator with a quorum of its own decides the result, whatever it signs.
-        node.wavers = 3 * weight < 2 * sum(weights)
+        # An operator that has a quorum together with the Byzantine ones decides the result, whatever it signs.
+        node.wavers = 3 * (weight + byzantine) < 2 * sum(weights)
     await asyncio.sleep(lasts_s)
     for node in world.agents:
         node.wavers = False

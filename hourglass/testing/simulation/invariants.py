@@ -1,7 +1,6 @@
 """Checks after every message and block that no guarantee is broken. It observes everything and changes nothing.
 
-Each check reports in one sentence what happened. It takes honest operators' signatures from their own messages, never
-from an aggregator.
+The oracle judges honest operators' signatures. This module checks their journals, the chain, and liveness.
 """
 
 from collections import Counter
@@ -10,27 +9,24 @@ from dataclasses import dataclass, field
 
 from hourglass.certificate.certification import AnyTable
 from hourglass.certificate.digests import message_hash
-from hourglass.certificate.slots import ContractKind, ObservationSlot, Slot, phase_slot
+from hourglass.certificate.slots import ObservationSlot, Slot, phase_slot
 from hourglass.certificate.stake_tally import quorum_reached
 from hourglass.chain.calls import Batch, SubmitPhaseResult, SubmitTaskResult
-from hourglass.chain.codec import load_contract
 from hourglass.chain.deliveries.port import Delivered
 from hourglass.chain.memory.ledger import Ledger, Mined
 from hourglass.chain.memory.report_rules import number_of
 from hourglass.chain.memory.rules import ContractState
+from hourglass.testing.simulation.adversary.moves import Play
 from hourglass.testing.simulation.consumers import RECEIVER, REFUSER
 from hourglass.testing.simulation.crashes import Disk
+from hourglass.testing.simulation.oracle.causes import check_cause, is_authorized
+from hourglass.testing.simulation.oracle.history import ChainHistory
+from hourglass.testing.simulation.oracle.signatures import Oracle, name_of
 from hourglass.testing.simulation.schedule_invariants import ScheduleChecker
-from hourglass.testing.simulation.workflows import TICKS, every_work, is_seen, true_value
 from hourglass.workflow.ahead import FIRST_ROUND_AHEAD
-from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.events import PhaseCompleted
 from hourglass.workflow.execution import ExecutionState, ExecutionStatus
 from hourglass.workflow.identifiers import Address, BasisPoints, BlockNumber, ExecutionId, PhaseIndex
-from hourglass.workflow.series import Series
-from hourglass.workflow.streams import Latest
-from hourglass.workflow.trigger_encoding import decode as decode_condition
-from hourglass.workflow.trigger_rules import awaited_deliveries
 from messages.types import Attestation, Observation
 from messages.wire import decode
 
@@ -55,6 +51,10 @@ class Counts:
     """Results that have taken effect on a second chain."""
     scheduled: Counter[str] = field(default_factory=Counter)
     """The outcomes of schedules' occurrences and events."""
+    judged: Counter[str] = field(default_factory=Counter)
+    """Honest signatures that the oracle has judged, by kind."""
+    played: Counter[Play] = field(default_factory=Counter)
+    """The adversary's moves."""
 
 
 @dataclass(slots=True)
@@ -112,22 +112,18 @@ class InvariantChecker:
     counts: Counts = field(default_factory=Counts)
     schedules: ScheduleChecker = field(init=False)
     money: MoneyChecker = field(init=False)
-    _said: dict[tuple[Address, Slot], tuple[object, ...]] = field(default_factory=dict)
+    oracle: Oracle = field(init=False)
     _digests: dict[tuple[Address, Slot], bytes] = field(default_factory=dict)
     """The digests that honest operators sent, since their disks may lose them."""
-    _observed: dict[tuple[Address, int, ObservationSlot], tuple[object, ...]] = field(default_factory=dict)
-    """What was observed in each slot, by operator and the number of its disk's losses: after one, observing again is
-    harmless."""
     signed_ahead: set[ObservationSlot] = field(default_factory=set)
     """Phase attempts that honest operators signed before the chain had started them."""
     _looked_at: dict[int, bytes] = field(default_factory=dict)
     """The hashes of checked blocks, by number."""
-    _delivered: set[tuple[ExecutionId, PhaseIndex]] = field(default_factory=set)
-    """Everything that a consumer has acted on, even if a reorg removed it."""
 
     def __post_init__(self) -> None:
         self.schedules = ScheduleChecker(self.ledger, self.broken, self.counts.scheduled)
         self.money = MoneyChecker(self.broken)
+        self.oracle = Oracle(ChainHistory(self.ledger), self.liars, self.broken, judged=self.counts.judged)
 
     def broken(self, sentence: str) -> None:
         """Report a broken guarantee."""
@@ -136,61 +132,38 @@ class InvariantChecker:
 
     # ── What honest nodes say ─────────────────────────────────────────────────────────────────────────
 
+    def signed(self, signature: Observation | Attestation) -> None:
+        """Pass an honest operator's signature to the oracle."""
+        self.oracle.judge(signature, self.honest[signature.operator].restored)
+
     def heard(self, data: bytes) -> None:
         """Check a message of an honest operator."""
         self.counts.messages += 1
-        match decode(data):
-            case Attestation() as said:
-                self._heard_attestation(said)
-            case Observation() as said:
-                self._heard_observation(said)
-            case _:
-                pass
+        said = decode(data)
+        if isinstance(said, Observation | Attestation):
+            self.signed(said)
+        if isinstance(said, Attestation):
+            self._heard_attestation(said)
 
     def _heard_attestation(self, said: Attestation) -> None:
-        what = (said.operator_set, said.inputs_hash, said.reference_timestamp, said.result, said.signature)
-        if said.slot.kind is ContractKind.REPORT:
-            self._check_report(said.result)
         if said.slot.round >= FIRST_ROUND_AHEAD:
             self.signed_ahead.add(said.slot.observation_slot)
-        before = self._said.setdefault((said.operator, said.slot), what)
-        if before != what:
-            self.broken(f"Honest {said.operator} signed two digests in {_named(said.slot)}.")
         entry = self.honest[said.operator].journal.attestation(said.slot)
         if entry is None:
             self.broken(
-                f"Honest {said.operator} released a signature in {_named(said.slot)} before its disk had it."
+                f"Honest {said.operator} released a signature in {name_of(said.slot)} before its disk had it."
             )
             return
         self._digests.setdefault((said.operator, said.slot), entry.digest)
         if entry.attestation != said:
             # Also if the first message was lost on its way, as it may still arrive.
-            self.broken(f"Honest {said.operator} has signed another digest in {_named(said.slot)} before.")
-
-    def _check_report(self, report: bytes) -> None:
-        """Whether this chain holds what an honest operator says about it to another one."""
-        (told,) = load_contract("Reports").answer("reportOf", report)
-        which, *_, index, _, _, result = told[3]
-        execution = self.ledger.newest.state.executions.get(ExecutionId(which))
-        completed = None if execution is None else execution.phase(PhaseIndex(index)).completed
-        if completed is None or completed.result != result:
-            self.broken(
-                f"An honest operator told another chain of a result that 0x{which.hex()[:8]} has not."
-            )
-
-    def _heard_observation(self, said: Observation) -> None:
-        what = (said.operator_set, said.inputs_hash, said.observation.value)
-        memory = self.honest[said.operator].restored
-        before = self._observed.setdefault((said.operator, memory, said.slot), what)
-        if before != what:
-            self.broken(
-                f"Honest {said.operator} observed two values in one slot of {said.slot.execution_id.hex()}."
-            )
+            self.broken(f"Honest {said.operator} has signed another digest in {name_of(said.slot)} before.")
 
     # ── What the chain says ───────────────────────────────────────────────────────────────────────────
 
     def look(self) -> None:
         """Check every new or replaced block."""
+        self.oracle.history.update(self.oracle.clock())
         number = self.ledger.head.number
         new: list[Mined] = []
         while number >= 0:
@@ -205,7 +178,6 @@ class InvariantChecker:
             self._check(mined)
 
     def _check(self, mined: Mined) -> None:
-        self.schedules.look(mined)
         self.money.look(mined)
         for transaction, receipt in zip(mined.transactions, mined.receipts, strict=True):
             if transaction.sender in self.lying_aggregators:
@@ -229,7 +201,6 @@ class InvariantChecker:
     def _check_completed(self, state: ContractState, done: PhaseCompleted) -> None:
         execution = state.executions[done.execution_id]
         workflow = state.workflows[execution.workflow_id]
-        self.schedules.check_worked(execution)
         where = f"phase {done.phase_index} of 0x{done.execution_id.hex()[:8]}"
         started = execution.phase(done.phase_index).started
         assert started is not None
@@ -253,19 +224,10 @@ class InvariantChecker:
         others = {self._digests[who, slot] for who in self.honest if (who, slot) in self._digests} - {digest}
         if any(self._may_be_certified(slot, table, other, threshold) for other in others):
             self.broken(f"{where} completed, but another result for the same slot has a certificate, too.")
-        wrong = why_wrong(execution, workflow, done)
-        if wrong:
-            self.broken(f"{where} completed with a wrong result: {wrong}.")
-
-        if phase.trigger_condition:
-            for awaited in awaited_deliveries(decode_condition(phase.trigger_condition, phase.dependencies)):
-                if (done.execution_id, awaited.phase_index) not in self._delivered:
-                    self.broken(f"{where} completed before the delivery for which it waits.")
 
     def _check_delivered(self, state: ContractState, done: Delivered) -> None:
         """Whether the consumer has acted exactly once, on the certified result."""
         which = done.execution_id, done.phase_index
-        self._delivered.add(which)
         certified = state.executions[done.execution_id].phase(done.phase_index).completed
         acted = [
             one.result for one in state.acted[done.consumer] if (one.execution_id, one.phase_index) == which
@@ -326,50 +288,24 @@ class InvariantChecker:
                     f" twice its timeouts: {_phases(kept)}."
                 )
 
-
-def why_wrong(execution: ExecutionState, workflow: RegisteredWorkflow, done: PhaseCompleted) -> str:
-    """Why honest operators could not have produced this result; empty if they could."""
-    work = next(one for one in every_work() if one.definition.name == workflow.definition.name)
-    phase = work.workflow.phases[done.phase_index]
-    payload = execution.payload
-    try:
-        value = phase.result_type.decode(done.result)
-    except ValueError as error:
-        return f"it is not a valid {phase.name}: {error}"
-
-    def result_of(name: str) -> object:
-        other = next(one for one in work.workflow.phases if one.name == name)
-        completed = execution.phase(other.index).completed
-        return None if completed is None else other.result_type.decode(completed.result)
-
-    match phase.name, value:
-        case (("measure" | "first" | "update"), int()):
-            expected: object = true_value(payload)
-        case (("second" | "validate"), int()):
-            expected = true_value(payload) + 1
-        case "agree", int():
-            return "" if is_seen(value, payload) else f"no honest operator observed {value}"
-        case "follow", Series():
-            unseen = [one for _, one in value if not is_seen(one, payload)]
-            too_long = value.ticks > TICKS
-            return f"honest operators did not observe {value}" if unseen or too_long else ""
-        case "stream", Latest(value=int(latest)):
-            return "" if is_seen(latest, payload) else f"no honest operator observed {latest}"
-        case "act", int():
-            agreed = result_of("agree")
-            expected = agreed * 2 if isinstance(agreed, int) else None
-        case "combine", int():
-            acted, series = result_of("act"), result_of("follow")
-            expected = acted + series.count if isinstance(acted, int) and isinstance(series, Series) else None
-        case name, other:
-            return f"{name} gave {other!r}"
-    return "" if value == expected else f"{value}, not {expected}"
-
-
-def _named(slot: Slot) -> str:
-    return (
-        f"phase {slot.phase_index} of 0x{slot.execution_id.hex()[:8]}, tick {slot.tick}, round {slot.round}"
-    )
+    def check_liveness(self, calm_since: float) -> None:
+        """Check that Byzantine nodes and brief faults alone have cost no legitimate execution or task an attempt."""
+        history, state = self.oracle.history, self.ledger.newest.state
+        history.update(self.oracle.clock())
+        head = next(history.heads_since(self.oracle.clock()))
+        for execution_id, execution in state.executions.items():
+            if state.spans[execution_id].started_at < calm_since or not is_authorized(state, execution):
+                continue
+            retried = any(phase.started and phase.started.attempt > 1 for phase in execution.phases.values())
+            is_lost = retried or execution.status is not ExecutionStatus.COMPLETED
+            if is_lost and check_cause(history, head, execution_id) is None:
+                self.broken(
+                    f"0x{execution_id.hex()[:8]} lost an attempt though an honest quorum was reachable:"
+                    f" {_phases(execution)}."
+                )
+        for task_hash, task in state.tasks.items():
+            if task.created_at >= calm_since and task.verified is None:
+                self.broken(f"Task 0x{task_hash.hex()[:8]} expired though an honest quorum was reachable.")
 
 
 def _phases(execution: ExecutionState) -> str:

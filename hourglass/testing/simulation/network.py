@@ -37,8 +37,13 @@ from hourglass.chain.memory.report_rules import REPORTS
 from hourglass.chain.memory.reports import MemoryReports
 from hourglass.chain.memory.rules import MachineSettings
 from hourglass.chain.memory.schedules import MemorySchedules
+from hourglass.chain.tasks.values import TaskHash, TaskStatus
 from hourglass.errors import ChainError
 from hourglass.testing.memory_settings import agent_settings, aggregator_settings, members_of, memory_chain
+from hourglass.testing.simulation.adversary.aggregator import ByzantineAggregator
+from hourglass.testing.simulation.adversary.coalition import Coalition
+from hourglass.testing.simulation.adversary.moves import Mutator
+from hourglass.testing.simulation.adversary.operators import ByzantineOperator
 from hourglass.testing.simulation.cached_pairings import CachingBackend
 from hourglass.testing.simulation.consumers import Consumers, naming
 from hourglass.testing.simulation.crashes import (
@@ -51,8 +56,6 @@ from hourglass.testing.simulation.crashes import (
     OutgoingMessages,
 )
 from hourglass.testing.simulation.invariants import InvariantChecker
-from hourglass.testing.simulation.lying_aggregators import LyingAggregator
-from hourglass.testing.simulation.lying_operators import LyingOperator
 from hourglass.testing.simulation.node import CrashableChain, EndpointFaults, Live, SimulatedNode, Trace
 from hourglass.testing.simulation.opponents import Opponents
 from hourglass.testing.simulation.plan import (
@@ -75,6 +78,7 @@ from hourglass.testing.simulation.workflows import (
     service,
     works,
 )
+from hourglass.testing.simulation.workloads import Workloads
 from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.identifiers import (
     Address,
@@ -84,6 +88,7 @@ from hourglass.workflow.identifiers import (
     OperatorSetId,
     WorkflowId,
 )
+from messages.wire import TABLES
 
 BLOCK_S = 2.0
 CHAIN_ID = ChainId(31_337)
@@ -111,7 +116,7 @@ def bls_key(number: int) -> LocalBlsSigner:
     return LocalBlsSigner(SecretKey.from_entropy(entropy), default_backend())
 
 
-ADMIN = account("admin")
+ADMIN, RELAYER = account("admin"), account("relayer of the adversary")
 
 
 @dataclass(slots=True)
@@ -125,6 +130,10 @@ class SimulatedNetwork:
     trace: Trace
     witness: InvariantChecker
     workflows: tuple[WorkflowId, ...]
+    coalition: Coalition
+    attacker: ByzantineAggregator | None = None
+    """None: all aggregators are honest."""
+    workloads: Workloads | None = None
     agents: list[SimulatedNode] = field(default_factory=list)
     aggregators: list[SimulatedNode] = field(default_factory=list)
     consumers: Consumers = field(init=False)
@@ -163,10 +172,17 @@ class SimulatedNetwork:
             ledger,
             honest,
             frozenset(keys[index].account.address for index in lying),
-            frozenset(submitters[index].address for index in lying_ones),
+            frozenset({RELAYER.address, *(submitters[index].address for index in lying_ones)}),
         )
         hub = MemoryHub(draw(seed, "bus"))
-        world = cls(plan, seed, ledger, hub, Trace(keep_trace), witness, _register(ledger))
+        coalition = Coalition(
+            ledger,
+            {keys[index].account.address: keys[index] for index in sorted(lying)},
+            next((submitters[index] for index in lying_ones), None),
+            Mutator(TABLES, draw(seed, "moves"), witness.counts.played),
+            draw(seed, "coalition"),
+        )
+        world = cls(plan, seed, ledger, hub, Trace(keep_trace), witness, _register(ledger), coalition)
         if plan.other_chain:
             on_bn254, _ = operator_sets()
             ledger.remote_consumers = consumers_there(world.workflows)
@@ -175,7 +191,13 @@ class SimulatedNetwork:
             world.services = _opened(ledger, seed)
             if plan.faults & OPPOSING:
                 world.opponents = _opposed(world.services, seed)
+        if FaultKind.WORKLOADS in plan.faults:
+            third_party = account("third party")
+            world.workloads = Workloads(ledger, draw(seed, "workloads"), ADMIN, third_party, operator_sets())
+            world.workloads.open()
+            ledger.mine()
         world.final_block, world.began = ledger.head.number, ledger.head.timestamp
+        witness.oracle.epoch = world.began
         for index, own in enumerate(keys):
             world.agents.append(world._agent(index, own, disks[own.account.address], index in lying))
         for index, submitter in enumerate(submitters):
@@ -207,6 +229,8 @@ class SimulatedNetwork:
         self.trace.note(what, head.number, head.hash)
         self.witness.look()
         self.check_bounds()
+        if self.attacker is not None:
+            self.attacker.attack()
 
     async def execute(self) -> ExecutionId:
         """Start an execution, and retry until it succeeds, since users' transactions may be lost, too."""
@@ -256,17 +280,28 @@ class SimulatedNetwork:
         state = self.ledger.newest.state
         return [which for which, one in state.executions.items() if one.status is ExecutionStatus.RUNNING]
 
+    def open_tasks(self) -> list[TaskHash]:
+        """List the mailbox's tasks that have neither a result nor expired."""
+        tasks, now = self.ledger.newest.state.tasks, self.ledger.head.timestamp
+        return [task_hash for task_hash, task in tasks.items() if task.status_at(now) is TaskStatus.CREATED]
+
     # ── Nodes ─────────────────────────────────────────────────────────────────────────────────────────
 
     def _agent(self, index: int, keys: OperatorKeys, disk: Disk, lies: bool) -> SimulatedNode:
         name = f"agent {index}"
-        liar = self._liar(index, name, keys) if lies else None
+        liar = None
+        if lies:
+            random = draw(self.seed, f"lies of {name}")
+            liar = ByzantineOperator(index, self.coalition, random, partial(self._lied, name))
 
         async def live(node: SimulatedNode, life: NodeRun) -> None:
             inner = MemoryBus(self.hub, link=node.link)
             bus = CrashableBus(inner, life, self._honestly(node, judged=True) if liar is None else liar.says)
             chain = self._chain(node, life)
-            signer = Signer(CrashableJournal(disk, life), keys)
+            journal = (
+                CrashableJournal(disk, life) if lies else CrashableJournal(disk, life, self.witness.signed)
+            )
+            signer = Signer(journal, keys)
             performer = SlowPerformer({one.definition_hash: one.workflow for one in every_work()}, node)
             config = _agent_config(self.second is not None)
             handlers = Handlers(performer, config.handler_timeout_s)
@@ -275,13 +310,9 @@ class SimulatedNetwork:
             )
             await agent_node.run(config, connections, lambda up: setattr(node, "inner", up))
 
-        return self._node(name, live, disk)
-
-    def _liar(self, index: int, name: str, keys: OperatorKeys) -> LyingOperator:
-        victims = tuple(sorted(self.witness.honest))
-        return LyingOperator(
-            index, keys, draw(self.seed, f"lies of {name}"), victims, partial(self._lied, name)
-        )
+        node = self._node(name, live, disk)
+        self.witness.oracle.excuses[keys.account.address] = node.excuses
+        return node
 
     def _lied(self, name: str, lie: str) -> None:
         self.trace.note(name, "lies", lie)
@@ -291,11 +322,19 @@ class SimulatedNetwork:
         liar = None
         if lies:
             random = draw(self.seed, f"lies of {name}")
-            liar = LyingAggregator(submitter, random, self.witness.liars, partial(self._lied, name))
+            liar = self.attacker = ByzantineAggregator(
+                submitter,
+                RELAYER,
+                self.coalition,
+                self.hub,
+                random,
+                partial(self._lied, name),
+                lambda: self.now,
+            )
         caller = None
         if self.second is not None and liar is not None:
             caller = LyingCaller(self.second, draw(self.seed, f"reports of {name}"))
-            liar.ask_early = caller.ask_early
+            liar.report_request = caller.report_request
 
         async def live(node: SimulatedNode, life: NodeRun) -> None:
             inner = MemoryBus(self.hub, link=node.link)
@@ -303,11 +342,11 @@ class SimulatedNetwork:
             chain = self._chain(node, life, None if liar is None else liar.submits)
             async with asyncio.TaskGroup() as group:
                 if liar is not None:
-                    group.create_task(liar.fish(CrashableBus(inner, life)))
+                    group.create_task(liar.attack_forever())
                 contracts = aggregator_node.Contracts(
                     MemoryMailbox(chain),
                     MemoryDeliveries(chain),
-                    None if self.services is None else MemorySchedules(chain),
+                    MemorySchedules(chain) if self.services or self.workloads else None,
                 )
                 if self.second is not None:
                     send = (caller or self.second).send
@@ -329,9 +368,13 @@ class SimulatedNetwork:
         self, node: SimulatedNode, life: NodeRun, submits: Callable[[Call], Call] | None = None
     ) -> CrashableChain:
         def clock() -> float:
+            if node.clock_ahead_s:
+                node.excuses.wrong_clock_at = asyncio.get_running_loop().time()
             return self.now + node.clock_ahead_s
 
-        return CrashableChain(self.ledger, wire=node.wire, life=life, own_clock=clock, submits=submits)
+        return CrashableChain(
+            self.ledger, wire=node.wire, life=life, own_clock=clock, excuses=node.excuses, submits=submits
+        )
 
     def _node(self, name: str, live: Live, disk: Disk) -> SimulatedNode:
         return SimulatedNode(
@@ -349,6 +392,10 @@ class SimulatedNetwork:
             self.trace.note(node.name, subject, data)
             if judged:
                 self.witness.heard(data)
+            if self.coalition.operators or self.attacker is not None:
+                self.coalition.overhear(data)
+            if self.attacker is not None and not judged:
+                self.attacker.front_run(subject, data)
             return [(subject, data)]
 
         return says

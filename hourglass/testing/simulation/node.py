@@ -15,6 +15,7 @@ from hourglass.chain.transactions.plan import TransactionPlan
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.testing.simulation.crashes import CrashPoint, Disk, NodeRun
+from hourglass.testing.simulation.oracle.signatures import Excuses
 from hourglass.workflow.identifiers import TxHash
 
 
@@ -91,6 +92,8 @@ class SimulatedNode:
     """Whether its handlers return another result each time."""
     clock_ahead_s: float = 0.0
     """How far its clock is ahead of the others'; negative: behind."""
+    excuses: Excuses = field(default_factory=Excuses)
+    """The faults that it has felt, for the oracle."""
     inner: Any = None
     """The production node once it was ready; after a crash, that of the previous run."""
     deaths: int = 0
@@ -183,6 +186,7 @@ class CrashableChain(MemoryChain):
     wire: EndpointFaults
     life: NodeRun
     own_clock: Callable[[], float]
+    excuses: Excuses
     submits: Callable[[Call], Call] | None = None
     """The transactions that a lying node sends instead."""
 
@@ -198,6 +202,8 @@ class CrashableChain(MemoryChain):
         wire = self.wire
         self.lag = wire.lag
         await self.life.reach(CrashPoint.BEFORE_SEND if method == "send" else CrashPoint.READ)
+        if wire.lag or wire.stalls:
+            self.excuses.slow_at = asyncio.get_running_loop().time()
         if wire.stalls:
             await asyncio.sleep(REQUEST_TIMEOUT_S)
             raise ChainError(Reason.CHAIN_UNREACHABLE, "There was no answer in time.")

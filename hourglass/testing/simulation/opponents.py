@@ -63,7 +63,7 @@ class Opponents:
             return
         event = StartingEvent(EMITTER, tx_hash, 0, (MOVED,), word)
         for address, one in self.ledger.newest.state.schedules.items():
-            if isinstance(one.kind, Events):
+            if isinstance(one.kind, Events) and one.kind.emitter == EMITTER:
                 self._send(
                     self.services.stranger, CallContract(address, start(Occurrence(address, 0, event)))
                 )

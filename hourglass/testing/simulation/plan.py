@@ -48,6 +48,7 @@ class FaultKind(Enum):
     OPERATOR_LIES = "operators with less than a third of the stake send whatever they like"
     AGGREGATOR_LIES = "an aggregator proposes, asks for and submits whatever it likes"
     SCHEDULES = "schedules start executions beside people's, at certain times and for bursts of events"
+    WORKLOADS = "the creator and a third party start streams, tasks, and executions for events and results"
     FALSE_START = "somebody starts an execution for an event that never happened"
     EARLY_START = "somebody starts an execution for an event before it happens"
     STRANGERS_RESULTS = "a stranger executes a workflow, and has results delivered with the newest first"
@@ -55,8 +56,10 @@ class FaultKind(Enum):
     INSURED_CHEATS = "somebody buys cover, and does all that could have it paid out"
 
 
-STANDING = frozenset({FaultKind.OPERATOR_LIES, FaultKind.AGGREGATOR_LIES, FaultKind.SCHEDULES})
-"""Liars lie from beginning to end, and schedules exist from the beginning."""
+STANDING = frozenset(
+    {FaultKind.OPERATOR_LIES, FaultKind.AGGREGATOR_LIES, FaultKind.SCHEDULES, FaultKind.WORKLOADS}
+)
+"""Kinds that last for the whole simulation."""
 FORGETFUL = frozenset({FaultKind.JOURNAL_RESTORED, FaultKind.JOURNAL_LOST, FaultKind.ALL_REPLACED})
 REWRITING = frozenset({FaultKind.REORG, FaultKind.PROGRESS_UNDONE})
 OPPOSING = frozenset(
@@ -223,4 +226,4 @@ def lying_aggregators(plan: Plan, seed: int) -> frozenset[int]:
     if FaultKind.AGGREGATOR_LIES not in plan.faults or plan.aggregators < 2:
         return frozenset()
     random = draw(seed, "lying aggregators")
-    return frozenset({random.randrange(plan.aggregators)}) if random.random() < 0.5 else frozenset()
+    return frozenset({random.randrange(plan.aggregators)}) if random.random() < 0.75 else frozenset()

@@ -10,10 +10,11 @@ from hourglass.chain.memory.ledger import Ledger, Mined
 from hourglass.chain.memory.schedule_rules import DAY_S
 from hourglass.chain.memory.schedule_state import Events, KeptSchedule, Times
 from hourglass.chain.schedules.restarts import MOST_STARTS
+from hourglass.testing.simulation.oracle.causes import TrueEvent, events_in, is_authorized
 from hourglass.workflow.execution import ExecutionState, ExecutionStatus, PhaseStatus
 from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId
 from hourglass.workflow.schedules import Overlap
-from hourglass.workflow.starting_event import StartingEvent, event_in, shortened
+from hourglass.workflow.starting_event import StartingEvent, event_in
 
 AT_TIMES = "executions started by schedules at certain times"
 FOR_EVENTS = "executions started by schedules for events"
@@ -31,20 +32,8 @@ class ScheduleChecker:
     """Called for each broken guarantee."""
     counts: Counter[str]
     """The outcomes of occurrences and events."""
-    _happened: set[StartingEvent] = field(default_factory=set)
-    """The events of every block that ever existed, also of replaced ones."""
-
-    # ── At every block ────────────────────────────────────────────────────────────────────────────────
-
-    def look(self, mined: Mined) -> None:
-        """Remember a new block's events."""
-        self._happened.update(map(shortened, _events_in(mined)))
-
-    def check_worked(self, execution: ExecutionState) -> None:
-        """Check an execution, one of whose phases has completed."""
-        event = event_in(execution.payload)
-        if event is not None and event not in self._happened:
-            self.broken(f"0x{execution.execution_id.hex()[:8]} was worked for an event that never happened.")
+    _events: dict[bytes, list[TrueEvent]] = field(default_factory=dict)
+    """Cached by block hash."""
 
     # ── At the end ────────────────────────────────────────────────────────────────────────────────────
 
@@ -175,14 +164,19 @@ class ScheduleChecker:
     def _events_for(self, one: KeptSchedule) -> list[tuple[BlockNumber, StartingEvent]]:
         """The matching events on the chain, each with its block."""
         assert isinstance(one.kind, Events)
-        since, emitter = one.kind.since, one.kind.emitter
+        since = one.kind.since
         blocks = (mined for mined in self._blocks() if mined.header.number >= since)
         return [
-            (mined.header.number, shortened(event))
+            (mined.header.number, StartingEvent(*event))
             for mined in blocks
-            for event in _events_in(mined)
-            if event.emitter == emitter
+            for event in self._events_in(mined)
+            if _is_due(event, one.kind, mined)
         ]
+
+    def _events_in(self, mined: Mined) -> list[TrueEvent]:
+        if mined.header.hash not in self._events:
+            self._events[mined.header.hash] = events_in(mined, self.ledger.home.state_machine)
+        return self._events[mined.header.hash]
 
     def _told_by(self, schedule: Address) -> Iterator[tuple[Mined, str, dict[str, Any]]]:
         contract = load_contract("TimedSchedule")
@@ -195,12 +189,12 @@ class ScheduleChecker:
                     yield mined, *told
 
 
-def _events_in(mined: Mined) -> Iterator[StartingEvent]:
-    """The block's events by their index in their transaction."""
-    places: Counter[bytes] = Counter()
-    for log in mined.logs:
-        yield StartingEvent(log.emitter, log.tx_hash, places[log.tx_hash], log.topics, log.data)
-        places[log.tx_hash] += 1
+def _is_due(event: TrueEvent, awaited: Events, mined: Mined) -> bool:
+    """Return True if the schedule awaits the event, and the creator authorized its upstream execution, if any."""
+    topics = zip(awaited.topics, event.topics, strict=False)
+    if event.emitter != awaited.emitter or any(any(wanted) and wanted != topic for wanted, topic in topics):
+        return False
+    return event.upstream is None or is_authorized(mined.state, mined.state.executions[event.upstream])
 
 
 def _is_poor(one: KeptSchedule) -> bool:

@@ -26,7 +26,7 @@ TIMED = 1
 """The number of schedules for certain times."""
 LONGEST_S = 130
 """The time until their last occurrence: some come in the calm after the faults."""
-INTERVALS_S = (11, 17, 29)
+INTERVALS_S = (17, 29, 43)
 CATCH_UPS_S = (0, 0, 20, 90)
 BURSTS = 2
 MOST_AT_ONCE = (1, 1, 2, 2, 8)
@@ -99,7 +99,7 @@ class Services:
     def start_falsely(self, force: float) -> None:
         """Start an execution for an event that never happened, which the contract can't know."""
         for address, one in self.ledger.newest.state.schedules.items():
-            if not isinstance(one.kind, Events):
+            if not isinstance(one.kind, Events) or one.kind.emitter != EMITTER:
                 continue
             event = StartingEvent(EMITTER, keccak(self.word()), 0, (MOVED,), self.word())
             log = self._latest_event()

@@ -17,8 +17,8 @@ from hourglass.chain.quorum_limits import DEFAULT_TABLE_AGE_S
 from hourglass.chain.reports.port import DeliverReport, NamedConsumer, RemoteLimits, RemoteTerms
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
+from hourglass.testing.simulation.adversary.coalition import wrong
 from hourglass.testing.simulation.invariants import InvariantChecker
-from hourglass.testing.simulation.lying_operators import wrong
 from hourglass.workflow.definition import UNTIL_FINALIZED, Consumer
 from hourglass.workflow.identifiers import (
     ADDRESS_BYTES,
@@ -181,14 +181,16 @@ class LyingCaller:
             call = replace(call, data=wrong(call.data))
         return await self.chain.send(call)
 
-    def ask_early(self, request: PhaseRequest) -> ReportRequest | None:
-        """Ask for the report of a phase that is still open, with a result of its own choice."""
+    def report_request(self, request: PhaseRequest) -> ReportRequest | None:
+        """Build the request for a phase's report, final or not. A phase without a result gets an invented one."""
         state, home = self.chain.ledger.newest.state, self.chain.ledger.home
-        about, invented = (request.slot.execution_id, request.slot.phase_index), b"invented"
+        about = request.slot.execution_id, request.slot.phase_index
         if about[0] not in state.executions or about not in state.openings:
             return None
+        completed = state.executions[about[0]].phase(about[1]).completed
+        result = b"invented" if completed is None else completed.result
         try:
-            report = report_on(state, self.chain.ledger.remote_consumers, ELSEWHERE, *about, invented)
+            report = report_on(state, self.chain.ledger.remote_consumers, ELSEWHERE, *about, result)
         except RevertedError:
             return None
         (told,) = load_contract("Reports").answer("reportOf", report)
@@ -197,7 +199,7 @@ class LyingCaller:
         timestamp = newest[operator_set][-1].reference_timestamp
         slot = report_slot(home.chain_id, REPORTS, which, timestamp)
         number = number_of(state, about[0])
-        return ReportRequest(slot, operator_set, ELSEWHERE, *about, number, invented, (), request.aggregator)
+        return ReportRequest(slot, operator_set, ELSEWHERE, *about, number, result, (), request.aggregator)
 
 
 def consumers_there(

@@ -141,9 +141,11 @@ async def _run(
 ) -> None:
     for node in world.nodes:
         node.start()
-    happening = None
+    happening = []
     if world.services is not None:
-        happening = asyncio.get_running_loop().create_task(world.services.happen())
+        happening.append(asyncio.create_task(world.services.happen()))
+    if world.workloads is not None:
+        happening.append(asyncio.create_task(world.workloads.run(lambda: world.looked("task"))))
     async with asyncio.TaskGroup() as storm:
         for fault in faults:
             storm.create_task(_strike_in_time(world, fault))
@@ -153,6 +155,7 @@ async def _run(
     mend(world)
     # All killed nodes are running again, and transactions sent during the faults had their chance.
     await asyncio.sleep(SETTLE_S)
+    calm_since = world.now if faults else world.began
     must_complete = [await world.execute() for _ in range(calm)]
     pricking = asyncio.get_running_loop().create_task(_prick(world))
     try:
@@ -162,16 +165,17 @@ async def _run(
         await asyncio.gather(pricking, return_exceptions=True)
         # Otherwise a present short fault would last for ever.
         mend(world)
-    if happening is not None:
-        await happening
+    await asyncio.gather(*happening)
     if world.services is not None:
         await until_served(world, world.services)
     # The remaining executions must end without restarts, which could hide a node that is stuck.
     await until_ended(world)
+    await _wait_while(world.open_tasks, LIMIT_S)
     await until_delivered(world)
     if world.second is not None:
         await until_reported(world, world.second)
     world.witness.check_ended(must_complete)
+    world.witness.check_liveness(calm_since)
 
 
 async def _prick(world: SimulatedNetwork) -> None:

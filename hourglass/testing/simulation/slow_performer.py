@@ -27,7 +27,10 @@ class SlowPerformer(DirectPerformer):
         await self._wait(timeout_s)
         result = await DirectPerformer.perform(self, work, timeout_s)
         # Observations may differ anyway; results must be equal.
-        return _another(result, work) if self.node.wavers and not PLANS[work.phase_type].observes else result
+        if self.node.wavers and not PLANS[work.phase_type].observes:
+            result = _another(result, work)
+            self.node.excuses.wavering_results.add(result)
+        return result
 
     async def watch(self, work: Work, timeout_s: float) -> list[bytes] | None:
         """Run the phase's function with the node's present delay."""
@@ -41,6 +44,7 @@ class SlowPerformer(DirectPerformer):
 
     async def _wait(self, timeout_s: float) -> None:
         if self.node.handler_s:
+            self.node.excuses.slow_at = asyncio.get_running_loop().time()
             await asyncio.sleep(min(self.node.handler_s, timeout_s))
             if self.node.handler_s >= timeout_s:
                 raise HandlerError(Reason.HANDLER_TIMED_OUT)

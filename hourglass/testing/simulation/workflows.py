@@ -13,9 +13,9 @@ from typing import Any
 from hourglass.certificate.digests import definition_hash
 from hourglass.testing.simulation.consumers import RECEIVER, REFUSER, TAKER
 from hourglass.workflow.authoring import Workflow
-from hourglass.workflow.context import Context
+from hourglass.workflow.context import Context, TaskContext
 from hourglass.workflow.definition import WorkflowDefinition
-from hourglass.workflow.identifiers import Address
+from hourglass.workflow.identifiers import WORD_BYTES, Address
 from hourglass.workflow.reducers import stake_weighted_median
 from hourglass.workflow.series import Series
 from hourglass.workflow.triggers import delivered, price_above
@@ -23,6 +23,7 @@ from hourglass.workflow.triggers import delivered, price_above
 TIMEOUT_S = 60
 INTERVAL_S = 8
 TICKS = 3
+STREAM_S, STREAM_INTERVAL_S = 24, 6
 SPREAD = 50
 """Honest observations of one value differ at most by this."""
 BASE = 1_000
@@ -76,14 +77,56 @@ def covered() -> CompiledWorkflow:
     return _compiled(_with_one_phase(Workflow("covered", timeout=2 * TIMEOUT_S)))
 
 
+@cache
+def ticker() -> CompiledWorkflow:
+    """A short stream."""
+    workflow = Workflow("ticker")
+
+    @workflow.continuous(interval=STREAM_INTERVAL_S, keep="latest", **(ON_BN254 | {"timeout": STREAM_S}))
+    async def stream(ctx: Context) -> int:
+        return seen_by(ctx.operator, ctx.payload)
+
+    return _compiled(workflow)
+
+
+@cache
+def reaction() -> CompiledWorkflow:
+    """The workflow that follows an event. Its second phase can be signed speculatively."""
+    return _compiled(_agree_then_act("reaction", consumer=None))
+
+
+@cache
+def source() -> CompiledWorkflow:
+    """The upstream workflow of `follower`. It also has the handler of tasks."""
+    workflow = _with_one_phase(Workflow("source"))
+
+    @workflow.task
+    async def task(ctx: TaskContext) -> bytes:
+        return true_value(ctx.payload).to_bytes(WORD_BYTES, "big")
+
+    return _compiled(workflow)
+
+
+@cache
+def follower() -> CompiledWorkflow:
+    """The workflow that starts after each result of `source`."""
+    workflow = _two_curves("follower", consumer=None)
+    workflow.after(source().workflow, source().definition.phases[0].name)
+    return _compiled(workflow)
+
+
 def every_work() -> tuple[CompiledWorkflow, ...]:
     """Those that people execute, and those that contracts do."""
-    return *works(), service(), covered()
+    return *works(), service(), covered(), ticker(), reaction(), source(), follower()
 
 
 def _compiled(workflow: Workflow) -> CompiledWorkflow:
     definition = workflow.compile()
     return CompiledWorkflow(workflow, definition, definition_hash(definition))
+
+
+def _delivered_to(consumer: Address | None) -> dict[str, Any]:
+    return {} if consumer is None else {"deliver_to": consumer}
 
 
 def _with_one_phase(workflow: Workflow) -> Workflow:
@@ -125,24 +168,24 @@ def _five_types() -> Workflow:
     return workflow
 
 
-def _agree_then_act() -> Workflow:
-    workflow = Workflow("agree then act")
+def _agree_then_act(name: str = "agree then act", consumer: Address | None = RECEIVER) -> Workflow:
+    workflow = Workflow(name)
 
     @workflow.coordination(reduce=stake_weighted_median, attempts=2, **ON_BN254)
     async def agree(ctx: Context) -> int:
         return seen_by(ctx.operator, ctx.payload)
 
-    @workflow.immediate(after=[agree], deliver_to=RECEIVER, **ON_BN254)
+    @workflow.immediate(after=[agree], **_delivered_to(consumer), **ON_BN254)
     async def act(ctx: Context) -> int:
         return ctx.result(agree) * 2
 
     return workflow
 
 
-def _two_curves() -> Workflow:
-    workflow = Workflow("two curves")
+def _two_curves(name: str = "two curves", consumer: Address | None = REFUSER) -> Workflow:
+    workflow = Workflow(name)
 
-    @workflow.immediate(attempts=3, deliver_to=REFUSER, **ON_ECDSA)
+    @workflow.immediate(attempts=3, **_delivered_to(consumer), **ON_ECDSA)
     async def first(ctx: Context) -> int:
         return true_value(ctx.payload)
 

@@ -1,0 +1,156 @@
+"""Reads the layout of every message from the wire format's own tables. Pure."""
+
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+from typing import Any
+
+from messages.fields import Shape
+
+Tables = Mapping[str, tuple[type[Any], Mapping[str, Shape]]]
+"""The type of `messages.wire.TABLES`."""
+Path = tuple[str, ...]
+"""Field names from the message down. The empty path is the whole message."""
+ITEM = "[]"
+"""The step in a path from a list to one of its items."""
+
+
+@dataclass(frozen=True, slots=True)
+class Integer:
+    """An integer from 0 to `maximum`."""
+
+    maximum: int
+
+
+@dataclass(frozen=True, slots=True)
+class Binary:
+    """A byte string."""
+
+    min_length: int
+    max_length: int
+
+
+@dataclass(frozen=True, slots=True)
+class Text:
+    """A character string."""
+
+    max_length: int
+
+
+@dataclass(frozen=True, slots=True)
+class Absent:
+    """The missing value of an optional field."""
+
+
+@dataclass(frozen=True, slots=True)
+class ListOf:
+    """A list of variable length."""
+
+    item: "Layout"
+
+
+@dataclass(frozen=True, slots=True)
+class Row:
+    """Named fields in a fixed order."""
+
+    names: tuple[str, ...]
+    members: tuple["Layout", ...]
+
+
+@dataclass(frozen=True, slots=True)
+class Choice:
+    """One of several layouts."""
+
+    options: tuple["Layout", ...]
+
+
+Layout = Integer | Binary | Text | Absent | ListOf | Row | Choice
+
+
+def message_layout(fields: Mapping[str, Shape]) -> Row:
+    """Return the layout of a message with these fields. Raises ValueError as `layout_of` does."""
+    return Row(tuple(fields), tuple(map(layout_of, fields.values())))
+
+
+def layout_of(shape: Shape | Mapping[str, Any]) -> Layout:
+    """Convert a field's JSON schema. Raises ValueError for an unknown construct, so that no field goes untested."""
+    schema = shape.schema if isinstance(shape, Shape) else shape
+    match schema:
+        case {"oneOf": options}:
+            return Choice(tuple(map(layout_of, options)))
+        case {"allOf": [inner]}:
+            return layout_of(inner)
+        case {"type": "null"}:
+            return Absent()
+        case {"type": "integer", "maximum": maximum}:
+            return Integer(maximum)
+        case {"type": "string", "format": "binary", "minLength": shortest, "maxLength": longest}:
+            return Binary(shortest, longest)
+        case {"type": "string", "maxLength": longest}:
+            return Text(longest)
+        case {"type": "array", "items": list(members)}:
+            return Row(tuple(member["title"] for member in members), tuple(map(layout_of, members)))
+        case {"type": "array", "items": item}:
+            return ListOf(layout_of(item))
+        case _:
+            raise ValueError(f"the adversary has no moves for the schema {schema}: add it to `layout_of`")
+
+
+def fields_of(layout: Layout, path: Path = ()) -> dict[Path, Layout]:
+    """Return the layout itself and all fields below it, by path."""
+    found = {path: layout}
+    for name, child in children(layout):
+        found |= fields_of(child, (*path, name))
+    return found
+
+
+def children(layout: Layout) -> Iterator[tuple[str, Layout]]:
+    """Yield the layout's direct fields; for a choice, those of all its options."""
+    match layout:
+        case Row(names, members):
+            yield from zip(names, members, strict=True)
+        case ListOf(item):
+            yield ITEM, item
+        case Choice(options):
+            for option in options:
+                yield from children(option)
+        case _:
+            return
+
+
+def fits(layout: Layout, value: object) -> bool:
+    """Return True if a msgpack value has this layout."""
+    match layout, value:
+        case Choice(options), _:
+            return any(fits(option, value) for option in options)
+        case Integer(maximum), int(number):
+            return 0 <= number <= maximum
+        case Binary(shortest, longest), bytes(data):
+            return shortest <= len(data) <= longest
+        case Text(longest), str(text):
+            return len(text) <= longest
+        case ListOf(item), list(items):
+            return all(fits(item, entry) for entry in items)
+        case Row(_, members), list(items):
+            return len(items) == len(members) and all(map(fits, members, items))
+        case _:
+            return isinstance(layout, Absent) and value is None
+
+
+def values_at(layout: Layout, value: Any, path: Path) -> Iterator[Any]:
+    """Yield the values of a field in a well-formed value: none if it is absent, several inside a list."""
+    if not path:
+        yield value
+        return
+    match layout:
+        case Row(names, members) if path[0] in names:
+            index = names.index(path[0])
+            yield from values_at(members[index], value[index], path[1:])
+        case ListOf(item) if path[0] == ITEM:
+            for entry in value:
+                yield from values_at(item, entry, path[1:])
+        case Choice(options):
+            for option in options:
+                if fits(option, value):
+                    yield from values_at(option, value, path)
+        case _:
+            return

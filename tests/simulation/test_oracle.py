@@ -1,0 +1,120 @@
+"""The oracle rejects signatures that an honest operator must not make, whatever the agent's checks say."""
+
+import asyncio
+from collections import defaultdict
+from collections.abc import Iterator
+from dataclasses import replace
+from typing import Any
+
+import pytest
+
+from agent.causes import CauseChecks
+from agent.checks import Evidence
+from hourglass.certificate.slots import ContractKind
+from hourglass.testing.simulation import workloads
+from hourglass.testing.simulation.adversary import aggregator
+from hourglass.testing.simulation.network import SimulatedNetwork
+from hourglass.testing.simulation.oracle.signatures import Oracle, Signed, kind_of
+from hourglass.testing.simulation.plan import NONE, FaultKind, Plan, lying_aggregators
+from hourglass.testing.simulation.simulate import play, simulate, until_ended
+from hourglass.workflow.identifiers import OperatorSetId, Round
+from messages.types import Attestation
+
+WORKLOADS = Plan(3, 2, 1, frozenset({FaultKind.WORKLOADS, FaultKind.AGGREGATOR_LIES}))
+AGREE_THEN_ACT, FIVE_TYPES_SECOND = 1, 3
+"""Seeds, by the workflows that they execute."""
+
+
+def falsified(value: bytes) -> bytes:
+    """Change the last number, which is a report's expiry, by far more than observations differ."""
+    return value[:-4] + bytes([value[-4] ^ 1]) + value[-3:]
+
+
+def variants(signed: Signed) -> Iterator[tuple[str, Signed]]:
+    """Yield the signature with one signed field changed."""
+    slot: Any = signed.slot
+    yield "chain", replace(signed, slot=slot._replace(chain_id=slot.chain_id + 1))
+    if isinstance(signed, Attestation):
+        yield "table", replace(signed, reference_timestamp=signed.reference_timestamp + 100)  # type: ignore[arg-type]
+        yield "value", replace(signed, result=falsified(signed.result))
+    else:
+        observation = replace(signed.observation, value=falsified(signed.observation.value))
+        yield "value", replace(signed, observation=observation)
+    yield "set", replace(signed, operator_set=OperatorSetId(signed.operator_set.avs, 9))
+    if slot.kind is not ContractKind.REPORT:
+        yield "execution", replace(signed, slot=slot._replace(execution_id=bytes(32)))
+        yield "inputs", replace(signed, inputs_hash=bytes(32))  # type: ignore[arg-type]
+    if slot.kind is ContractKind.PHASE:
+        yield "attempt", replace(signed, slot=slot._replace(attempt=slot.attempt + 1))
+        yield "tick", replace(signed, slot=slot._replace(tick=(slot.tick + 100) % 2**32))
+
+
+def test_every_changed_field_of_every_kind_of_signature_is_rejected(monkeypatch: pytest.MonkeyPatch) -> None:
+    judge, accepted = Oracle.judge, defaultdict[str, set[str]](set)
+
+    def judge_variants(oracle: Oracle, signed: Signed, journal_losses: int) -> None:
+        judge(oracle, signed, journal_losses)
+        accepted[kind_of(signed)] |= {name for name, false in variants(signed) if oracle.check(false) is None}
+
+    monkeypatch.setattr(Oracle, "judge", judge_variants)
+    monkeypatch.setattr(workloads, "SHARE", 1.0)
+    assert simulate(Plan(3, 1, 7, frozenset({FaultKind.WORKLOADS}), other_chain=True), FIVE_TYPES_SECOND).ok
+    assert len(accepted) == 8
+    assert {kind: names for kind, names in accepted.items() if names} == {}
+
+
+def test_late_unfounded_and_conflicting_signatures_are_rejected(monkeypatch: pytest.MonkeyPatch) -> None:
+    judge, seen = Oracle.judge, list[Signed]()
+
+    def record(oracle: Oracle, signed: Signed, journal_losses: int) -> None:
+        seen.append(signed)
+        judge(oracle, signed, journal_losses)
+
+    async def script(world: SimulatedNetwork) -> None:
+        oracle = world.witness.oracle
+        for node in world.nodes:
+            node.start()
+        await asyncio.sleep(10)  # an aggregator that is still starting does not speculate
+        await world.execute()
+        await until_ended(world)
+        await asyncio.sleep(10)
+        speculative = next(signed for signed in seen if kind_of(signed) == "speculative attestation")
+        assert isinstance(speculative, Attestation)
+        assert oracle.check(speculative) == "the execution is not running"
+
+        # An operator whose endpoint lags may sign late, but only what certificates have foretold.
+        oracle.excuses[speculative.operator].slow_at = asyncio.get_running_loop().time()
+        assert oracle.check(speculative) is None
+        uninformed = Oracle(oracle.history, frozenset(), oracle.broken, oracle.epoch, excuses=oracle.excuses)
+        assert uninformed.check(speculative) is not None
+
+        other = replace(speculative, result=falsified(speculative.result))
+        oracle.judge(other, 0)
+        oracle.judge(replace(other, slot=other.slot._replace(round=Round(0))), 0)
+
+    monkeypatch.setattr(Oracle, "judge", record)
+    same_round, across_rounds = play(Plan(3, 1, 1, NONE), AGREE_THEN_ACT, script).violations
+    assert "it has signed another digest there" in same_round
+    assert "it has signed another value under the same terms" in across_rounds
+
+
+def test_agents_that_skip_their_cause_and_clock_checks_are_caught(monkeypatch: pytest.MonkeyPatch) -> None:
+    async def accept(*_: object) -> None:
+        return None
+
+    monkeypatch.setattr(CauseChecks, "check", accept)
+    monkeypatch.setattr(Evidence, "seconds_until", lambda *_: 0.0)
+    monkeypatch.setattr(workloads, "SHARE", 1.0)
+    missing = {
+        "its starting event never happened",
+        "an upstream execution that the creator did not authorize",
+        "the creator did not authorize the stream's starter",
+        "the tick is due only in",
+    }
+    monkeypatch.setattr(aggregator, "REVISITS", 0.6)
+    for seed in (seed for seed in range(0, 80, 4) if lying_aggregators(WORKLOADS, seed)):
+        violations = "\n".join(simulate(WORKLOADS, seed).violations)
+        missing = {rule for rule in missing if rule not in violations}
+        if not missing:
+            break
+    assert not missing
