@@ -105,15 +105,16 @@ contract Anybody is WorkflowModel {
     function answer(uint256 which, uint32 phaseIndex, uint32 round, uint16 length) external {
         bytes32 id = _pick(which);
         phaseIndex = _pickPhase(id, phaseIndex, Types.PhaseStatus.ACTIVE);
-        round = round % 4 == 0 ? round % FIRST_AHEAD : round % 16 == 1 ? round | FIRST_AHEAD : 0;
+        round = round % 4 == 0 ? round % FIRST_AHEAD : round % 16 == 1 ? FIRST_AHEAD + round / 16 % 3 * 16 : 0;
         Drawn memory drawn = drawnOf(id);
         ModelPhase storage phase = model[id].phases[phaseIndex];
         if (phase.inputs == 0) return; // It never started, so there is nothing that anybody could have signed.
         bytes memory result = bytes.concat(bytes32(which), new bytes(length % 2 == 0 ? 0 : length % 9_000));
         Types.PhaseType kind = drawn.phases[phaseIndex].phaseType;
-        bool rounds = round >= FIRST_AHEAD || kind == Types.PhaseType.COORDINATION || kind == Types.PhaseType.CONTINUOUS;
+        bool proposed = kind == Types.PhaseType.COORDINATION || kind == Types.PhaseType.CONTINUOUS;
+        bool hasRound = round == 0 || round == FIRST_AHEAD || (proposed && round < FIRST_AHEAD + 32);
         bool possible = !_paused && _isRunning(id) && phase.status == Types.PhaseStatus.ACTIVE
-            && block.timestamp <= phase.deadline && (rounds || round == 0);
+            && block.timestamp <= phase.deadline && hasRound;
         bytes memory certificate = takenCertificate(id, phaseIndex, round, result);
         try machine.submitPhaseResult(id, phaseIndex, round, result, certificate) {
             vm.assertTrue(possible, "took what it must not");
