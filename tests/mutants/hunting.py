@@ -48,7 +48,7 @@ async def hunt(mutant: Mutant, source: Path) -> str | None:
 
 
 class FailedSeed(NamedTuple):
-    """A seed, and the first guarantee that it broke."""
+    """A seed, and a guarantee that it broke."""
 
     seed: int
     violation: str
@@ -58,14 +58,14 @@ def hunt_by_simulation(mutant: Mutant, source: Path, first_seed: int) -> FailedS
     """Return the first of MAX_SEEDS seeds that fails with the mutant. Raises RuntimeError if it fails without, too."""
     with copy_of(source) as copy:
         with mutant.planted(copy):
-            found = _first_failed_seed(copy, first_seed, MAX_SEEDS)
+            found = _first_failed_seed(copy, first_seed, MAX_SEEDS, mutant.symptom)
         if found is not None and (unrelated := _first_failed_seed(copy, found.seed, 1)) is not None:
             raise RuntimeError(f"seed {found.seed} fails without the mutant: {unrelated.violation}")
     return found
 
 
-def _first_failed_seed(copy: Path, first: int, count: int) -> FailedSeed | None:
-    command = [str(python_in(copy)), "-I", str(copy / SEED_RUNNER), str(first), str(count)]
+def _first_failed_seed(copy: Path, first: int, count: int, symptom: str = "") -> FailedSeed | None:
+    command = [str(python_in(copy)), "-I", str(copy / SEED_RUNNER), str(first), str(count), symptom]
     output = subprocess.run(command, stdout=subprocess.PIPE, text=True, check=True).stdout
     seed, _, violation = output.strip().partition(" ")
     return FailedSeed(int(seed), violation) if seed else None

@@ -38,6 +38,8 @@ class Mutant:
     new: str
     also: tuple[tuple[str, str], ...] = ()
     """Further replacements in the same file."""
+    symptom: str = ""
+    """Part of the violation by which the simulator must find it."""
 
     @contextmanager
     def planted(self, root: Path) -> Iterator[None]:
@@ -63,6 +65,7 @@ BYZANTINE = (
         "    payload = await io.check_cause(_origin(slot, message, evidence))\n",
         '    is_speculative = getattr(message, "certified", None) is not None\n'
         "    payload = None if is_speculative else await io.check_cause(_origin(slot, message, evidence))\n",
+        symptom="its starting event never happened",
     ),
     Mutant(
         "unverified certificates are remembered",
@@ -78,6 +81,7 @@ BYZANTINE = (
         "                self.io.build_on(slot.execution_id, [(certified.phase_index, claimed)])\n"
         "        if not evidence.is_ahead:\n            # The chain has started the phase",
         also=((" or 2 * view.as_of > view.started_at + view.deadline:", ":"),),
+        symptom="though an honest quorum was reachable",
     ),
     Mutant(
         "only aggregators check who started a stream",
@@ -85,6 +89,7 @@ BYZANTINE = (
         "agent/causes.py",
         "        if origin.is_stream and not await self.authorization.sponsors(creator, execution):",
         "        if False:",
+        symptom="did not authorize the stream's starter",
     ),
 )
 """Mistakes that only a Byzantine aggregator exposes. `python -m mutants --simulator` hunts them without any test."""
