@@ -181,6 +181,8 @@ def _counted(counts: Counts) -> dict[str, int]:
         "signed ahead in vain": counts.in_vain,
         "executions started by schedules": counts.scheduled[AT_TIMES] + counts.scheduled[FOR_EVENTS],
         "submissions mined": counts.transactions,
+        "signatures judged": counts.judged.total(),
+        "moves of the adversary": counts.played.total(),
     }
 
 
