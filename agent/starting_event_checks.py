@@ -23,8 +23,6 @@ MAX_JUDGED = 1_024
 """Executions whose answer is kept. Beyond it, the oldest are judged again."""
 MAX_RESUMED = 8
 """How often a schedule may have been resumed since it started an execution."""
-MAX_REPLACEMENTS = 64
-"""Predecessors of an execution that are followed. Each listed aggregator can add one."""
 BLOCKS_PER_SECOND = 8
 """The first range that is searched for a start in its event's second. Base has five."""
 
@@ -60,7 +58,7 @@ class StartingEvents:
             )
             return self._keep(key, Objection(Reason.EVENT_UNSEEN, detail))
         objection = await _check_not_late(self.chain, execution, event_block, head)
-        if objection is None or await _replaces_timely_start(self.chain, execution, event_block, head):
+        if objection is None:
             return self._keep(key, None)
         # Not cached: a reorg may still move the start, or the schedule's resumption.
         return objection
@@ -113,31 +111,6 @@ async def _check_not_late(
         return None
     detail = f"It is in block {event_block.number}; schedule {execution.initiator} counts events from block {since} on."
     return Objection(Reason.EVENT_UNSEEN, detail)
-
-
-async def _replaces_timely_start(
-    chain: Chain, execution: ExecutionView, event_block: Block, head: Block
-) -> bool:
-    """Return True if the schedule cancelled a valid, running execution to start this one, directly or through others.
-
-    Otherwise a Byzantine aggregator could void a long-running execution by replacing it once its event is too old.
-    """
-    contract, schedule, payload = load_contract("EventSchedule"), execution.initiator, execution.payload
-    for _ in range(MAX_REPLACEMENTS):
-        call = contract.call("predecessorOf", execution.execution_id)
-        try:
-            (replaced,) = contract.answer("predecessorOf", await chain.call_at(schedule, call, head))
-        except (RevertedError, ValueError):
-            return False
-        predecessor = await chain.execution(ExecutionId(replaced)) if any(replaced) else None
-        if predecessor is None or (predecessor.initiator, predecessor.payload) != (schedule, payload):
-            return False
-        if await _started_before(chain, predecessor, event_block, head):
-            return False
-        if await _check_not_late(chain, predecessor, event_block, head) is None:
-            return True
-        execution = predecessor
-    return False
 
 
 async def _since(

@@ -102,7 +102,13 @@ abstract contract ConsumerCalls {
     function _requireOwn(Consumer memory consumer, CertifiedResult memory certified) private view {
         (address creator, address initiator) = (certified.creator, certified.initiator);
         if (initiator != creator && !_answersFor(creator, initiator)) revert StartedByStranger(creator, initiator);
-        if (certified.startedAt < consumer.namedAt) revert StartedTooEarly(consumer.namedAt, certified.startedAt);
+        uint64 earliest = _earliestStart(consumer);
+        if (certified.startedAt < earliest) revert StartedTooEarly(earliest, certified.startedAt);
+    }
+
+    /// @dev The time from which executions count for a contract written for CRE.
+    function _earliestStart(Consumer memory consumer) internal view virtual returns (uint64) {
+        return consumer.namedAt;
     }
 
     function _report(Consumer memory consumer, CertifiedResult memory certified) private {

@@ -57,6 +57,7 @@ contract RemoteDeliveries is ConsumerCalls, IStarters {
     /// @notice How much of the stake has to sign, in hundredths of a percent of each weight column.
     uint16 public immutable threshold;
     uint256 private immutable DEFAULT_MIN_STAKE;
+    uint64 private immutable DEPLOYED_AT = uint64(block.timestamp);
 
     mapping(bytes32 resultKey => Delivery) private _deliveries;
     /// @dev The consumers that got a result before its latest delivery.
@@ -91,8 +92,8 @@ contract RemoteDeliveries is ConsumerCalls, IStarters {
     /// and the verifier's errors); that table holds `minStake` (RequiredStakeNotMet) and is no older than `maxTableAge` (TableExpired);
     /// the consumer takes results (NotAConsumer), is still owed this one (AlreadyDelivered), gets all the gas that it may use
     /// (TooLittleGas), and succeeds (ConsumerFailed). For a contract written for CRE also: the execution was started by the workflow's
-    /// creator or for them (StartedByStranger), not before the contract was named (StartedTooEarly), and no later one's result is in
-    /// effect (OldResult).
+    /// creator or for them (StartedByStranger), not before the contract was named or this one deployed (StartedTooEarly), and no later
+    /// one's result is in effect (OldResult).
     function deliver(bytes calldata report, bytes calldata certificate) external {
         if (_isDelivering) revert StillDelivering();
         Report memory told = abi.decode(report, (Report));
@@ -159,6 +160,11 @@ contract RemoteDeliveries is ConsumerCalls, IStarters {
         returns (uint256)
     {
         return Quorum.defaultLimits(verifier_, operatorSet).minStake;
+    }
+
+    /// @dev An earlier RemoteDeliveries may have delivered older results to the same consumer, and this one has no record of them.
+    function _earliestStart(Consumer memory consumer) internal view override returns (uint64) {
+        return consumer.namedAt > DEPLOYED_AT ? consumer.namedAt : DEPLOYED_AT;
     }
 
     /// @dev A result is delivered once, as on the source chain. The exception is a report that outlives its consumer's replacement:

@@ -190,10 +190,11 @@ contract StreamFeed is IAggregatorV3, IAggregator, IPriceById {
         return Quorum.defaultLimits(source.verifier, source.operatorSet).minStake;
     }
 
-    /// @dev A table newer than the latest answer means that the value's execution started after that answer. So an execution of an
-    ///      earlier version that is still running can never take the feed back.
+    /// @dev A first attempt under a table newer than the latest answer started after that answer. So an execution of an earlier
+    ///      version that is still running can never take the feed back, although a retry pins the newest table.
     function _mayRollBack(StreamProofs.Proof memory proof, uint32 referenceTimestamp) private view returns (bool) {
-        return proof.version >= firstVersion && referenceTimestamp > _time && proof.time > _time + VERSION_HOLD;
+        return proof.version >= firstVersion && proof.attempt == 1 && referenceTimestamp > _time
+            && proof.time > _time + VERSION_HOLD;
     }
 
     function _source() private view returns (StreamProofs.Source memory) {

@@ -18,7 +18,8 @@ library Quorum {
 
     uint256 internal constant BASIS_POINTS = 10_000;
     /// @dev An operator that leaves right after a table was computed stays slashable for EigenLayer's deallocation delay of
-    ///      100,800 blocks, which is at least 14 days. This leaves one day to slash.
+    ///      100,800 blocks, which is at least 14 days. This leaves one day to slash. One that queued its exit earlier is left out of
+    ///      the table only as far as the table calculator looks ahead (LOOKAHEAD_BLOCKS), which must cover the table's age.
     uint32 internal constant MAX_TABLE_AGE = 13 days;
     /// @dev Mainnet tables are published weekly. This leaves three days for a late table and four days to slash.
     uint32 internal constant DEFAULT_TABLE_AGE = 10 days;

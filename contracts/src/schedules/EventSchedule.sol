@@ -48,7 +48,7 @@ contract EventSchedule is ScheduleAccount {
     error NothingToRestart(bytes32 executionId);
     /// @notice The time in which anybody may restart this event has ended: ask the schedule's owner.
     error RestartWindowClosed(uint64 closedAt);
-    /// @notice Only the owner may replace a running execution, and each listed aggregator once per event.
+    /// @notice Only the owner may replace this running execution: see `replace` for what listed aggregators may do.
     error ReplacementNotAllowed(address caller);
     /// @notice Schedules pay when an execution starts, and owe nothing afterwards.
     error NothingOwed(bytes32 executionId);
@@ -72,9 +72,6 @@ contract EventSchedule is ScheduleAccount {
     /// @notice Events of earlier blocks are left out: from before the schedule was made, or while it was paused.
     uint64 public since;
     mapping(bytes32 payloadHash => Beginning) private _begun;
-    /// @notice The running execution that `replace` cancelled in order to start this one; zero: none. Operators accept a replacement
-    ///         whenever they accept its predecessor, so that an aggregator cannot void an event by replacing it too late.
-    mapping(bytes32 executionId => bytes32) public predecessorOf;
     /// @dev Written by the first restart, so that an event with one execution takes one storage slot.
     mapping(bytes32 payloadHash => uint64) private _firstStartedAt;
     mapping(bytes32 payloadHash => mapping(address aggregator => bool)) private _hasReplaced;
@@ -94,7 +91,7 @@ contract EventSchedule is ScheduleAccount {
         if (!_matches(own.topics, log.topics) || !_reaches(least, log.data)) revert OtherEvent();
         bytes memory payload = _payloadOf(own.emitter, log);
         if (_begun[keccak256(payload)].starter != address(0)) revert AlreadyStarted();
-        return _run(own, log.transactionHash, payload, 0, gasAtEntry);
+        return _run(own, log.transactionHash, payload, gasAtEntry);
     }
 
     /// @notice Starts another execution for an event whose latest one has ended without a result: it may have been started before
@@ -109,31 +106,34 @@ contract EventSchedule is ScheduleAccount {
         Types.ExecutionStatus status = machine.getExecution(executionId).status;
         // Only the owner's `cancel` leaves an event's latest execution cancelled. Nobody else may undo that decision.
         if (status == Types.ExecutionStatus.CANCELLED && msg.sender != owner) revert NothingToRestart(executionId);
-        if (!_isOwnerOrListed()) {
+        if (!_isOwnerOrListed(msg.sender)) {
             // Phases may have been skipped because their conditions did not hold: a third party gets no second try at those.
             if (status != Types.ExecutionStatus.FAILED) revert NothingToRestart(executionId);
             uint64 closedAt = firstStartedAt + RESTART_WINDOW;
             if (block.timestamp > closedAt) revert RestartWindowClosed(closedAt);
         }
-        return _runAgain(payload, 0, gasAtEntry);
+        return _runAgain(payload, gasAtEntry);
     }
 
     /// @notice Cancels an event's running execution and starts another. Operators reject an execution that started before its event,
     ///         which would otherwise hold the event up until all its attempts have timed out.
     /// Requirements: as for `start`; the execution is the latest for its event, still runs, and no phase of it has completed
-    /// (NothingToRestart). The caller is the owner, or a listed aggregator that has not replaced an execution for this event yet
-    /// (ReplacementNotAllowed).
+    /// (NothingToRestart). The caller is the owner, or a listed aggregator that has not replaced an execution for this event yet.
+    /// Once a CONDITIONAL or CONTINUOUS phase has started, an aggregator replaces only what a third party started (ReplacementNotAllowed).
     function replace(bytes32 executionId) external nonReentrant returns (bytes32 again) {
         uint256 gasAtEntry = gasleft();
         (bytes memory payload,) = _prepareRestart(executionId);
         if (!_runsOn(executionId)) revert NothingToRestart(executionId);
         if (msg.sender != owner) {
-            mapping(address => bool) storage hasReplaced = _hasReplaced[keccak256(payload)];
-            if (hasReplaced[msg.sender] || !_isOwnerOrListed()) revert ReplacementNotAllowed(msg.sender);
-            hasReplaced[msg.sender] = true;
+            bytes32 key = keccak256(payload);
+            bool isProtected = _isOwnerOrListed(_begun[key].starter) && _hasProgressToLose(executionId);
+            if (isProtected || _hasReplaced[key][msg.sender] || !_isOwnerOrListed(msg.sender)) {
+                revert ReplacementNotAllowed(msg.sender);
+            }
+            _hasReplaced[key][msg.sender] = true;
         }
         machine.cancelExecution(executionId);
-        return _runAgain(payload, executionId, gasAtEntry);
+        return _runAgain(payload, gasAtEntry);
     }
 
     /// @notice Always refuses, since nothing is owed.
@@ -176,33 +176,40 @@ contract EventSchedule is ScheduleAccount {
         firstStartedAt = _firstStartedAt[key];
     }
 
-    function _runAgain(bytes memory payload, bytes32 predecessor, uint256 gasAtEntry) private returns (bytes32) {
+    function _runAgain(bytes memory payload, uint256 gasAtEntry) private returns (bytes32) {
         (,, bytes32 transactionHash) = abi.decode(payload, (bytes32, address, bytes32));
-        return _run(terms(), transactionHash, payload, predecessor, gasAtEntry);
+        return _run(terms(), transactionHash, payload, gasAtEntry);
     }
 
-    function _run(
-        Terms memory own,
-        bytes32 transactionHash,
-        bytes memory payload,
-        bytes32 predecessor,
-        uint256 gasAtEntry
-    ) private returns (bytes32 executionId) {
+    function _run(Terms memory own, bytes32 transactionHash, bytes memory payload, uint256 gasAtEntry)
+        private
+        returns (bytes32 executionId)
+    {
         if (spending.isPaused || limits.runs == 0) revert Paused();
-        bool isPaidFor = _isOwnerOrListed();
+        bool isPaidFor = _isOwnerOrListed(msg.sender);
         uint256 spent;
         (executionId, spent) = _execute(own.creator, own.workflowName, payload, isPaidFor ? address(this) : msg.sender);
         _begun[keccak256(payload)] = Beginning(msg.sender, uint96(uint256(executionId)));
-        if (predecessor != 0) predecessorOf[executionId] = predecessor;
         spent = isPaidFor ? _settle(spent, gasAtEntry) : 0;
         emit Started(uint256(transactionHash), executionId, msg.sender, spent);
     }
 
-    function _isOwnerOrListed() private view returns (bool) {
-        if (msg.sender == owner) return true;
+    function _isOwnerOrListed(address account) private view returns (bool) {
+        if (account == owner) return true;
         address[] memory aggregators = machine.aggregators();
         for (uint256 i = 0; i < aggregators.length; ++i) {
-            if (aggregators[i] == msg.sender) return true;
+            if (aggregators[i] == account) return true;
+        }
+        return false;
+    }
+
+    /// @dev A trigger, an approval, an awaited event or a tick belongs to one execution, and may not come again.
+    function _hasProgressToLose(bytes32 executionId) private view returns (bool) {
+        uint32 phaseCount = machine.getExecution(executionId).phaseCount;
+        for (uint32 i = 0; i < phaseCount; ++i) {
+            Types.PhaseView memory phase = machine.getPhase(executionId, i);
+            bool waits = phase.phaseType == Types.PhaseType.CONDITIONAL || phase.phaseType == Types.PhaseType.CONTINUOUS;
+            if (waits && phase.status != Types.PhaseStatus.PENDING) return true;
         }
         return false;
     }

@@ -199,7 +199,7 @@ contract EventSchedulesTest is Scheduling {
         vm.expectRevert(abi.encodeWithSelector(EventSchedule.RestartWindowClosed.selector, START + 1 hours));
         _restartAs(stranger, second);
         _restartAs(stranger, ofAnotherEvent);
-        vm.assertEq(schedule.predecessorOf(_restartAs(aggregator, second)), 0, "a restart is no replacement");
+        _restartAs(aggregator, second);
     }
 
     function test_anEarlyStartWhosePhasesWereSkippedIsRestarted() external {
@@ -244,7 +244,6 @@ contract EventSchedulesTest is Scheduling {
         assertExecution(early, Types.ExecutionStatus.CANCELLED);
         assertExecution(again, Types.ExecutionStatus.RUNNING);
         vm.assertEq(machine.getExecution(again).payload, machine.getExecution(early).payload, "of the same event");
-        vm.assertEq(schedule.predecessorOf(again), early, "predecessor");
         _expectNothingToRestart(early);
         schedule.restart(early);
     }
@@ -261,6 +260,19 @@ contract EventSchedulesTest is Scheduling {
                 _replaceAs(listed[i], latest);
             }
             schedule.replace(schedule.replace(latest));
+        }
+    }
+
+    function test_anAggregatorCannotCancelAnotherAggregatorsConditionOrStream() external {
+        bytes memory priceAbove = abi.encode(uint8(1), abi.encode(uint256(5_000), true));
+        Types.PhaseDefinition[2] memory phases = [conditional("alarm", priceAbove), continuous("price", 60, 0)];
+        for (uint32 i = 0; i < phases.length; ++i) {
+            registered(one(phases[i]));
+            bytes32 waiting = _startAs(aggregator, transferOf(5, i));
+            vm.expectRevert(abi.encodeWithSelector(EventSchedule.ReplacementNotAllowed.selector, aggregator));
+            _replaceAs(aggregator, waiting);
+            schedule.replace(waiting);
+            _replaceAs(aggregator, _startAs(stranger, transferOf(6, 10 + i)));
         }
     }
 

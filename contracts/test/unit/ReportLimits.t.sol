@@ -127,6 +127,17 @@ contract ReportLimitsTest is Reported {
         vm.assertEq(remote.latestDelivered(address(receiver), address(this), keccak256("price-agreement")), 2, "mark");
     }
 
+    function test_aNewContractReplaysNoEarlierResultIntoACreReceiver() external {
+        reports.setConsumer(workflowId, 0, ELSEWHERE, address(new ReportReceiver()), GAS, 0);
+        bytes32 executionId = completedBy(address(this), RESULT);
+        bringSigned(reportOf(executionId, 1, RESULT));
+        vm.warp(START + 1 days);
+        remote = remoteFor(address(reports), five, false);
+        vm.chainId(HOME);
+        bytes memory why = abi.encodeWithSelector(ConsumerCalls.StartedTooEarly.selector, START + 1 days, START);
+        _rejects(reportOf(executionId, 1, RESULT), why);
+    }
+
     function testFuzz_aStartTimeInTheFutureIsRejected(uint64 time, bool ofPhase) external {
         time = uint64(bound(time, START + SKEW + 1, type(uint64).max));
         Report memory forged = abi.decode(_completed(RESULT), (Report));

@@ -355,6 +355,18 @@ contract StreamFeedTest is Streamed {
         _bring(proof);
     }
 
+    function test_aRetryOfAnEarlierVersionNeverTakesOver() external {
+        _bring(signedBy(EVERYBODY, _ofVersion(2, 2)));
+        vm.warp(START + 7 days);
+        uint32 newest = table.publishTable(five);
+        StreamProofs.Proof memory retry = _ofVersion(1, 1);
+        retry.attempt = 2;
+        bytes memory proof = signedUnder(newest, EVERYBODY, retry);
+        vm.expectRevert(abi.encodeWithSelector(StreamFeed.OldVersion.selector, 2, 1));
+        _bring(proof);
+        _bring(signedUnder(newest, EVERYBODY, _ofVersion(1, 1)));
+    }
+
     function test_aNewTableAdmitsNoEarlierVersionWithinADayOfAnUpdate() external {
         _bring(signedBy(EVERYBODY, _ofVersion(2, 2)));
         vm.warp(START + 1 days);

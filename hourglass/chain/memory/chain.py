@@ -253,9 +253,6 @@ class MemoryChain:
         mined = self._require(block)
         if to == REPORTS and self.ledger.remote_consumers:
             return answer_of(mined.state, self.ledger.remote_consumers, data)
-        schedule = mined.state.schedules.get(to)
-        if schedule is not None and isinstance(schedule.kind, Events):
-            return schedule.kind.answer(data)
         contract = self.ledger.contracts.get(to)
         try:
             return b"" if contract is None else contract.call(data)

@@ -31,6 +31,7 @@ from hourglass.workflow.identifiers import (
     PhaseIndex,
 )
 from hourglass.workflow.occurrences import following
+from hourglass.workflow.phases import PhaseType
 from hourglass.workflow.schedules import ALL_RUNS, Overlap
 from hourglass.workflow.starting_event import StartingEvent, event_in, payload_of
 
@@ -206,13 +207,22 @@ class ScheduleCall:
             raise refusal("NothingToRestart", execution_id)
         sender = self.progress.sender
         if sender != self._own.owner:
-            if sender in latest.replaced_by or not self._is_owner_or_listed:
+            is_trusted = latest.starter in (self._own.owner, *self.progress.state.aggregators)
+            is_protected = is_trusted and self._has_progress_to_lose(execution_id)
+            if is_protected or sender in latest.replaced_by or not self._is_owner_or_listed:
                 raise refusal("ReplacementNotAllowed", str(sender).lower())
             latest = replace(latest, replaced_by=latest.replaced_by | {sender})
         self.perform(self.address, CancelExecution(execution_id))
-        again = self._run(payload, latest)
-        predecessors = {**self._events.predecessors, again: execution_id}
-        self._keep(kind=replace(self._events, predecessors=predecessors))
+        self._run(payload, latest)
+
+    def _has_progress_to_lose(self, execution_id: ExecutionId) -> bool:
+        execution = self.progress.execution(execution_id)
+        phases = self.progress.state.workflows[execution.workflow_id].definition.phases
+        return any(
+            phase.phase_type in (PhaseType.CONDITIONAL, PhaseType.CONTINUOUS)
+            and execution.phase(PhaseIndex(index)).status is not PhaseStatus.PENDING
+            for index, phase in enumerate(phases)
+        )
 
     def _restartable(self, execution_id: ExecutionId) -> tuple[bytes, Beginning]:
         """Return the payload and the record of an event's latest execution, which must have no result."""

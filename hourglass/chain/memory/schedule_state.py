@@ -3,7 +3,6 @@
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from hourglass.chain.codec import load_contract
 from hourglass.chain.schedules.port import Limits
 from hourglass.workflow.identifiers import ADDRESS_BYTES, WORD_BYTES, Address, BlockNumber, ExecutionId
 from hourglass.workflow.occurrences import NextOccurrence, due
@@ -51,17 +50,6 @@ class Events:
     """The first word of an event's data is not smaller."""
     begun: Mapping[bytes, Beginning] = field(default_factory=dict)
     """The payload identifies the event."""
-    predecessors: Mapping[ExecutionId, ExecutionId] = field(default_factory=dict)
-    """For each replacement, the execution that it cancelled."""
-
-    def answer(self, data: bytes) -> bytes:
-        """Return the result of the view `predecessorOf`, or nothing for any other call."""
-        if (
-            data[:-WORD_BYTES]
-            != load_contract("EventSchedule").call("predecessorOf", NO_EXECUTION)[:-WORD_BYTES]
-        ):
-            return b""
-        return self.predecessors.get(ExecutionId(data[-WORD_BYTES:]), NO_EXECUTION)
 
 
 @dataclass(frozen=True, slots=True)

@@ -61,7 +61,7 @@ class EventRestarts:
         ready = await simulated(restart(execution.execution_id))
         if not is_running or isinstance(ready, StartOccurrence):
             return ready
-        if is_early:
+        if is_early or (not _is_paid_for(starts[-1]) and await _has_stream(chain, execution)):
             # Schedules of earlier releases revert here, and are restarted once the execution has failed.
             ready = await simulated(replacement(execution.execution_id))
             if isinstance(ready, StartOccurrence) or ready.reason is Reason.SCHEDULE_UNPAID:
@@ -109,6 +109,12 @@ def _starts_reader(chain: Chain, occurrence: Occurrence) -> Read[tuple[ChainLog,
     assert occurrence.event is not None
     topics = load_contract("EventSchedule").topic("Started"), occurrence.event.transaction_hash
     return partial(chain.logs_matching, occurrence.schedule, topics)
+
+
+async def _has_stream(chain: Chain, execution: ExecutionView) -> bool:
+    """Operators reject a stream that a third party started, because the schedule's daily limit did not apply."""
+    workflow = await chain.workflow(execution.workflow_id)
+    return workflow is not None and any(phase.is_stream for phase in workflow.definition.phases)
 
 
 async def _deserves_restart(chain: Chain, ended: ExecutionView, is_early: bool) -> bool:

@@ -623,19 +623,31 @@ async def test_an_old_event_is_neither_restarted_by_a_third_party_nor_paid_for_n
         assert await rejection(scene, late, occurrence) is Reason.EVENT_TOO_OLD
 
 
-async def test_a_late_replacement_is_accepted_only_in_place_of_a_timely_execution(scene: Scene) -> None:
+async def test_a_late_replacement_is_rejected(scene: Scene) -> None:
     await register_alarm(scene, is_skipped=True, timeout_s=3 * MAX_EVENT_AGE_S)
-    early, first = await started_early(scene)
-    assert first.event is not None
-    second = replace(first, event=replace(first.event, index=4))
-    timely = await scene.start(second)
-    assert timely is not None
+    _, first = await started_early(scene)
+    occurrence = replace(first, event=replace(first.event, index=4))
+    timely = await scene.start(occurrence)
     await scene.world.advance(MAX_EVENT_AGE_S + 1)
-    for execution, occurrence, expected in ((early, first, Reason.EVENT_TOO_OLD), (timely, second, None)):
-        latest = execution
-        for sender in (STRANGER, scene.world.admin):
-            latest = await sent(scene, occurrence.schedule, replacement(latest), sender)
-            assert await rejection(scene, latest, occurrence) is expected
+    with pytest.raises(RevertedError, match="ReplacementNotAllowed"):
+        await sent(scene, occurrence.schedule, replacement(timely), STRANGER)
+    late = await sent(scene, occurrence.schedule, replacement(timely), scene.world.admin)
+    assert await rejection(scene, late, occurrence) is Reason.EVENT_TOO_OLD
+
+
+async def test_a_stream_that_a_third_party_started_is_replaced_at_once(scene: Scene) -> None:
+    workflow = Workflow(ONE_PHASE.name)
+
+    @workflow.continuous(operator_set=1, threshold="51%", timeout="1d", interval="10s", keep="latest")
+    async def price(ctx: Context) -> int:
+        return 1
+
+    await scene.world.registered(workflow.compile())
+    occurrence = moved(await waiting_for(scene, Address(b"\x07" * 20), (MOVED,)))
+    await scene.world.send(CallContract(UNLISTED.address, b"", ETHER))
+    first = await sent(scene, occurrence.schedule, start(occurrence), UNLISTED)
+    assert await scene.start(occurrence) not in (None, first)
+    assert (await scene.refusal(occurrence)).is_over, "the aggregator's own start stays"
 
 
 async def test_an_aggregator_leaves_an_execution_that_the_owner_cancelled(scene: Scene) -> None:
