@@ -17,9 +17,12 @@ from hourglass.reasons import Reason
 GONE = "…"
 LOOKAHEAD = 16 * 1024
 """Characters beyond a cut that are searched for the rest of a secret. Longer secrets are also known line by line."""
+KEPT_AT_EACH_END = 2_048
+"""Characters of a very long text for other parties. Its middle is dropped."""
 JSON_STRING = re.compile(r'("[^"\\]*(?:\\.[^"\\]*)*")(:?)')
 
-URL = re.compile(r"([A-Za-z][A-Za-z0-9+.-]*)://([^\s'\"<>]*)")
+# Third parties choose some of these texts, so every pattern must take linear time.
+URL = re.compile(r"([A-Za-z][A-Za-z0-9+.-]{0,31})://([^\s'\"<>]*)")
 QUERY = re.compile(r"\?[\w.%\[\]-]+=[^\s'\"<>]*")
 """The query of a URL, or of a path alone, as urllib3 names it."""
 PORT = re.compile(r"(?::\d*)?")
@@ -31,8 +34,8 @@ AUTHORIZATION = re.compile(
     re.IGNORECASE,
 )
 NAMED = re.compile(
-    r"""((?:[\w-]*(?:api|access|secret|private|auth|signing|client|session|subscription)[_-]?key(?:[_-]?id)?
-    |[\w-]*(?:token|secret|password|passwd|passphrase|pwd|credentials?|authorization|cookie|signature|mnemonic)
+    r"""((?:(?:api|access|secret|private|auth|signing|client|session|subscription)[_-]?key(?:[_-]?id)?
+    |(?:token|secret|password|passwd|passphrase|pwd|credentials?|authorization|cookie|signature|mnemonic)
     |\b(?:key|sig|auth|pass)(?==))
     ["']?\s*[:=]\s*)
     (?:(?:bearer|basic|token|digest)\s+)?
@@ -92,7 +95,12 @@ def _replaced(text: str, spans: list[tuple[int, int]]) -> str:
 
 def without_secrets(text: str) -> str:
     """Redact a text for other parties: known secrets, URLs' queries and credentials, and whatever looks like a key."""
-    text = URL.sub(_bare, redact(text))
+    text = redact(text)
+    if len(text) > 2 * KEPT_AT_EACH_END:
+        # A word that the cut has split could be the end of a URL, which no pattern would recognize.
+        _partial, _, end = text[-KEPT_AT_EACH_END:].partition(" ")
+        text = f"{text[:KEPT_AT_EACH_END]} {GONE} {end}"
+    text = URL.sub(_bare, text)
     text = QUERY.sub(f"?{GONE}", text)
     text = NAMED.sub(rf"\1{GONE}", text)
     text = AUTHORIZATION.sub(rf"\1{GONE}", text)

@@ -36,6 +36,7 @@ from hourglass.workflow.phases import PhaseType
 
 Json = dict[str, Any]
 
+MAX_ERROR_CHARACTERS = 1_024
 NOT_UNDERSTOOD = (ArithmeticError, AttributeError, LookupError, TypeError, ValueError)
 """Exceptions raised for an answer of unknown form: an endpoint may answer anything."""
 
@@ -215,9 +216,10 @@ def phase(view: tuple[Any, ...]) -> PhaseView:
 
 
 def in_words(error: str, fields: Sequence[object]) -> str:
-    """A contract's error in readable form."""
+    """A contract's error in readable form, cut short: any contract can revert with megabytes of text."""
     shown = ", ".join("0x" + one.hex() if isinstance(one, bytes) else str(one) for one in fields)
-    return f"{error}({shown})"
+    text = f"{error}({shown})"
+    return text if len(text) <= MAX_ERROR_CHARACTERS else f"{text[:MAX_ERROR_CHARACTERS]}…"
 
 
 def _bytes(text: str) -> bytes:

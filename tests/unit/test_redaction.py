@@ -2,6 +2,7 @@
 
 import pytest
 
+from hourglass.chain.decoding import in_words
 from hourglass.redaction import without_secrets
 
 
@@ -46,3 +47,20 @@ from hourglass.redaction import without_secrets
 )
 def test_secrets_go_and_the_cause_stays(said: str, told: str) -> None:
     assert without_secrets(said) == told
+
+
+@pytest.mark.parametrize("piece", ["a", "a-", "a1", "?a", "token ", "key", "a://", " "])
+def test_a_third_partys_long_text_is_cut_before_the_patterns_run(piece):
+    """Each took hours when the patterns were quadratic."""
+    redacted = without_secrets(f"begin {piece * 1_000_000} (workflow.py, line 9)")
+    assert redacted.startswith("begin ")
+    assert redacted.endswith(" (workflow.py, line 9)")
+    assert len(redacted) < 10_000
+
+
+def test_the_end_of_a_very_long_url_is_not_left_without_its_context():
+    assert "hunter" not in without_secrets(f"https://a.com/?q={'x' * 10_000}&k=hunter")
+
+
+def test_a_contracts_revert_text_is_cut_short():
+    assert len(in_words("Error", ["a" * 1_000_000])) < 2_000

@@ -69,3 +69,11 @@ def plain_simulation(blocks: Any) -> str:
         return json.dumps([call["returnData"] if int(call["status"], 16) else None for call in calls]).lower()
     except (LookupError, TypeError, ValueError):
         return json.dumps(blocks, sort_keys=True)
+
+
+def plain_header(block: Any) -> str:
+    """Return the fields of a block that nodes rely on."""
+    try:
+        return json.dumps([block.get(name) for name in ("number", "hash", "parentHash", "timestamp")]).lower()
+    except AttributeError:
+        return json.dumps(block, sort_keys=True)

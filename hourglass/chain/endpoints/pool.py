@@ -4,6 +4,7 @@
     contract reads     with a quorum: all get the same request about the same block, and a quorum must answer alike
     simulations        the same
     logs, receipts     with a quorum: a quorum of those that have the block must answer alike
+    blocks by number   the same
     finality           with a quorum: all are asked, and the highest block that a quorum has finalized counts
     gas prices         with a quorum: all are asked, and the median counts
     all else           goes to one endpoint while it is healthy, so that a watcher sees one history; then to the next
@@ -19,7 +20,14 @@ from dataclasses import dataclass
 from functools import partial
 from typing import Any, TypeVar
 
-from hourglass.chain.endpoints.agreement import Vote, decided, plain_logs, plain_receipt, plain_simulation
+from hourglass.chain.endpoints.agreement import (
+    Vote,
+    decided,
+    plain_header,
+    plain_logs,
+    plain_receipt,
+    plain_simulation,
+)
 from hourglass.chain.endpoints.provider_errors import holds_it_already
 from hourglass.chain.endpoints.rpc import Requests, RpcRefusedError
 from hourglass.chain.endpoints.urls import masked
@@ -35,6 +43,8 @@ STRAGGLE_S = 1.0
 """How long the rest are waited for once enough have answered."""
 COMPARE_S = 15.0
 """Between two looks at how far every endpoint is."""
+MAX_HEAD_AGE_S = 60
+"""An endpoint does not support a block as the latest if its own head is more than this newer."""
 HASH_DIGITS = len("0x") + 64
 
 T = TypeVar("T")
@@ -117,8 +127,10 @@ class Endpoints:
                 return await self._agreed_at_head(partial(_call_at, question), str)
             case "eth_simulateV1", (question, "latest") if self.quorum > 1:
                 return await self._agreed_at_head(partial(_simulation_at, question), plain_simulation)
-            case "eth_getTransactionReceipt", (tx_hash,) if self.quorum > 1:
-                return await self._agreed_receipt(tx_hash)
+            case "eth_getTransactionReceipt", _ if self.quorum > 1:
+                return await self._agreed_if_known((method, *parameters), plain_receipt)
+            case "eth_getBlockByNumber", (str(number), _) if self.quorum > 1 and number.startswith("0x"):
+                return await self._agreed_if_known((method, *parameters), plain_header)
             case (("eth_call" | "eth_getBalance"), (_, {"blockHash": _})) if self.quorum > 1:
                 return await self._agreed_state(method, parameters)
             case "eth_getLogs", ({"topics": _, "toBlock": last},) if self.quorum > 1:
@@ -275,10 +287,11 @@ class Endpoints:
         raise self._too_few(count, refusals)
 
     async def _count_agreeing(self, head: Head, heads: Sequence[Head]) -> int:
-        """Count the endpoints that agree on the block's number and timestamp.
+        """Count the endpoints that agree on the block's number and timestamp, and for which it is recent.
 
-        A single endpoint could name an old block's hash as its head, and so choose the state that all others read.
+        A single endpoint could name an old block as its head, and so choose the state that all others read.
         """
+        heads = [other for other in heads if other.timestamp <= head.timestamp + MAX_HEAD_AGE_S]
         agreeing = sum(other.block == head.block for other in heads)
         if agreeing >= self.quorum:
             return agreeing
@@ -290,12 +303,14 @@ class Endpoints:
         others = [other.endpoint for other in heads if other.block != head.block]
         return agreeing + len(await self._some(others, agrees, self.quorum - agreeing))
 
-    async def _agreed_receipt(self, tx_hash: str) -> Any:
-        """A quorum's receipt, or None until a quorum has one. Agents take starting events from receipts."""
-        asked = "eth_getTransactionReceipt", tx_hash
-        votes = await self._at_least(self.quorum, partial(self._vote, asked, ballot=plain_receipt))
-        mined = [vote for vote in votes if vote.answer is not None]
-        return self._counted(mined, f"the receipt of {tx_hash}") if len(mined) >= self.quorum else None
+    async def _agreed_if_known(self, asked: tuple[Any, ...], ballot: Ballot) -> Any:
+        """A quorum's receipt or block, or None until a quorum has one.
+
+        Agents take starting events from receipts, and read state at the hash that a block's number gives.
+        """
+        votes = await self._at_least(self.quorum, partial(self._vote, asked, ballot=ballot))
+        known = [vote for vote in votes if vote.answer is not None]
+        return self._counted(known, f"{asked[0]} of {asked[1]}") if len(known) >= self.quorum else None
 
     async def _agreed_state(self, method: str, parameters: Sequence[Any]) -> Any:
         """A quorum's answer as of the block that the request names. An endpoint that lacks it has no vote."""

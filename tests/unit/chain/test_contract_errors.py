@@ -145,7 +145,14 @@ def test_every_error_that_a_call_may_end_in_is_mapped_or_named_as_an_exception()
 
 
 def test_no_reason_stands_for_an_error_that_no_contract_has() -> None:
-    others = ("TaskMailbox", "TimedSchedule", "EventSchedule", "ExecutionCover", "StreamFeed")
+    others = (
+        "TaskMailbox",
+        "TimedSchedule",
+        "EventSchedule",
+        "ExecutionCover",
+        "StreamFeed",
+        "RemoteDeliveries",
+    )
     assert REASONS.keys() <= all_errors().union(*map(all_errors, others))
 
 

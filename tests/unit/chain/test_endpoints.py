@@ -49,6 +49,8 @@ class Node:
     """Blocks of other forks that it also knows."""
     claims: dict[str, str] = field(default_factory=dict)
     """False fields of its latest block."""
+    old_claims: dict[str, str] = field(default_factory=dict)
+    """False fields of its blocks by number."""
     receipt: Any = None
 
     def header(self, number: int) -> dict[str, str]:
@@ -67,7 +69,9 @@ class Node:
             case "eth_getBlockByNumber", ("finalized", _):
                 return None if self.finalized is None else {"number": hex(self.finalized)}
             case "eth_getBlockByNumber", (number, _):
-                return self.header(int(number, 16)) if int(number, 16) <= self.head else None
+                return (
+                    self.header(int(number, 16)) | self.old_claims if int(number, 16) <= self.head else None
+                )
             case "eth_simulateV1", _ if self.answer == "unsupported":
                 raise RpcRefusedError({"code": -32601, "message": "unsupported method"})
             case "eth_simulateV1", ({"blockStateCalls": [block]}, parent):
@@ -169,6 +173,30 @@ def test_one_endpoint_cannot_choose_the_block_or_time_that_all_read(
     async def scenario(endpoints: Endpoints) -> None:
         assert await call(endpoints) == "truth at a100"
         assert await simulation(endpoints) == f"truth at {hex(1_201)} after a100"
+
+    among(three, 2, scenario)
+
+
+@pytest.mark.parametrize("claims", [{"hash": "a40"}, {"timestamp": "0x1"}])
+def test_a_block_by_number_is_voted_on(claims: dict[str, str]) -> None:
+    three = nodes(3)
+    three[0].old_claims, three[0].head = claims, 101
+
+    async def scenario(endpoints: Endpoints) -> None:
+        assert await endpoints.request("eth_getBlockByNumber", hex(101), False) is None
+        assert await endpoints.request("eth_getBlockByNumber", hex(100), False) == three[1].header(100)
+        assert endpoints.members[0].reason is Reason.ENDPOINTS_DISAGREE
+
+    among(three, 2, scenario)
+
+
+def test_an_old_block_is_not_taken_for_the_latest_while_an_endpoint_is_slow() -> None:
+    three = nodes(3)
+    three[0].head, three[2].takes_s = 5, 2 * STRAGGLE_S
+
+    async def scenario(endpoints: Endpoints) -> None:
+        with pytest.raises(ChainError, match="Only 1 of 3"):
+            await call(endpoints)
 
     among(three, 2, scenario)
 
