@@ -84,6 +84,8 @@ class Objection:
 
     reason: Reason
     detail: str = ""
+    advice: str = field(default="", compare=False)
+    """A remedy for the operator's log that is more specific than the reason's."""
 
     def refusal(self, slot: ObservationSlot, operator_set: OperatorSetId, operator: Address) -> Refusal:
         """What the bus is told of it. Others read that, so the detail is short and without secrets."""

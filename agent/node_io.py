@@ -128,7 +128,7 @@ class NodeIO:
                 follows_tick = isinstance(message, Proposal | TickCertificate)
                 return await self.reader.read(slot, follows_tick, certified or ())
         except ChainError as error:
-            return Objection(error.reason, error.detail)
+            return Objection(error.reason, error.detail, error.advice)
 
     async def check_cause(self, origin: Origin) -> bytes | Objection | None:
         """Verify the event and the account that started the execution."""
@@ -144,7 +144,7 @@ class NodeIO:
             code = CodeRun(request, evidence, self.me.operator)
             return await judge(code, self.reader.chain, self.connections.handlers, self.me, self._searched)
         except (HandlerError, ChainError) as error:
-            return Objection(error.reason, error.detail)
+            return Objection(error.reason, error.detail, error.advice)
 
     def begin_tick_later(self, request: PhaseRequest, after_s: float) -> None:
         """Schedule `Duty.begin_tick`."""
@@ -222,4 +222,4 @@ class NodeIO:
 
     def report(self, slot: ObservationSlot, objection: Objection) -> None:
         """Count it, and tell the log."""
-        self.refusals.note(objection.reason, objection.detail, slot=slot)
+        self.refusals.note(objection.reason, objection.detail, slot=slot, advice=objection.advice)

@@ -20,7 +20,12 @@ class RefusalLog:
     repeated: RepeatedLines = field(default_factory=RepeatedLines)
 
     def note(
-        self, reason: Reason, detail: str, slot: ObservationSlot | None = None, subject: str | None = None
+        self,
+        reason: Reason,
+        detail: str,
+        slot: ObservationSlot | None = None,
+        subject: str | None = None,
+        advice: str = "",
     ) -> None:
         """`slot`: what it was asked for; `subject`: where on the bus it was said, or was to be."""
         self.counts[reason] += 1
@@ -34,7 +39,7 @@ class RefusalLog:
             reason.summary,
             reason=reason.code,
             detail=detail,
-            advice=reason.advice,
+            advice=advice or reason.advice,
             subject=subject,
             execution=slot.execution_id.hex() if slot else None,
             phase=slot.phase_index if slot else None,

@@ -257,7 +257,7 @@ async def insist(read: Callable[[], Awaitable[T]], **what_for: object) -> T:
                     "waiting for the chain",
                     reason=reason.code,
                     detail=error.detail,
-                    advice=reason.advice,
+                    advice=error.advice,
                     **what_for,
                 )
         await asyncio.sleep(pause_s(failures, FIRST_PAUSE_S, LONGEST_PAUSE_S))

@@ -32,10 +32,12 @@ class HourglassError(Exception):
         super().__init__(reason, detail)
         self.reason = reason
         self.detail = detail
+        self.advice = reason.advice
+        """The remedy. Code that knows a more specific one, such as another chain's setting, replaces it."""
 
     def __str__(self) -> str:
         particulars = f" {self.detail}" if self.detail else ""
-        return f"{self.reason.summary}{particulars} → {self.reason.advice}"
+        return f"{self.reason.summary}{particulars} → {self.advice}"
 
 
 class DefinitionError(HourglassError, ValueError):
@@ -102,7 +104,7 @@ class ExecutionError(HourglassError, RuntimeError):
     """An execution that failed or was cancelled. `detail` is the sentence that `hourglass why` gives."""
 
     def __str__(self) -> str:
-        return f"{self.detail} → {self.reason.advice}"
+        return f"{self.detail} → {self.advice}"
 
 
 class SignerError(HourglassError, RuntimeError):

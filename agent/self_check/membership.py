@@ -1,7 +1,7 @@
 """Does this operator count in its operator sets? An agent may be up, with all that it needs, and count in none."""
 
 from collections.abc import Iterable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 import structlog
 
@@ -36,9 +36,13 @@ class SetMembership:
         for which in sets:
             try:
                 state = await operator_set_state(chain, which)
+                if state.table is None and state.reference_timestamp is not None and not state.is_disabled:
+                    # Read again for the error: the endpoint may lack the state from which tables are rebuilt.
+                    table = await chain.operator_table(which, state.reference_timestamp)
+                    state = replace(state, table=table)
             except ChainError as error:
                 if error.reason in ABOUT_TABLES:
-                    self.tables[which] = Objection(error.reason, error.detail)
+                    self.tables[which] = Objection(error.reason, error.detail, error.advice)
             else:
                 if state.is_disabled:
                     detail = f"{which} at {state.reference_timestamp}."
@@ -58,8 +62,8 @@ class SetMembership:
         for which, newest in self.tables.items():
             objection = newest if isinstance(newest, Objection) else _objection_to(newest, me)
             if objection is not None and self.sets.get(which) != objection:
-                reason = objection.reason
-                log.warning(reason.summary, reason=reason.code, detail=objection.detail, advice=reason.advice)
+                reason, advice = objection.reason, objection.advice or objection.reason.advice
+                log.warning(reason.summary, reason=reason.code, detail=objection.detail, advice=advice)
             self.sets[which] = objection
 
     async def ask(self) -> None:

@@ -209,8 +209,7 @@ class Receipt:
     effective_gas_price_wei: int
     events: tuple[LoggedEvent, ...]
     data_fee_wei: int = 0
-    """A rollup's charge for storing the transaction on the underlying chain, beside the gas (the OP Stack's
-    `l1Fee`)."""
+    """A rollup's charges beside the gas: the OP Stack's `l1Fee` and operator fee."""
     credited_wei: int = 0
     """Ether that the fee vault credited to the sender in this transaction."""
     reverted: tuple[RevertedCall, ...] = ()

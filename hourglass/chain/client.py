@@ -7,25 +7,24 @@ import time
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from dataclasses import dataclass, field, replace
-from functools import partial
 from typing import TYPE_CHECKING
 
 from hourglass.chain.codec import Contract, load_contract
-from hourglass.chain.config import ChainConfig, EigenLayerConfig, EndpointConfig
+from hourglass.chain.config import ChainConfig
 from hourglass.chain.endpoints.lag import check_lag
-from hourglass.chain.endpoints.monotonic_reads import MonotonicReads
+from hourglass.chain.endpoints.lag_limit import LagLimit
 from hourglass.chain.endpoints.new_blocks import Heads
-from hourglass.chain.endpoints.opening import heads_of, open_endpoint, open_endpoints
+from hourglass.chain.endpoints.opening import heads_of, open_endpoints
 from hourglass.chain.endpoints.rpc import Requests
 from hourglass.chain.event_reader import EventReader
 from hourglass.chain.port import Block
 from hourglass.chain.state_reader import StateReader
 from hourglass.chain.transactions.estimates import GasEstimates
 from hourglass.chain.transactions.raw_transactions import Submission
-from hourglass.chain.view_calls import ContractCalls, as_number
+from hourglass.chain.view_calls import ContractCalls
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
-from hourglass.workflow.identifiers import Address, BlockNumber, ChainId, TxHash
+from hourglass.workflow.identifiers import Address, ChainId, TxHash
 
 if TYPE_CHECKING:
     from hourglass.chain.calls import Receipt
@@ -45,12 +44,12 @@ class EvmChain:
     """The source of BN254 tables, if not a verifier that keeps their rows."""
     heads: Heads = field(default_factory=Heads, init=False)
     """Wakes those who follow the chain."""
-    max_lag_blocks: int = field(default=5, init=False)
+    max_lag: LagLimit = field(default_factory=LagLimit, init=False)
     """How far the endpoint's newest block may be behind."""
 
     def __post_init__(self) -> None:
         """Each part answers the methods that are listed with it."""
-        calls = ContractCalls(self.rpc, self.chain_id, self.state_machine, self.machine)
+        calls = self._calls = ContractCalls(self.rpc, self.chain_id, self.state_machine, self.machine)
         self.view, self.call_at, self.schedule_since = calls.view, calls.call_at, calls.schedule_since
         self.balance, self.balance_at, self.check_id = calls.balance, calls.balance_at, calls.check_id
         self.code, self.has_code, self.word_at = calls.code, calls.has_code, calls.word_at
@@ -88,18 +87,32 @@ class EvmChain:
         """
         address, machine = Address.parse(config.state_machine), load_contract("WorkflowStateMachine")
         async with AsyncExitStack() as stack:
-            opened = await open_endpoints(config, stack)
-            rpc: Requests = MonotonicReads(opened, bridges_outages=True) if monotonic else opened
+            rpc = await open_endpoints(config, stack, monotonic=monotonic)
             calls = ContractCalls(rpc, ChainId(config.chain_id), address, machine)
             await calls.check_id()
             await _check_machine(calls)
             tables = None
             if config.eigenlayer is not None:
-                tables = await _open_tables(config.eigenlayer, calls, config.request_timeout_s, stack)
+                from hourglass.chain.tables.core_chain import configured_tables
+
+                tables = await configured_tables(config.eigenlayer, calls, config.request_timeout_s, stack)
             chain = cls(rpc, calls.chain_id, address, machine, tables)
-            chain.heads, chain.max_lag_blocks = heads_of(config), config.max_lag_blocks
+            chain.heads, chain.max_lag = heads_of(config), config.max_lag
             stack.push_async_callback(chain.heads.close)
             yield chain
+
+    async def uses_eigenlayer(self) -> bool:
+        """Return True if the state machine's verifiers are EigenLayer's, by the settings or by detection."""
+        from hourglass.chain.tables.core_chain import uses_eigenlayer
+
+        return self.eigenlayer is not None or await uses_eigenlayer(self._calls)
+
+    async def require_table_source(self) -> None:
+        """Raises ConfigError(INVALID_CONFIG) if operator tables cannot be read without `chain.eigenlayer`."""
+        from hourglass.chain.tables.core_chain import require_table_source
+
+        if self.eigenlayer is None:
+            await require_table_source(self._calls)
 
     def clock(self) -> float:
         """This machine's clock."""
@@ -107,7 +120,7 @@ class EvmChain:
 
     async def check_lag(self, newest: Block, now: float) -> None:
         """Raises ChainError(ENDPOINT_LAGS) if this block, its newest, should not be its newest any more."""
-        await check_lag(self.rpc, newest, now, self.max_lag_blocks, self._event_reader.late)
+        await check_lag(self.rpc, newest, now, self.max_lag, self._event_reader.late)
 
     async def receipt(self, tx_hash: TxHash) -> "Receipt | None":
         """None while it is not mined. What was to succeed and did not has everything simulated again."""
@@ -151,27 +164,3 @@ async def _check_machine(calls: ContractCalls) -> None:
         what = "is not a state machine, or was never set up: use the proxy's address"
         detail = f"{calls.state_machine} on chain {calls.chain_id} {what}."
         raise ChainError(Reason.CONTRACT_MISSING, detail)
-
-
-async def _open_tables(
-    config: EigenLayerConfig, calls: ContractCalls, timeout_s: float, stack: AsyncExitStack
-) -> "EigenLayerTables":
-    from hourglass.chain.tables.eigenlayer import open_tables
-
-    core = calls
-    if config.rpc_url is not None:
-        its = EndpointConfig(config.rpc_url, config.rpc_headers)
-        core = replace(calls, rpc=await stack.enter_async_context(open_endpoint(its, timeout_s)))
-    core_id = ChainId(await core.answer(as_number, "eth_chainId"))
-    return open_tables(config, core_id, partial(_call_core, core))
-
-
-async def _call_core(core: ContractCalls, to: Address, data: bytes, block: BlockNumber | None) -> bytes:
-    """Calls a contract on the chain where stake lives, whose endpoint may have no state of an older block."""
-    try:
-        return await core.call(to, data, block)
-    except ChainError as error:
-        if error.reason is not Reason.ENDPOINT_REFUSED:
-            raise
-        detail = f"{error.detail}; it has no state of block {block}: an archive endpoint has."
-        raise ChainError(Reason.TABLE_UNAVAILABLE, detail) from error

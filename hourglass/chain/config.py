@@ -1,11 +1,14 @@
-"""How a node reaches the chain."""
+"""Settings of a chain connection. Source and destination chains share them."""
 
 from dataclasses import dataclass
 from itertools import zip_longest
+from typing import Self
 
 from pydantic import Field, field_validator, model_validator
 
+from hourglass.chain.endpoints.lag_limit import LagLimit
 from hourglass.chain.endpoints.urls import is_endpoint, socket_path
+from hourglass.reasons import Reason
 from hourglass.setting_types import FilePath, StrictModel, WrittenAddress, at_home
 
 
@@ -33,8 +36,7 @@ class EndpointConfig:
 
 
 class EigenLayerConfig(StrictModel):
-    """Required where the state machine's verifier is EigenLayer's, which stores only the roots of operator tables.
-    Nodes then rebuild the tables from EigenLayer's contracts, and check them against the root."""
+    """Access to EigenLayer's core contracts, from which nodes rebuild operator tables."""
 
     rpc_url: str | None = None
     """An endpoint of the chain that holds the stake (Ethereum), with the state of the last days. Default:
@@ -57,8 +59,8 @@ class EigenLayerConfig(StrictModel):
         return self
 
 
-class ChainConfig(StrictModel):
-    """The chain's endpoints and contracts."""
+class ConnectionConfig(StrictModel):
+    """The endpoints of one chain."""
 
     rpc_url: str
     """An http, https, ws or wss URL, or the path of an IPC socket. Endpoints announce new blocks over WebSocket and
@@ -72,10 +74,91 @@ class ChainConfig(StrictModel):
     quorum: int = Field(default=1, ge=1)
     """How many endpoints must give the same answer about one block before it counts. 1 trusts the endpoint in use;
     above 1 it must be more than half of them, and one lying endpoint cannot make an agent sign."""
-    max_lag_blocks: int = Field(default=5, ge=1)
-    """An endpoint that is further behind the others is not used."""
+    max_lag_s: float | None = Field(default=None, gt=0)
+    """An endpoint is not used while its latest block is this many seconds older than the others', and more than one
+    block behind. Default: 10 s, but at least 5 blocks, which is 60 s on Ethereum."""
+    max_lag_blocks: int | None = Field(default=None, ge=1)
+    """The same limit in blocks, instead of `max_lag_s`."""
     chain_id: int = Field(gt=0)
-    """Compared with the endpoint's answer before the node signs anything."""
+    """Compared with the endpoint's answer before anything is signed or sent."""
+    request_timeout_s: float = Field(default=10.0, gt=0)
+    """For one request to an endpoint."""
+
+    @field_validator("rpc_url")
+    @classmethod
+    def _is_url(cls, value: str) -> str:
+        return _checked(value)
+
+    @field_validator("fallback_rpc_urls")
+    @classmethod
+    def _are_urls(cls, values: tuple[str, ...]) -> tuple[str, ...]:
+        return tuple(map(_checked, values))
+
+    @property
+    def endpoints(self) -> tuple[EndpointConfig, ...]:
+        """All endpoints, the preferred one first."""
+        further = zip_longest(self.fallback_rpc_urls, self.fallback_rpc_headers)
+        return (EndpointConfig(self.rpc_url, self.rpc_headers), *(EndpointConfig(*pair) for pair in further))
+
+    @model_validator(mode="after")
+    def _has_an_endpoint_for_all_headers(self) -> Self:
+        if len(self.fallback_rpc_headers) > len(self.fallback_rpc_urls):
+            raise ValueError("there are more fallback_rpc_headers than fallback_rpc_urls")
+        for endpoint in self.endpoints:
+            _check_headers(endpoint.url, endpoint.headers)
+        return self
+
+    @model_validator(mode="after")
+    def _has_endpoints_for_the_quorum(self) -> Self:
+        urls = (self.rpc_url, *self.fallback_rpc_urls)
+        if len(set(urls)) < len(urls):
+            raise ValueError("the same endpoint appears twice")
+        if self.quorum > len(urls):
+            raise ValueError(f"a quorum of {self.quorum} needs as many endpoints; there are {len(urls)}")
+        if 1 < self.quorum <= len(urls) // 2:
+            raise ValueError(
+                f"a quorum must be more than half of the endpoints; {self.quorum} of {len(urls)} is not"
+            )
+        return self
+
+    @model_validator(mode="after")
+    def _has_one_lag_limit(self) -> Self:
+        if self.max_lag_s is not None and self.max_lag_blocks is not None:
+            raise ValueError("use either max_lag_s or max_lag_blocks")
+        return self
+
+    @property
+    def max_lag(self) -> LagLimit:
+        """How far an endpoint may be behind."""
+        if self.max_lag_blocks is not None:
+            return LagLimit(self.max_lag_blocks, 0.0)
+        return LagLimit() if self.max_lag_s is None else LagLimit(1, self.max_lag_s)
+
+    def setting(self, name: str) -> str:
+        """Return a setting's name as messages show it."""
+        return f"`chain.{name}`"
+
+    def advice_for(self, reason: Reason) -> str:
+        """Return the remedy for an error on this chain, which names this chain's settings."""
+        if reason is Reason.WRONG_CHAIN:
+            return f"Correct {self.setting('chain_id')}, or use another endpoint."
+        return reason.advice
+
+
+class TransactionsConfig(StrictModel):
+    """Limits for transactions on one chain."""
+
+    transaction_timeout_s: float = Field(default=120.0, gt=0)
+    """How long to wait until a transaction is mined."""
+    transaction_patience_s: float = Field(default=30.0, gt=0)
+    """How long a transaction may be pending before its fee is raised by an eighth, with the same nonce."""
+    max_fee_gwei: float = Field(default=500.0, gt=0)
+    """The highest fee per gas that a transaction offers."""
+
+
+class ChainConfig(TransactionsConfig, ConnectionConfig):
+    """The chain's endpoints and contracts."""
+
     state_machine: WrittenAddress
     """Address of the `WorkflowStateMachine` (its proxy)."""
     task_mailbox: WrittenAddress | None = None
@@ -90,63 +173,18 @@ class ChainConfig(StrictModel):
     """Address of the state machine's `Reports`. Operators sign what it says, so that results take effect on other
     chains."""
     eigenlayer: EigenLayerConfig | None = None
-    """Required where the state machine's verifier is EigenLayer's, which stores only the roots of operator tables.
-    Nodes then rebuild the tables from EigenLayer's contracts, and check them against the root."""
+    """EigenLayer's verifier stores only the roots of operator tables, so nodes rebuild the tables from its core
+    contracts. On Ethereum and Sepolia they detect that verifier. On other chains, such as Base, set `rpc_url` here."""
     poll_interval_s: float = Field(default=1.0, gt=0)
     """Between an aggregator's reads of the newest block, while the endpoint announces none."""
     confirmations: int = Field(default=0, ge=0)
     """Blocks required on top of an event before a node acts on it. 0 costs an aggregator at most repeated work. An
     agent cannot take a signature back if a reorg changes an attempt's inputs, or removes the event that a condition
     waited for."""
-    request_timeout_s: float = Field(default=10.0, gt=0)
-    """For one request to an endpoint."""
-    transaction_timeout_s: float = Field(default=120.0, gt=0)
-    """How long to wait until a transaction is mined."""
-    transaction_patience_s: float = Field(default=30.0, gt=0)
-    """How long a transaction may be pending before its fee is raised by an eighth, with the same nonce."""
-    max_fee_gwei: float = Field(default=500.0, gt=0)
-    """The highest fee per gas that a transaction offers."""
     budget_ether_per_day: float | None = Field(default=None, gt=0)
-    """The most that this process's gas may cost in any 24 hours: a rollup's charge for data included, refunds of the
+    """The most that this process's gas may cost in any 24 hours: a rollup's other charges included, refunds of the
     fee vault in ether deducted. At the limit the node sends nothing new (`spend_capped`) until older costs are 24 hours
     old. Default: no limit."""
-
-    @field_validator("rpc_url")
-    @classmethod
-    def _is_url(cls, value: str) -> str:
-        return _checked(value)
-
-    @field_validator("fallback_rpc_urls")
-    @classmethod
-    def _are_urls(cls, values: tuple[str, ...]) -> tuple[str, ...]:
-        return tuple(map(_checked, values))
-
-    @property
-    def endpoints(self) -> tuple[EndpointConfig, ...]:
-        """All, the preferred one first."""
-        further = zip_longest(self.fallback_rpc_urls, self.fallback_rpc_headers)
-        return (EndpointConfig(self.rpc_url, self.rpc_headers), *(EndpointConfig(*one) for one in further))
-
-    @model_validator(mode="after")
-    def _has_an_endpoint_for_all_headers(self) -> "ChainConfig":
-        if len(self.fallback_rpc_headers) > len(self.fallback_rpc_urls):
-            raise ValueError("there are more fallback_rpc_headers than fallback_rpc_urls")
-        for one in self.endpoints:
-            _check_headers(one.url, one.headers)
-        return self
-
-    @model_validator(mode="after")
-    def _has_endpoints_for_the_quorum(self) -> "ChainConfig":
-        urls = (self.rpc_url, *self.fallback_rpc_urls)
-        if len(set(urls)) < len(urls):
-            raise ValueError("the same endpoint appears twice")
-        if self.quorum > len(urls):
-            raise ValueError(f"a quorum of {self.quorum} needs as many endpoints; there are {len(urls)}")
-        if 1 < self.quorum <= len(urls) // 2:
-            raise ValueError(
-                f"a quorum must be more than half of the endpoints; {self.quorum} of {len(urls)} is not"
-            )
-        return self
 
 
 def _checked(url: str) -> str:

@@ -6,7 +6,7 @@ EigenLayer replaces no key while its operator can be slashed there, and takes no
 """
 
 from collections.abc import AsyncIterator, Sequence
-from contextlib import asynccontextmanager, suppress
+from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from dataclasses import dataclass
 from enum import Enum, auto
 from functools import partial
@@ -17,17 +17,18 @@ from hourglass.certificate.key_registration import KeyRegistration
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
-from hourglass.chain.config import ChainConfig, EigenLayerConfig, EndpointConfig
+from hourglass.chain.config import ChainConfig, EigenLayerConfig
 from hourglass.chain.endpoints.block_ranges import in_ranges, wide_ranges
 from hourglass.chain.endpoints.monotonic_reads import MonotonicReads
-from hourglass.chain.endpoints.opening import open_endpoint
+from hourglass.chain.endpoints.opening import chain_id_of, open_endpoints
 from hourglass.chain.port import Block
+from hourglass.chain.tables.core_chain import open_core_endpoint
 from hourglass.chain.tables.eigenlayer import CORE_CONTRACTS
 from hourglass.errors import ChainError, ConfigError
 from hourglass.keccak import keccak
 from hourglass.reasons import Reason
 from hourglass.workflow.abi import encode
-from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, BlockNumber, ChainId, OperatorSetId
+from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, BlockNumber, OperatorSetId
 
 CORE, REGISTRAR = load_contract("LocalCore"), load_contract("WorkflowAVSRegistrar")
 BN254 = 2
@@ -151,9 +152,10 @@ async def open_operator_keys(
 ) -> AsyncIterator[OperatorKeys]:
     """Connect to the chain that holds the stake. Raises ConfigError if EigenLayer's addresses there are unknown."""
     core = config.eigenlayer or EigenLayerConfig()
-    own = EndpointConfig(core.rpc_url, core.rpc_headers) if core.rpc_url is not None else config.endpoints[0]
-    async with open_endpoint(own, config.request_timeout_s) as rpc:
-        chain_id = ChainId(int(await rpc.request("eth_chainId"), 16))
+    async with AsyncExitStack() as stack:
+        rpc = await open_core_endpoint(core, config.request_timeout_s, stack)
+        rpc = rpc or await open_endpoints(config, stack)
+        chain_id = await chain_id_of(rpc)
         known = CORE_CONTRACTS.get(chain_id)
         if core.key_registrar is not None:
             registrar = Address.parse(core.key_registrar)

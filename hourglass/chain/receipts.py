@@ -21,9 +21,24 @@ def receipt_of(machine: Contract, address: Address, found: dict[str, Any]) -> Re
         int(found["gasUsed"], 16),
         int(found.get("effectiveGasPrice", "0x0"), 16),
         events(machine, ours),
-        int(found.get("l1Fee") or "0x0", 16),
+        _quantity(found, "l1Fee") + _operator_fee(found),
         reverted=tuple(_reverted_call(machine, log) for log in ours if log["topics"][:1] == [reverted]),
     )
+
+
+def _operator_fee(found: dict[str, Any]) -> int:
+    """Return the OP Stack's operator fee in wei. Receipts have its parameters, but not the amount.
+
+    The Jovian upgrade changed Isthmus's formula, and added `daFootprintGasScalar` to receipts
+    (ethereum-optimism/specs, `exec-engine.md` of both upgrades).
+    """
+    scaled = _quantity(found, "gasUsed") * _quantity(found, "operatorFeeScalar")
+    is_jovian = found.get("daFootprintGasScalar") is not None
+    return (scaled * 100 if is_jovian else scaled // 10**6) + _quantity(found, "operatorFeeConstant")
+
+
+def _quantity(found: dict[str, Any], name: str) -> int:
+    return int(found.get(name) or "0x0", 16)
 
 
 def _reverted_call(machine: Contract, log: dict[str, Any]) -> RevertedCall:

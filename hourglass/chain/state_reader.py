@@ -184,22 +184,39 @@ class StateReader:
 
     async def _read_table(self, which: TableId) -> "AnyTable":
         """A set signs on one curve only: the verifier of ECDSA sets is asked first whether it has the table."""
-        from hourglass.chain.tables.bn254 import read_table
-        from hourglass.chain.tables.ecdsa import has_ecdsa_table, read_ecdsa_table
-        from hourglass.chain.tables.operator_sets import root_is_disabled
+        from hourglass.chain.tables.core_chain import default_tables, is_eigenlayer_verifier
+        from hourglass.chain.tables.ecdsa import has_ecdsa_table
 
         (verifier,), (ecdsa_verifier,) = await asyncio.gather(
             self.calls.read("verifier"), self.calls.read("ecdsaVerifier")
         )
         ask_ecdsa = partial(self.calls.call, ecdsa_verifier)
-        if ecdsa_verifier != ZERO_ADDRESS and await has_ecdsa_table(ask_ecdsa, *which):
+        is_ecdsa = ecdsa_verifier != ZERO_ADDRESS and await has_ecdsa_table(ask_ecdsa, *which)
+        verifier = ecdsa_verifier if is_ecdsa else verifier
+        is_detected = self.eigenlayer is not None
+        try:
+            return await self._read_from(verifier, is_ecdsa, which)
+        except ChainError as error:
+            # Detected only when the verifier returns no rows, so that local networks make no further request.
+            lacks_rows = isinstance(error, RevertedError) or error.reason is Reason.TABLE_UNAVAILABLE
+            if is_detected or not lacks_rows or not await is_eigenlayer_verifier(self.calls, verifier):
+                raise
+        self.eigenlayer = default_tables(self.calls)
+        return await self._read_from(verifier, is_ecdsa, which)
+
+    async def _read_from(self, verifier: Address, is_ecdsa: bool, which: TableId) -> "AnyTable":
+        from hourglass.chain.tables.bn254 import read_table
+        from hourglass.chain.tables.ecdsa import read_ecdsa_table
+        from hourglass.chain.tables.operator_sets import root_is_disabled
+
+        ask = partial(self.calls.call, verifier)
+        if is_ecdsa:
             holder_of = None
             if self.eigenlayer is not None:
                 holder_of = self.eigenlayer.holder_of
-                if await root_is_disabled(self.calls, ecdsa_verifier, which[1]):
+                if await root_is_disabled(self.calls, verifier, which[1]):
                     raise ChainError(Reason.TABLE_DISABLED, f"{which[0]} at {which[1]}.")
-            return await read_ecdsa_table(ask_ecdsa, *which, holder_of)
-        ask = partial(self.calls.call, verifier)
+            return await read_ecdsa_table(ask, *which, holder_of)
         if self.eigenlayer is not None:
             return await self.eigenlayer.read(ask, self.calls.call, *which)
         return await read_table(ask, *which)

@@ -54,6 +54,7 @@ async def _run(path: Path | None, stop: Stop) -> None:
         AsyncExitStack() as others,
     ):
         handlers = Handlers(performer, config.handler_timeout_s, files)
+        await chain.require_table_source()
         mailbox = await open_mailbox(chain, config.chain)
         # A wrong address must show at the start, not when a phase first waits for a delivery.
         deliveries = await open_deliveries(chain, config.chain)

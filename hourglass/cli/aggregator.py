@@ -84,6 +84,7 @@ async def _run(path: Path | None, stop: Stop) -> None:
         NatsBus.connect(config.bus) as bus,
         _other_chains(config, account) as other_chains,
     ):
+        await chain.require_table_source()
         mailbox = await open_mailbox(chain, config.chain)
         deliveries = await open_deliveries(chain, config.chain, only_paid=not config.deliver_unpaid)
         schedules = await open_schedules(chain, config.chain)

@@ -157,10 +157,15 @@ async def execution_known(text: str, chain: "ChainConfig") -> ExecutionId:
 
 
 async def _started_lately(chain: "ChainConfig") -> list[str]:
-    from hourglass.chain.endpoints.opening import open_endpoint
+    from contextlib import AsyncExitStack
+
+    from hourglass.chain.endpoints.opening import open_endpoints
     from hourglass.chain.endpoints.rpc import RpcRefusedError
 
-    async with open_endpoint(chain.endpoints[0], LOOKUP_S) as rpc:
+    # Without a quorum: the list only completes a prefix, and the execution is read afterwards.
+    connection = chain.model_copy(update={"request_timeout_s": LOOKUP_S, "quorum": 1})
+    async with AsyncExitStack() as stack:
+        rpc = await open_endpoints(connection, stack, lazy=True)
         try:
             wanted = recent_starts(chain.state_machine, await rpc.request("eth_blockNumber"))
             return executions_in(await rpc.request("eth_getLogs", wanted))

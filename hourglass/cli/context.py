@@ -99,7 +99,7 @@ class Context:
         """The contract that delivers on another chain of the network's file. Raises ConfigError."""
         from hourglass.chain.reports.remote import open_remote
 
-        return await self.opened(open_remote(self.other_chain(chain_id).settings()))
+        return await self.opened(open_remote(self.other_chain(chain_id).settings(), monotonic=True))
 
     async def payer(self, on_chain: int | None = None) -> "Payer":
         """The account, ready to send on the state machine's chain, or on this other one.

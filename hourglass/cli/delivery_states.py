@@ -169,7 +169,7 @@ async def _remote_states(
     told: dict[tuple[int, int], dict[str, Any]] | None = None
     states = []
     for named in network.chains:
-        async with open_remote(named.settings()) as remote:
+        async with open_remote(named.settings(), monotonic=True) as remote:
             for phase, completed in done.items():
                 consumer = await reports.consumer_of(workflow, phase, remote.chain_id)
                 if consumer is None:

@@ -4,6 +4,7 @@ import logging
 from collections.abc import AsyncIterator, Iterable, Iterator
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
+from operator import attrgetter
 from typing import Any
 
 from hourglass.chain.calldata import calldata, receiver_of, value_of
@@ -11,6 +12,7 @@ from hourglass.chain.calls import Call, Receipt, SigningAccount
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
 from hourglass.chain.create2 import FACTORY, address_of_creation, deploy_once
+from hourglass.chain.endpoints.advice import Advise, advised
 from hourglass.chain.fees.tokens import ERC20, ETHER
 from hourglass.chain.reports.config import OtherChainConfig
 from hourglass.chain.transactions.pricing import Cause
@@ -56,13 +58,16 @@ mined_calls: list[tuple[str, str]] = []
 class ShownSender(TransactionSender):
     """The sender of a command's account."""
 
+    advise: Advise = attrgetter("advice")
+
     async def send(self, call: Call, cause: Cause = Cause.CREATOR) -> Receipt:
         """Show the call, and send it as `TransactionSender` does."""
         assert isinstance(self.chain, EvmChain)
         function, text = in_words(call, self.chain)
         note(f"On chain {self.chain.chain_id}: {text}")
         # Slots make another class of this one, which `super()` does not know.
-        receipt = await TransactionSender.send(self, call, cause)
+        with advised(self.advise):
+            receipt = await TransactionSender.send(self, call, cause)
         mined_calls.append((function, f"{text} (transaction 0x{receipt.tx_hash.hex()})"))
         return receipt
 
@@ -110,7 +115,9 @@ def payer_with(
 def sender_of(chain: EvmChain, network: NetworkConfig, account: SigningAccount) -> ShownSender:
     """A sender with the network's limits, which shows each transaction first."""
     log_only(logging.ERROR)
-    return ShownSender.from_config(chain, account, network.chain)
+    sender = ShownSender.from_config(chain, account, network.chain)
+    sender.advise = network.chain.advice_for
+    return sender
 
 
 def in_words(call: Call, chain: EvmChain) -> tuple[str, str]:

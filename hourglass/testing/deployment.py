@@ -10,7 +10,7 @@ from hourglass.bls.signatures import SecretKey, default_backend, sign
 from hourglass.certificate.digests import key_registration_digest
 from hourglass.chain.calls import Account
 from hourglass.chain.codec import load_contract
-from hourglass.chain.transactions.encoding import rlp, signed_transaction
+from hourglass.chain.transactions.encoding import create_address, signed_transaction
 from hourglass.chain.transactions.plan import Transaction, TransactionPlan
 from hourglass.chain.transactions.storage_costs import StoragePrices, read_storage_prices
 from hourglass.errors import ChainError
@@ -351,8 +351,3 @@ class DeploymentScript:
                     await self.chain.request("eth_sendRawTransaction", raw)
                 send_again_at = clock() + SEND_AGAIN_S
             await asyncio.sleep(RECEIPT_POLL_S)
-
-
-def create_address(sender: Address, nonce: int) -> Address:
-    """The address of a contract that this account creates with this nonce."""
-    return Address(keccak(rlp((bytes(sender), nonce)))[-ADDRESS_BYTES:])

@@ -8,6 +8,7 @@ long after that was made.
 from dataclasses import dataclass
 
 from hourglass.chain import decoding
+from hourglass.chain.endpoints.lag_limit import LagLimit
 from hourglass.chain.endpoints.rpc import Requests, RpcRefusedError
 from hourglass.chain.endpoints.urls import masked
 from hourglass.chain.port import Block
@@ -50,7 +51,7 @@ class LateBlocks:
 
 
 async def check_lag(
-    rpc: Requests, newest: Block, now: float, max_lag_blocks: int, late: LateBlocks | None = None
+    rpc: Requests, newest: Block, now: float, max_lag: LagLimit, late: LateBlocks | None = None
 ) -> None:
     """Raises ChainError(ENDPOINT_LAGS) if the endpoint's newest block should not be its newest any more.
 
@@ -62,7 +63,7 @@ async def check_lag(
     if await is_for_development(rpc):
         lags = late is not None and late.late_s(now) > LEAST_LAG_S
     else:
-        lags = age_s > max_lag_blocks * await _pace_s(rpc, newest)
+        lags = age_s > max_lag.in_seconds(await _pace_s(rpc, newest))
     if lags:
         detail = f"{masked(rpc.url)}: its newest block, {newest.number}, is {age_s:.0f} s old."
         raise ChainError(Reason.ENDPOINT_LAGS, detail)

@@ -5,14 +5,16 @@ from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
 from functools import partial
 
-from hourglass.chain.config import ChainConfig, EndpointConfig
+from hourglass.chain.config import ConnectionConfig, EndpointConfig
 from hourglass.chain.endpoints.http import open_rpc
+from hourglass.chain.endpoints.monotonic_reads import MonotonicReads
 from hourglass.chain.endpoints.new_blocks import Heads, Subscription
-from hourglass.chain.endpoints.rpc import Requests
+from hourglass.chain.endpoints.rpc import Requests, RpcRefusedError
 from hourglass.chain.endpoints.urls import is_http, masked
-from hourglass.errors import ConfigError
+from hourglass.errors import ChainError, ConfigError
 from hourglass.reasons import Reason
 from hourglass.secret_files import read_headers
+from hourglass.workflow.identifiers import ChainId
 
 
 @asynccontextmanager
@@ -31,23 +33,45 @@ async def open_endpoint(endpoint: EndpointConfig, timeout_s: float) -> AsyncIter
         yield requests
 
 
-async def open_endpoints(config: ChainConfig, stack: AsyncExitStack) -> Requests:
-    """The configured endpoint, or several combined into one. Raises ChainError, and as `open_endpoint`."""
+async def open_endpoints(
+    config: ConnectionConfig, stack: AsyncExitStack, *, monotonic: bool = False, lazy: bool = False
+) -> Requests:
+    """Open the connection to a source or destination chain: one endpoint, or several with failover and a quorum.
+
+    Args:
+        config: The chain's endpoints.
+        stack: Closes them.
+        monotonic: For commands: read nothing older than what was seen before, and retry after rate limits.
+        lazy: Send no request yet, because the chain may be down. Each endpoint of several is checked on first use.
+
+    Raises:
+        ChainError: Too few endpoints respond, or one serves another chain.
+        ConfigError: As `open_endpoint`.
+    """
     opened = [
-        await stack.enter_async_context(open_endpoint(one, config.request_timeout_s))
-        for one in config.endpoints
+        await stack.enter_async_context(open_endpoint(endpoint, config.request_timeout_s))
+        for endpoint in config.endpoints
     ]
-    if len(opened) == 1:
-        return opened[0]
-    from hourglass.chain.endpoints.pool import Endpoint, Endpoints
+    rpc = opened[0]
+    if len(opened) > 1:
+        from hourglass.chain.endpoints.pool import Endpoint, Endpoints
 
-    members = tuple(Endpoint(one) for one in opened)
-    endpoints = Endpoints(members, config.chain_id, config.quorum, config.max_lag_blocks)
-    await endpoints.check()
-    return endpoints
+        rpc = pool = Endpoints(tuple(map(Endpoint, opened)), config.chain_id, config.quorum, config.max_lag)
+        if not lazy:
+            await pool.check()
+    return MonotonicReads(rpc, bridges_outages=True) if monotonic else rpc
 
 
-def heads_of(config: ChainConfig) -> Heads:
+async def chain_id_of(rpc: Requests) -> ChainId:
+    """Return the ID of the chain that an endpoint serves. Raises ChainError."""
+    try:
+        return ChainId(int(str(await rpc.request("eth_chainId")), 16))
+    except (RpcRefusedError, ValueError) as error:
+        detail = f"{masked(rpc.url)} returns no chain ID: {error}"
+        raise ChainError(Reason.CHAIN_UNREACHABLE, detail) from error
+
+
+def heads_of(config: ConnectionConfig) -> Heads:
     """Announcements of new blocks, from the endpoints that support them. Sends no request yet."""
     return Heads(
         [_subscription(one, config.request_timeout_s) for one in config.endpoints if not is_http(one.url)]

@@ -16,7 +16,7 @@ Nothing runs in the background: all checks are part of a request.
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
 from typing import Any, TypeVar
 
@@ -28,6 +28,7 @@ from hourglass.chain.endpoints.agreement import (
     plain_receipt,
     plain_simulation,
 )
+from hourglass.chain.endpoints.lag_limit import LagLimit
 from hourglass.chain.endpoints.provider_errors import holds_it_already
 from hourglass.chain.endpoints.rpc import Requests, RpcRefusedError
 from hourglass.chain.endpoints.urls import masked
@@ -96,7 +97,7 @@ class Endpoints:
     members: tuple[Endpoint, ...]
     chain_id: int
     quorum: int = 1
-    max_lag_blocks: int = 5
+    max_lag: LagLimit = field(default_factory=LagLimit)
     _current: Endpoint | None = None
     _compare_at: float = 0.0
 
@@ -459,13 +460,12 @@ class Endpoints:
         self._compare_at = loop_time() + COMPARE_S
         well = [one for one in self.members if self._is_well(one)]
         heads = await self._some(well, self._checked_head, min(self.quorum, len(well)))
-        numbers = sorted((head.number for head in heads), reverse=True)
-        if len(numbers) < 2:
+        if len(heads) < 2:
             return
-        newest = numbers[0] if len(numbers) == 2 else numbers[1]
+        newest = sorted(heads, key=lambda head: -head.number)[0 if len(heads) == 2 else 1]
         for head in heads:
-            if head.number < newest - self.max_lag_blocks:
-                detail = f"{head.endpoint.name} is at block {head.number}, others at {newest}."
+            if self.max_lag.is_exceeded(newest.number - head.number, newest.timestamp - head.timestamp):
+                detail = f"{head.endpoint.name} is at block {head.number}, others at {newest.number}."
                 self._set_aside(head.endpoint, Reason.ENDPOINT_LAGS, detail)
 
     def _is_well(self, endpoint: Endpoint) -> bool:

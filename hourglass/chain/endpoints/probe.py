@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from hourglass.chain import decoding
 from hourglass.chain.config import EndpointConfig
 from hourglass.chain.endpoints.lag import check_lag
+from hourglass.chain.endpoints.lag_limit import LagLimit
 from hourglass.chain.endpoints.opening import open_endpoint
 from hourglass.chain.endpoints.rpc import Requests, RpcRefusedError
 from hourglass.chain.endpoints.urls import is_http, masked
@@ -32,7 +33,7 @@ class EndpointSeen:
 
 
 async def look_at_endpoint(
-    endpoint: EndpointConfig, timeout_s: float, max_lag_blocks: int, now: float
+    endpoint: EndpointConfig, timeout_s: float, max_lag: LagLimit, now: float
 ) -> EndpointSeen:
     """Raises ChainError(CHAIN_UNREACHABLE | ENDPOINT_REFUSED), and ConfigError as `open_endpoint`."""
     clock, url = asyncio.get_running_loop().time, endpoint.url
@@ -47,7 +48,7 @@ async def look_at_endpoint(
             announces = None if is_http(url) else await _announces(rpc)
             head, lag = decoding.block(found), None
             try:
-                await check_lag(rpc, head, now, max_lag_blocks)
+                await check_lag(rpc, head, now, max_lag)
             except ChainError as error:
                 lag = error
             return EndpointSeen(chain_id, head, min(times), announces, lag)

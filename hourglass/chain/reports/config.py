@@ -1,50 +1,63 @@
-"""How a node or a command reaches other chains."""
+"""Settings of destination chains: the entries of `chains`."""
 
+import re
 from collections.abc import Sequence
 
 from pydantic import Field
 
-from hourglass.chain.config import ChainConfig, HeadersConfig
+from hourglass.chain.config import ChainConfig, ConnectionConfig, TransactionsConfig
 from hourglass.chain.transactions.account_config import KeyConfig
-from hourglass.setting_types import StrictModel, WrittenAddress
+from hourglass.reasons import Reason
+from hourglass.setting_types import WrittenAddress
+
+DESTINATION_ADVICE = {
+    Reason.CHAIN_UNREACHABLE: "Check `rpc_url` {entry}, and that the endpoint is up. Deliveries there wait until then.",
+    Reason.WRONG_CHAIN: "Correct `chain_id` or `rpc_url` {entry}.",
+    Reason.CONTRACT_MISSING: "Check the address. For `RemoteDeliveries` it is `deliveries` {entry}.",
+}
+"""Remedies that differ from the source chain's by more than a setting's name."""
 
 
-class WatchedChainConfig(StrictModel):
-    """Another chain on which results take effect."""
+def destination_advice(chain_id: int, reason: Reason) -> str:
+    """Return the remedy for an error on a destination chain, which names its entry in `chains`."""
+    entry = f"of chain {chain_id} in `chains`"
+    if reason in DESTINATION_ADVICE:
+        return DESTINATION_ADVICE[reason].format(entry=entry)
+    shared = "|".join(OtherChainConfig.model_fields.keys() - {"deliveries"})
+    return re.sub(rf"`chain\.({shared})`", rf"`\1` {entry}", reason.advice)
 
-    chain_id: int = Field(gt=0)
-    """Compared with the endpoint's answer before anything is sent."""
-    rpc_url: str
-    """The same as in `chain`."""
-    rpc_headers: HeadersConfig | None = None
-    """HTTP headers that the endpoint requires, such as an API key."""
+
+class DestinationSettings(ChainConfig):
+    """A destination chain in the form of a source chain: `state_machine` is the address of `RemoteDeliveries`."""
+
+    def setting(self, name: str) -> str:
+        """Return a setting's name as messages show it."""
+        return f"`{name}` of chain {self.chain_id} in `chains`"
+
+    def advice_for(self, reason: Reason) -> str:
+        """Return the remedy, which names the chain's entry in `chains`."""
+        return destination_advice(self.chain_id, reason)
+
+
+class WatchedChainConfig(ConnectionConfig):
+    """A destination chain that a node reads."""
+
     deliveries: WrittenAddress
     """Address of `RemoteDeliveries` on that chain."""
 
-    def settings(self) -> ChainConfig:
-        """The same in the form of a state machine's chain, whose place the contract takes."""
-        return ChainConfig(
-            chain_id=self.chain_id,
-            rpc_url=self.rpc_url,
-            rpc_headers=self.rpc_headers,
-            state_machine=self.deliveries,
-        )
+    def settings(self) -> DestinationSettings:
+        """Return these settings in the form that connections and senders take."""
+        shared = {name: value for name, value in self if name not in ("deliveries", "key")}
+        return DestinationSettings(state_machine=self.deliveries, **shared)
 
 
-class OtherChainConfig(WatchedChainConfig):
-    """Another chain on which results take effect, and what may be paid there."""
+class OtherChainConfig(TransactionsConfig, WatchedChainConfig):
+    """A destination chain on which a node or a command also sends transactions."""
 
     key: KeyConfig | None = None
     """The account that pays there. Default: the same as on the state machine's chain."""
-    max_fee_gwei: float = Field(default=500.0, gt=0)
-    """The highest fee per gas that a transaction offers there."""
     budget_ether_per_day: float = Field(default=0.1, gt=0)
-    """The most that gas there may cost in any 24 hours, a rollup's charge for data included. Nobody pays it back."""
-
-    def settings(self) -> ChainConfig:
-        """The same, with what may be paid."""
-        limits = {"max_fee_gwei": self.max_fee_gwei, "budget_ether_per_day": self.budget_ether_per_day}
-        return super().settings().model_copy(update=limits)
+    """The most that gas there may cost in any 24 hours, a rollup's charges included. It is not reimbursed."""
 
 
 def check_chains(home: ChainConfig, chains: Sequence[OtherChainConfig]) -> None:
@@ -58,6 +71,7 @@ def check_watched(home: ChainConfig, chains: Sequence[WatchedChainConfig]) -> No
     """Raises ValueError for settings with which nobody could tell what has taken effect there."""
     if chains and home.deliveries is None:
         raise ValueError("`chains` needs `chain.deliveries`")
-    ids = [home.chain_id, *(one.chain_id for one in chains)]
-    if len(set(ids)) < len(ids):
-        raise ValueError("`chains` names each other chain once")
+    ids = [home.chain_id, *(chain.chain_id for chain in chains)]
+    for chain_id in ids:
+        if ids.count(chain_id) > 1:
+            raise ValueError(f"duplicate chain ID {chain_id}: IDs in `chain` and `chains` must be unique")

@@ -11,7 +11,9 @@ from hourglass.chain.config import ChainConfig
 from hourglass.chain.deliveries.port import DeliveryRefusal
 from hourglass.chain.deliveries.simulation import gas_to_deliver
 from hourglass.chain.deployed_contract import DeployedContract
+from hourglass.chain.endpoints.advice import AdvisedRequests, advised
 from hourglass.chain.endpoints.opening import open_endpoints
+from hourglass.chain.reports.config import destination_advice
 from hourglass.chain.reports.port import DeliverReport, NamedConsumer, RemoteLimits, RemoteTerms
 from hourglass.chain.reports.recent_views import RecentViews
 from hourglass.errors import ChainError, RevertedError
@@ -105,20 +107,23 @@ class EvmRemoteDeliveries(DeployedContract):
 
     @contextmanager
     def _named(self) -> Iterator[None]:
-        """Names the chain in errors: a node may serve several."""
+        """Name the chain and its settings in errors: a node may serve several."""
         try:
-            yield
+            with advised(partial(destination_advice, self.chain_id)):
+                yield
         except ChainError as error:
             error.detail = f"Chain {self.chain_id}: {error.detail}"
             raise
 
 
 @asynccontextmanager
-async def open_remote(config: ChainConfig) -> AsyncIterator[EvmRemoteDeliveries]:
-    """The contract that stands at `state_machine` of these settings."""
+async def open_remote(config: ChainConfig, monotonic: bool = False) -> AsyncIterator[EvmRemoteDeliveries]:
+    """Open the contract at `state_machine` of these settings, without a request. `monotonic`: for commands."""
     async with AsyncExitStack() as stack:
-        rpc = await open_endpoints(config, stack)
+        opened = await open_endpoints(config, stack, monotonic=monotonic, lazy=True)
+        rpc = AdvisedRequests(opened, config.advice_for)
         address = Address.parse(config.state_machine)
         # Its state machine is nobody's: no event of the contract is taken for one of a workflow.
         chain = EvmChain(rpc, ChainId(config.chain_id), address, load_contract("WorkflowStateMachine"))
+        chain.max_lag = config.max_lag
         yield EvmRemoteDeliveries(chain, address)

@@ -224,7 +224,8 @@ def open_tables(config: EigenLayerConfig, chain_id: ChainId, ask_core: AskAt) ->
     if known is None and (registrar is None or registry is None):
         detail = (
             f"EigenLayer's addresses on chain {chain_id} are unknown. "
-            "Set key_registrar and cross_chain_registry in `chain.eigenlayer`."
+            "Set `chain.eigenlayer.rpc_url` to an endpoint of Ethereum or Sepolia. For a private deployment, "
+            "set key_registrar and cross_chain_registry in `chain.eigenlayer`."
         )
         raise ConfigError(Reason.INVALID_CONFIG, detail)
     contracts = CoreContracts(

@@ -59,13 +59,20 @@ async def root_is_disabled(
     chain: "EvmChain | ContractCalls", verifier: Address, timestamp: ReferenceTimestamp
 ) -> bool:
     """Has EigenLayer disabled the root against which the table was proven? Local tables have no roots."""
+    return await root_validity(chain, verifier, timestamp) is False
+
+
+async def root_validity(
+    chain: "EvmChain | ContractCalls", verifier: Address, timestamp: ReferenceTimestamp
+) -> bool | None:
+    """Return the table updater's verdict on a root, or None for a local verifier, which has no roots."""
     tables = load_contract("TransportedTables")
     (updater,) = await chain.view(tables, verifier, "operatorTableUpdater")
     try:
         (is_valid,) = await chain.view(tables, updater, "isRootValidByTimestamp", timestamp)
     except RevertedError:
-        return False
-    return not is_valid
+        return None
+    return bool(is_valid)
 
 
 async def bn254_end(chain: "EvmChain") -> ChainTime | None:

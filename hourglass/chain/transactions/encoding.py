@@ -8,7 +8,7 @@ from typing import TypeAlias
 from hourglass.certificate.ecdsa import V_OFFSET, sign_digest
 from hourglass.chain.transactions.plan import Transaction
 from hourglass.keccak import keccak
-from hourglass.workflow.identifiers import WORD_BYTES, Digest
+from hourglass.workflow.identifiers import ADDRESS_BYTES, WORD_BYTES, Address, Digest
 
 DYNAMIC_FEE = b"\x02"
 """The transaction type of EIP-1559."""
@@ -54,3 +54,8 @@ def _with_length(offset: int, content: bytes) -> bytes:
 
 def _shortest(number: int) -> bytes:
     return number.to_bytes((number.bit_length() + 7) // 8, "big")
+
+
+def create_address(sender: Address, nonce: int) -> Address:
+    """The address of a contract that this account creates with this nonce."""
+    return Address(keccak(rlp((bytes(sender), nonce)))[-ADDRESS_BYTES:])

@@ -144,7 +144,7 @@ async def workflow_starter(
         network = context.other_chain(on_chain).settings()
     deployer = await _consumer_deployer(context, source, on_chain, creator_there)
     chain, account = deployer.payer.chain, deployer.payer.address
-    async with EvmChain.connect(network.model_copy(update=elsewhere)) as other:
+    async with EvmChain.connect(network.model_copy(update=elsewhere), monotonic=True) as other:
         is_here = other.state_machine == chain.state_machine
         found = await registered_workflow(other, starts, lambda: account)
         if is_here and (found.creator, found.definition.name) == (source.creator, source.name):

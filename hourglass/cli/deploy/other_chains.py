@@ -8,7 +8,9 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
 from hourglass.chain.config import EndpointConfig
 from hourglass.chain.deliveries.consumers import require_deliveries
-from hourglass.chain.endpoints.opening import open_endpoint
+from hourglass.chain.endpoints.advice import advised
+from hourglass.chain.endpoints.opening import chain_id_of, open_endpoint
+from hourglass.chain.endpoints.urls import is_endpoint, masked
 from hourglass.chain.quorum_limits import DAY_S, DEFAULT_TABLE_AGE_S
 from hourglass.chain.reports.config import OtherChainConfig
 from hourglass.chain.reports.home import open_reports
@@ -101,7 +103,7 @@ async def remote_deliveries(
     payer = await _payer_at(context, rpc_url)
     there = payer.chain
     if there.chain_id == home.chain_id:
-        raise invalid_config(f"{rpc_url} is the state machine's own chain, {home.chain_id}.")
+        raise invalid_config(f"{masked(rpc_url)} is the state machine's own chain, {home.chain_id}.")
     await require_verifier(there, verifier)
     believed = str(verifier), is_ecdsa, (str(whose), operator_set), share
     code = load_contract("RemoteDeliveriesWithLimits").creation(
@@ -146,10 +148,15 @@ async def require_verifier(chain: EvmChain, verifier: Address) -> None:
 
 async def _payer_at(context: Context, rpc_url: str) -> Payer:
     """The command's account, at an endpoint of any chain."""
-    async with open_endpoint(EndpointConfig(rpc_url), ANSWER_S) as rpc:
-        chain_id = int(await rpc.request("eth_chainId"), 16)
+    if not is_endpoint(rpc_url):
+        raise invalid_config(
+            "URL is no endpoint: write one like https://base.example.org, or an IPC socket's path."
+        )
+    with advised(lambda _: "Check the argument URL, and that the endpoint is up."):
+        async with open_endpoint(EndpointConfig(rpc_url), ANSWER_S) as rpc:
+            chain_id = await chain_id_of(rpc)
     named = OtherChainConfig(chain_id=chain_id, rpc_url=rpc_url, deliveries=str(ZERO_ADDRESS))
-    remote = await context.opened(open_remote(named.settings()))
+    remote = await context.opened(open_remote(named.settings(), monotonic=True))
     return payer_with(context.account, remote.chain, context.network, named)
 
 

@@ -5,6 +5,7 @@ from collections.abc import AsyncIterator
 from aggregator.account_balance import payment_problem
 from aggregator.config import AggregatorConfig
 from hourglass.chain.calls import FeeQuote
+from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ChainConfig
 from hourglass.chain.transactions.measured_gas import submission_gas
 from hourglass.chain.transactions.spending import UNPAID_PERCENT
@@ -21,13 +22,18 @@ LITTLE_WEI = WEI_PER_ETHER // 20
 async def account_can_pay(examined: NodeResources) -> AsyncIterator[CheckResult]:
     """Whether the account can pay for results at current fees."""
     chain = examined.chain.get()
-    balance, quote = await chain.balance(examined.keys.get().address), await chain.fees()
-    gas = submission_gas(await guess_storage_prices(chain.rpc), starts=1, settles=False)
+    balance, (quote, gas) = await chain.balance(examined.keys.get().address), await cost_of_result(chain)
     yield account_result(balance, quote, gas, examined.on_network.chain)
     if isinstance(examined.settings, AggregatorConfig):
         limit = examined.settings.strangers_ether_per_day
         if (found := strangers_result(quote, gas, limit)) is not None:
             yield found
+
+
+async def cost_of_result(chain: EvmChain) -> tuple[FeeQuote, int]:
+    """Return the chain's current fees, and the gas of a transaction with one certificate."""
+    quote, prices = await chain.fees(), await guess_storage_prices(chain.rpc)
+    return quote, submission_gas(prices, starts=1, settles=False)
 
 
 def strangers_result(quote: FeeQuote, gas: int, limit_ether: float | None) -> CheckResult | None:
@@ -48,7 +54,9 @@ def account_result(balance_wei: int, quote: FeeQuote, gas: int, settings: ChainC
     problem = payment_problem(balance_wei, quote, gas, settings.max_fee_gwei, budget_wei)
     if problem is not None:
         verdict = CheckStatus.STOPS if problem.reason is Reason.INSUFFICIENT_FUNDS else CheckStatus.FAILS
-        advice = "Raise `chain.budget_ether_per_day`." if problem.reason is Reason.SPEND_CAPPED else ""
+        advice = settings.advice_for(problem.reason)
+        if problem.reason is Reason.SPEND_CAPPED:
+            advice = f"Raise {settings.setting('budget_ether_per_day')}."
         return CheckResult(verdict, problem.detail, problem.reason, advice)
     if balance_wei < LITTLE_WEI:
         return warns(told, Reason.INSUFFICIENT_FUNDS, "Send ether to the account soon.")

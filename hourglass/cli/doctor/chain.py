@@ -6,8 +6,11 @@ from collections.abc import AsyncIterator, Sequence
 from dataclasses import replace
 
 from aggregator.config import AggregatorConfig
+from hourglass.chain.config import ConnectionConfig
+from hourglass.chain.endpoints.lag_limit import LagLimit
 from hourglass.chain.endpoints.probe import EndpointSeen, look_at_endpoint
 from hourglass.chain.endpoints.urls import masked
+from hourglass.chain.port import Block
 from hourglass.chain.tasks.mailbox import open_mailbox
 from hourglass.cli.doctor.clock import bus_clock
 from hourglass.cli.doctor.resources import NodeResources, OutOfReachError
@@ -21,58 +24,71 @@ SILENT = "It refuses eth_subscribe, so the node polls for new blocks. Use an end
 
 
 async def endpoints_answer(examined: NodeResources) -> AsyncIterator[CheckResult]:
-    """Checks each endpoint: reachable, on this chain, up to date and fast; and whether enough agree for the quorum."""
-    chain = examined.on_network.chain
+    """Check the source chain's endpoints."""
+    follows_blocks = isinstance(examined.settings, AggregatorConfig)
+    for result in await check_endpoints(examined, examined.on_network.chain, follows_blocks):
+        yield result
+
+
+async def check_endpoints(
+    examined: NodeResources, chain: ConnectionConfig, follows_blocks: bool = False
+) -> list[CheckResult]:
+    """Check that each endpoint of a chain is reachable, on that chain, up to date and fast.
+
+    A faulty endpoint is only a warning while enough others remain for the quorum.
+    """
     # By a clock that is ahead every endpoint would lag.
     now = min(time.time(), await bus_clock(examined) or float("inf"))
     outcomes = await asyncio.gather(
         *(
-            look_at_endpoint(one, chain.request_timeout_s, chain.max_lag_blocks, now)
-            for one in chain.endpoints
+            look_at_endpoint(endpoint, chain.request_timeout_s, chain.max_lag, now)
+            for endpoint in chain.endpoints
         ),
         return_exceptions=True,
     )
-    newest = _newest([one for one in outcomes if isinstance(one, EndpointSeen)])
-    well = sum(
-        isinstance(one, EndpointSeen) and one.chain_id == chain.chain_id and one.lag is None
-        for one in outcomes
-    )
-    if_bad = CheckStatus.WARNS if well >= chain.quorum else CheckStatus.STOPS
-    follows = isinstance(examined.settings, AggregatorConfig)
-    for endpoint, one in zip(chain.endpoints, outcomes, strict=True):
+    on_chain = [
+        seen for seen in outcomes if isinstance(seen, EndpointSeen) and seen.chain_id == chain.chain_id
+    ]
+    has_quorum = sum(seen.lag is None for seen in on_chain) >= chain.quorum
+    if_bad = CheckStatus.WARNS if has_quorum else CheckStatus.STOPS
+    results = []
+    for index, (endpoint, outcome) in enumerate(zip(chain.endpoints, outcomes, strict=True)):
         name = masked(endpoint.url)
-        match one:
-            case ChainError():
-                yield CheckResult(if_bad, one.detail.removeprefix(f"{name}: "), one.reason, about=name)
+        match outcome:
             case ConfigError():
-                yield CheckResult.from_error(one, CheckStatus.STOPS, name)
-            case EndpointSeen(lag=ChainError() as lag) if one.chain_id == chain.chain_id:
-                yield CheckResult(if_bad, lag.detail.removeprefix(f"{name}: "), lag.reason, about=name)
+                result = CheckResult.from_error(outcome, CheckStatus.STOPS)
+            case EndpointSeen() if outcome.chain_id != chain.chain_id:
+                seen = f"It serves chain {outcome.chain_id}, but the settings name {chain.chain_id}."
+                result = stops(seen, Reason.WRONG_CHAIN, chain.advice_for(Reason.WRONG_CHAIN))
+            case (ChainError() as error) | EndpointSeen(lag=ChainError() as error):
+                advice = chain.advice_for(error.reason)
+                if has_quorum and error.reason is Reason.CHAIN_UNREACHABLE:
+                    setting = chain.setting(f"fallback_rpc_urls[{index - 1}]" if index else "rpc_url")
+                    advice = f"Check {setting}, and that the endpoint is up. The others are used until then."
+                result = CheckResult(if_bad, error.detail.removeprefix(f"{name}: "), error.reason, advice)
             case EndpointSeen():
-                found = _judged(name, one, chain.chain_id, newest - chain.max_lag_blocks)
-                is_silent = follows and one.announces is False and found.verdict is CheckStatus.PASSES
-                yield replace(found, verdict=CheckStatus.WARNS, advice=SILENT) if is_silent else found
-            case error:
-                raise error
+                result = _judged(outcome, _newest(on_chain), chain.max_lag)
+                if follows_blocks and outcome.announces is False and result.verdict is CheckStatus.PASSES:
+                    result = replace(result, verdict=CheckStatus.WARNS, advice=SILENT)
+            case unexpected:
+                raise unexpected
+        results.append(replace(result, about=name))
+    return results
 
 
-def _newest(seen: Sequence[EndpointSeen]) -> int:
-    """Ignores a single endpoint that claims to be far ahead of two or more others."""
-    heads = sorted((int(one.head.number) for one in seen), reverse=True)
-    return heads[min(len(heads) - 1, 1 if len(heads) > 2 else 0)] if heads else 0
+def _newest(seen: Sequence[EndpointSeen]) -> Block:
+    """Return the latest head. Ignores a single endpoint that claims to be far ahead of two or more others."""
+    heads = sorted((endpoint.head for endpoint in seen), key=lambda head: -head.number)
+    return heads[1 if len(heads) > 2 else 0]
 
 
-def _judged(name: str, seen: EndpointSeen, chain_id: int, oldest: int) -> CheckResult:
-    if seen.chain_id != chain_id:
-        told = f"It serves chain {seen.chain_id}, but the settings name {chain_id}."
-        advice = "Correct `chain.chain_id`, or use another endpoint."
-        return stops(told, Reason.WRONG_CHAIN, advice, name)
-    told = f"Block {seen.head.number}, in {seen.latency_s * 1_000:.0f} ms."
-    if seen.head.number < oldest:
-        return warns(told, Reason.ENDPOINT_LAGS, about=name)
+def _judged(seen: EndpointSeen, newest: Block, max_lag: LagLimit) -> CheckResult:
+    summary = f"Block {seen.head.number}, in {seen.latency_s * 1_000:.0f} ms."
+    if max_lag.is_exceeded(newest.number - seen.head.number, newest.timestamp - seen.head.timestamp):
+        return warns(summary, Reason.ENDPOINT_LAGS)
     if seen.latency_s > SLOW_S:
-        return warns(told, advice="Use an endpoint that is nearer or less busy.", about=name)
-    return passes(told, about=name)
+        return warns(summary, advice="Use an endpoint that is nearer or less busy.")
+    return passes(summary)
 
 
 async def contract_is_there(examined: NodeResources) -> AsyncIterator[CheckResult]:
@@ -80,9 +96,12 @@ async def contract_is_there(examined: NodeResources) -> AsyncIterator[CheckResul
     try:
         chain = examined.chain.own()
     except HourglassError as error:
-        if isinstance(error, ConfigError) or error.reason in UNANSWERED | {Reason.WRONG_CHAIN}:
+        # The check of the endpoints reports these, unless they are about `chain.eigenlayer`.
+        is_reported = isinstance(error, ConfigError) or error.reason in UNANSWERED | {Reason.WRONG_CHAIN}
+        if is_reported and "`chain.eigenlayer" not in str(error):
             raise OutOfReachError(examined.chain.what) from error
         raise
+    await chain.require_table_source()
     await open_mailbox(chain, examined.on_network.chain)
     (paused,) = await chain.view(chain.machine, chain.state_machine, "paused")
     if paused:

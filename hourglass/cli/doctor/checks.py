@@ -16,6 +16,7 @@ from hourglass.cli.doctor.chain import (
 )
 from hourglass.cli.doctor.clock import clock_is_right
 from hourglass.cli.doctor.contracts import CHECK_NAME, contracts_are_current
+from hourglass.cli.doctor.feeds import feeds_take_values
 from hourglass.cli.doctor.handlers import workflows_fit
 from hourglass.cli.doctor.journal import journal_is_usable
 from hourglass.cli.doctor.keys import (
@@ -25,6 +26,7 @@ from hourglass.cli.doctor.keys import (
     secrets_closed,
     tokens_are_usable,
 )
+from hourglass.cli.doctor.missing_settings import network_contracts_are_named
 from hourglass.cli.doctor.operator_sets import operator_sets_are_fit
 from hourglass.cli.doctor.other_chains import other_chains_take_results
 from hourglass.cli.doctor.performer import performer_serves
@@ -77,6 +79,8 @@ CHECKS = (
     Check("listed", AGGREGATOR, aggregator_is_listed, CheckStatus.FAILS),
     Check("account", AGGREGATOR, account_can_pay, CheckStatus.FAILS),
     Check("other chains", ON_NETWORK, other_chains_take_results, CheckStatus.FAILS),
+    Check("feeds", AGGREGATOR, feeds_take_values, CheckStatus.UNKNOWN),
+    Check("settings", AGENT, network_contracts_are_named, CheckStatus.UNKNOWN),
     Check(CHECK_NAME, ON_NETWORK, contracts_are_current, CheckStatus.UNKNOWN),
 )
 

@@ -1,9 +1,10 @@
 """Finds the deployed contracts that a node or a network relies on, and names those that should be replaced."""
 
-from collections.abc import AsyncIterator, Iterable, Sequence
+from collections.abc import AsyncIterator, Container, Iterable, Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
+from typing import Any
 
 from hourglass.chain import decoding
 from hourglass.chain.client import EvmChain
@@ -19,7 +20,8 @@ from hourglass.cli.doctor.resources import NodeResources
 from hourglass.cli.doctor.results import CheckResult, passes, unclear, warns
 from hourglass.cli.network_config import NetworkConfig
 from hourglass.contract_addresses import project_folder, read_addresses
-from hourglass.errors import HourglassError
+from hourglass.errors import ChainError, HourglassError, RevertedError
+from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, BlockNumber, PhaseIndex, WorkflowId
 
 CHECK_NAME = "contract versions"
@@ -82,7 +84,7 @@ async def check_contracts(
     async for result in survey.check(configured):
         yield result
     try:
-        consumers = await _find_consumers(home, config)
+        consumers = await find_consumers(home, config)
     except HourglassError as error:
         yield unclear(f"The workflows' consumers could not be listed: {error}")
     else:
@@ -103,7 +105,7 @@ async def _check_state_machine(home: EvmChain, config: ChainConfig) -> CheckResu
     if age_s is None:
         return _outdated(OLD_STATE_MACHINE, about)
     # No deallocation delay applies to a network's own tables.
-    if age_s == 0 and config.eigenlayer is not None:
+    if age_s == 0 and (config.eigenlayer is not None or await home.uses_eigenlayer()):
         return _outdated(NO_TABLE_AGE, about)
     return passes("It is up to date.", about=about)
 
@@ -170,8 +172,13 @@ class _Survey:
         return await chain.code(address)
 
 
-async def _find_consumers(home: EvmChain, config: ChainConfig) -> list[Location]:
-    """Return the consumers that the latest version of each workflow names. Raises ChainError."""
+async def find_consumers(
+    home: EvmChain, config: ChainConfig, creators: Container[Address] | None = None
+) -> list[Location]:
+    """Return the consumers that the latest version of each workflow names, optionally only of these creators.
+
+    Raises ChainError.
+    """
     named: dict[tuple[WorkflowId, PhaseIndex, int], Address] = {}
     first, last = await home.start_block(), (await home.head()).number
     sources = (
@@ -187,7 +194,11 @@ async def _find_consumers(home: EvmChain, config: ChainConfig) -> list[Location]
                 chain_id = event.get("chainId", home.chain_id)
                 named[event["workflowId"], event["phaseIndex"], chain_id] = event["consumer"]
     named = {key: consumer for key, consumer in named.items() if consumer != ZERO_ADDRESS}
-    latest = {workflow_id for workflow_id in {key[0] for key in named} if await _is_latest(home, workflow_id)}
+    latest = {
+        workflow_id
+        for workflow_id in {key[0] for key in named}
+        if await _is_latest(home, workflow_id, creators)
+    }
     return [
         (chain_id, consumer)
         for (workflow_id, _, chain_id), consumer in named.items()
@@ -209,9 +220,19 @@ async def _consumer_events(
     )
 
 
-async def _is_latest(home: EvmChain, workflow_id: WorkflowId) -> bool:
+async def _is_latest(home: EvmChain, workflow_id: WorkflowId, creators: Container[Address] | None) -> bool:
     workflow = await home.workflow(workflow_id)
-    if workflow is None:
+    if workflow is None or (creators is not None and workflow.creator not in creators):
         return False
     latest = await home.latest_workflow(workflow.creator, workflow.definition.name)
     return latest is not None and latest.workflow_id == workflow_id
+
+
+async def optional_view(chain: EvmChain, name: str, address: Address, *call: Any) -> tuple[Any, ...] | None:
+    """Return a view's values, or None if the contract lacks the view."""
+    try:
+        return await chain.view(load_contract(name), address, *call)
+    except ChainError as error:
+        if isinstance(error, RevertedError) or error.reason is Reason.CONTRACT_MISSING:
+            return None
+        raise

@@ -1,66 +1,73 @@
-"""Checks the other chains on which an aggregator brings results, and an agent sees them."""
+"""Checks destination chains: endpoints, contract, operator table and account, as on the source chain."""
 
+import asyncio
 from collections.abc import AsyncIterator
+from dataclasses import replace
 
-from agent.config import AgentConfig
 from aggregator.config import AggregatorConfig
 from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ChainConfig
-from hourglass.chain.reports.config import OtherChainConfig
+from hourglass.chain.reports.config import OtherChainConfig, WatchedChainConfig
 from hourglass.chain.reports.home import open_reports
 from hourglass.chain.reports.remote import EvmRemoteDeliveries, open_remote
 from hourglass.chain.transactions.account import open_account
-from hourglass.cli.doctor.account import LITTLE_WEI, WEI_PER_ETHER
+from hourglass.cli.doctor.account import account_result, cost_of_result
+from hourglass.cli.doctor.chain import check_endpoints
 from hourglass.cli.doctor.resources import NodeResources
-from hourglass.cli.doctor.results import CheckResult, CheckStatus, fails, passes, warns
+from hourglass.cli.doctor.results import CheckResult, CheckStatus, fails
+from hourglass.cli.doctor.verifier_tables import TrustedSet, check_trusted_set
 from hourglass.errors import HourglassError
 from hourglass.reasons import Reason
-from hourglass.workflow.identifiers import Address
 
 
 async def other_chains_take_results(examined: NodeResources) -> AsyncIterator[CheckResult]:
-    """Whether each answers, believes this state machine's operators, has their stake, and can be paid."""
-    settings = examined.settings
-    if not isinstance(settings, AggregatorConfig | AgentConfig) or not settings.chains:
+    """Check each entry of `chains`. A fault there costs part of the node's work, never all of it."""
+    destinations = examined.on_network.chains
+    if not destinations:
         return
     home = examined.chain.get()
-    for one in settings.chains:
-        name = f"chain {one.chain_id}"
-        try:
-            async with open_remote(one.settings()) as remote:
-                judged = await _judged(name, home, remote, settings.chain)
-                if isinstance(settings, AggregatorConfig) and isinstance(one, OtherChainConfig):
-                    account = (await open_account(one.key or settings.key)).address
-                    judged = await _unpaid(name, remote, account) or judged
-                yield judged
-        except HourglassError as error:
-            told = error.detail.removeprefix(f"Chain {one.chain_id}: ") or error.reason.summary
-            yield CheckResult(CheckStatus.FAILS, told, error.reason, about=name)
+    checked = await asyncio.gather(*(_check_chain(examined, home, config) for config in destinations))
+    for config, results in zip(destinations, checked, strict=True):
+        for result in results:
+            verdict = CheckStatus.FAILS if result.verdict is CheckStatus.STOPS else result.verdict
+            about = ", ".join(filter(None, (f"chain {config.chain_id}", result.about)))
+            yield replace(result, verdict=verdict, about=about)
 
 
-async def _judged(name: str, home: EvmChain, remote: EvmRemoteDeliveries, config: ChainConfig) -> CheckResult:
+async def _check_chain(
+    examined: NodeResources, home: EvmChain, config: WatchedChainConfig
+) -> list[CheckResult]:
+    node, settings = examined.on_network, config.settings()
+    results = await check_endpoints(examined, settings)
+    if any(result.verdict is CheckStatus.STOPS for result in results):
+        return results
+    try:
+        async with open_remote(settings) as remote:
+            results.append(await check_remote_deliveries(home, remote, node.chain))
+            if isinstance(node, AggregatorConfig) and isinstance(config, OtherChainConfig):
+                account = (await open_account(config.key or node.key)).address
+                balance, (quote, gas) = (
+                    await remote.chain.balance(account),
+                    await cost_of_result(remote.chain),
+                )
+                results.append(replace(account_result(balance, quote, gas, settings), about=str(account)))
+    except HourglassError as error:
+        result = CheckResult.from_error(error, CheckStatus.FAILS)
+        results.append(replace(result, seen=result.seen.removeprefix(f"Chain {config.chain_id}: ")))
+    return results
+
+
+async def check_remote_deliveries(
+    home: EvmChain, remote: EvmRemoteDeliveries, config: ChainConfig
+) -> CheckResult:
+    """Check that the contract accepts this network's reports under its latest table. Raises ChainError."""
     terms, reports = await remote.terms(), await open_reports(home, config)
     if reports is None or (terms.home_chain, terms.reports) != (home.chain_id, reports.address):
-        seen = f"{remote.address} takes the word of {terms.reports} on chain {terms.home_chain}."
-        return fails(seen, Reason.CONTRACT_MISSING, "Name the `deliveries` of this network.", about=name)
-    timestamp = await remote.newest_table()
-    table = await home.operator_table(terms.operator_set, timestamp)
-    if terms.limits is not None:
-        total, minimum = table.total_weights[0], terms.limits.min_stake
-        if total < minimum:
-            seen = f"Set {terms.operator_set} holds {total:,} stake, but reports need {minimum:,}."
-            return fails(
-                seen, Reason.REQUIRED_STAKE_NOT_MET, "Have more stake allocated to the set.", about=name
-            )
-        if (await remote.chain.head()).timestamp > timestamp + terms.limits.max_table_age_s:
-            seen = f"The latest stake table of set {terms.operator_set} has expired there."
-            return fails(seen, Reason.TABLE_STALE, "Have a new table transported to that chain.", about=name)
-    return passes(f"{len(table.operators)} operators of set {terms.operator_set} count there.", about=name)
-
-
-async def _unpaid(name: str, remote: EvmRemoteDeliveries, account: Address) -> CheckResult | None:
-    balance = await remote.chain.balance(account)
-    if balance >= LITTLE_WEI:
-        return None
-    seen = f"{account} has {balance / WEI_PER_ETHER:.4f} ether there."
-    return warns(seen, Reason.INSUFFICIENT_FUNDS, "Send ether to the account on that chain.", about=name)
+        seen = f"{remote.address} accepts reports of {terms.reports} on chain {terms.home_chain}."
+        advice = (
+            "Compare `chain.reports`, and this chain's `deliveries` in `chains`, with the network's file."
+        )
+        return fails(seen, Reason.CONTRACT_MISSING, advice)
+    return await check_trusted_set(
+        home, TrustedSet(remote.chain, terms.verifier, terms.operator_set, terms.limits)
+    )

@@ -62,7 +62,7 @@ class CheckResult:
     @classmethod
     def from_error(cls, error: HourglassError, verdict: CheckStatus, about: str = "") -> "CheckResult":
         """A result that reports this error."""
-        return cls(verdict, error.detail or error.reason.summary, error.reason, about=about)
+        return cls(verdict, error.detail or error.reason.summary, error.reason, error.advice, about)
 
     @property
     def remedy(self) -> str:

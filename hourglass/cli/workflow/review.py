@@ -145,7 +145,7 @@ async def _storage(chain: EvmChain, definition: WorkflowDefinition) -> tuple[Fin
     try:
         await require_hash_storage(chain, definition)
     except ConfigError as error:
-        return (Finding(Severity.ERROR, error.reason.code, f"{error.detail} {error.reason.advice}"),)
+        return (Finding(Severity.ERROR, error.reason.code, f"{error.detail} {error.advice}"),)
     return ()
 
 

@@ -12,13 +12,14 @@ from effort import PATIENCE
 from hourglass.bls.signatures import SecretKey
 from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ChainConfig
+from hourglass.chain.transactions.encoding import create_address
 from hourglass.chain.transactions.storage_costs import StoragePrices
 from hourglass.errors import ChainError, ConfigError
 from hourglass.reasons import Reason
 from hourglass.testing import deployment
 from hourglass.testing.anvil import Anvil, find_anvil
 from hourglass.testing.chain_under_test import STRANGER, registrations
-from hourglass.testing.deployment import DeploymentScript, OperatorRegistration, create_address, deploy_local
+from hourglass.testing.deployment import DeploymentScript, OperatorRegistration, deploy_local
 from hourglass.workflow.identifiers import Address, OperatorSetId, ReferenceTimestamp
 
 OPERATOR = Address(b"\x01" * 20)

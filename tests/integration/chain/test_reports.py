@@ -24,7 +24,7 @@ from hourglass.chain.reports.home import EvmReports
 from hourglass.chain.reports.port import DeliverReport, is_settled
 from hourglass.chain.reports.remote import EvmRemoteDeliveries
 from hourglass.chain.transactions.sender import TransactionSender
-from hourglass.cli.doctor.other_chains import _judged
+from hourglass.cli.doctor.other_chains import check_remote_deliveries
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import (
@@ -189,7 +189,7 @@ async def test_doctor_names_a_table_that_is_too_old_or_too_small(scene: Scene) -
         state_machine=str(chain.state_machine),
         reports=str(scene.reports.address),
     )
-    diagnose = partial(_judged, "chain", chain, scene.remote, config)
+    diagnose = partial(check_remote_deliveries, chain, scene.remote, config)
     assert (await diagnose()).reason is None
     await scene.wait(DEFAULT_TABLE_AGE_S + 1)
     assert (await diagnose()).reason is Reason.TABLE_STALE

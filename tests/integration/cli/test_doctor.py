@@ -1,7 +1,9 @@
 """`hourglass doctor` on a running network: a healthy node is an A, and whatever is wrong is named with its remedy."""
 
 import asyncio
+import atexit
 import json
+import socket
 from collections.abc import AsyncIterator, Callable
 from pathlib import Path
 from typing import Any
@@ -29,8 +31,11 @@ pytestmark = [pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(300)
 EXAMPLES = Path(__file__).parents[3] / "examples"
 ORACLE = f"{EXAMPLES}/price_agreement/workflow.py:oracle"
 OTHER = f"{EXAMPLES}/price_oracle/workflow.py:oracle"
-NOWHERE = "127.0.0.1:9"
-"""The port of a service that nobody has run for decades."""
+CLOSED_PORT = socket.socket()
+"""Bound but not listening: it refuses connections, and no other program can take the port."""
+CLOSED_PORT.bind(("127.0.0.1", 0))
+atexit.register(CLOSED_PORT.close)
+NOWHERE = f"127.0.0.1:{CLOSED_PORT.getsockname()[1]}"
 Change = Callable[[dict[str, Any], Path], None]
 """Of a node's settings, as its file has them; with the folder of the network."""
 
@@ -205,6 +210,18 @@ def no_contract(settings: dict[str, Any], _: Path) -> None:
     settings["chain"]["state_machine"] = "0x" + "5a" * 20
 
 
+def no_deliveries(settings: dict[str, Any], _: Path) -> None:
+    del settings["chain"]["deliveries"]
+
+
+def no_schedules(settings: dict[str, Any], _: Path) -> None:
+    del settings["chain"]["schedules"]
+
+
+def dead_core_endpoint(settings: dict[str, Any], _: Path) -> None:
+    settings["chain"]["eigenlayer"] = {"rpc_url": f"http://{NOWHERE}"}
+
+
 def no_bus(settings: dict[str, Any], _: Path) -> None:
     settings["bus"]["url"] = f"tls://{NOWHERE}"
     settings["bus"]["connect_timeout_s"] = 0.5
@@ -247,9 +264,12 @@ def no_folder(settings: dict[str, Any], folder: Path) -> None:
         (absent_signer, "keys", Reason.SIGNER_UNREACHABLE, "Start it", Grade.F),
         (other_chain, "endpoint", Reason.WRONG_CHAIN, "`chain.chain_id`", Grade.F),
         (no_endpoint, "endpoint", Reason.CHAIN_UNREACHABLE, "`chain.rpc_url`", Grade.F),
-        (dead_fallback, "endpoint", Reason.CHAIN_UNREACHABLE, "`chain.rpc_url`", Grade.B),
+        (dead_fallback, "endpoint", Reason.CHAIN_UNREACHABLE, "`chain.fallback_rpc_urls[0]`", Grade.B),
         (no_headers, "endpoint", Reason.KEY_UNUSABLE, "the file's path", Grade.F),
         (no_contract, "contract", Reason.CONTRACT_MISSING, "`chain.state_machine`", Grade.F),
+        (no_deliveries, "settings", None, "`chain.deliveries`", Grade.B),
+        (no_schedules, "settings", None, "`chain.schedules`", Grade.B),
+        (dead_core_endpoint, "contract", Reason.CHAIN_UNREACHABLE, "`chain.eigenlayer.rpc_url`", Grade.F),
         (no_bus, "bus", Reason.BUS_UNREACHABLE, "`bus.url`", Grade.F),
         (bus_key_of_another, "bus permissions", Reason.BUS_DENIED, "hourglass bus init", Grade.F),
         (other_workflow, "workflows", Reason.UNKNOWN_WORKFLOW, "`workflows`", Grade.D),

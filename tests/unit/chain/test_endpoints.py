@@ -11,7 +11,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from pydantic import ValidationError
 
-from hourglass.chain.config import ChainConfig
+from hourglass.chain.config import ChainConfig, ConnectionConfig
 from hourglass.chain.endpoints.pool import (
     COMPARE_S,
     FIRST_REST_S,
@@ -52,9 +52,14 @@ class Node:
     old_claims: dict[str, str] = field(default_factory=dict)
     """False fields of its blocks by number."""
     receipt: Any = None
+    block_time_s: float = 12
 
     def header(self, number: int) -> dict[str, str]:
-        return {"number": hex(number), "hash": f"{self.fork}{number}", "timestamp": hex(12 * number)}
+        return {
+            "number": hex(number),
+            "hash": f"{self.fork}{number}",
+            "timestamp": hex(int(self.block_time_s * number)),
+        }
 
     async def request(self, method: str, *parameters: Any) -> Any:
         self.asked += 1
@@ -505,6 +510,37 @@ def test_who_is_far_behind_is_set_aside_until_it_has_caught_up() -> None:
         assert endpoints.members[0].reason is None
 
     among(two, 1, scenario)
+
+
+@pytest.mark.parametrize(
+    ("block_time_s", "settings", "tolerated", "too_many"),
+    [
+        (12, {}, 5, 6),
+        (2, {}, 5, 6),
+        (0.2, {}, 50, 55),
+        (0.2, {"max_lag_blocks": 5}, 5, 6),
+        (0.2, {"max_lag_blocks": 1}, 1, 2),
+        (0.2, {"max_lag_s": 3}, 15, 20),
+        (12, {"max_lag_s": 3}, 1, 2),
+    ],
+)
+def test_allowed_lag_follows_the_block_time(
+    block_time_s: float, settings: dict[str, int], tolerated: int, too_many: int
+) -> None:
+    config = ConnectionConfig.model_validate({"rpc_url": "http://node", "chain_id": CHAIN, **settings})
+    first, second = (Node(f"http://node-{index}", 104, block_time_s=block_time_s) for index in range(2))
+
+    async def scenario(endpoints: Endpoints) -> None:
+        endpoints.max_lag = config.max_lag
+        second.head = first.head - tolerated
+        await endpoints.request("eth_getBlockByNumber", "latest", False)
+        assert await call(endpoints) == f"truth at a{second.head}"
+        second.head = first.head - too_many
+        await asyncio.sleep(COMPARE_S + 1)
+        await endpoints.request("eth_getBlockByNumber", "latest", False)
+        assert endpoints.members[1].reason is Reason.ENDPOINT_LAGS
+
+    among([first, second], 2, scenario)
 
 
 def test_who_serves_another_chain_by_now_is_set_aside_and_what_it_has_just_said_does_not_count() -> None:

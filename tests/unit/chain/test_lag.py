@@ -5,6 +5,7 @@ from typing import Any
 import pytest
 
 from hourglass.chain.endpoints.lag import LATE_COUNTS_S, LEAST_LAG_S, LateBlocks, check_lag
+from hourglass.chain.endpoints.lag_limit import LagLimit
 from hourglass.chain.endpoints.rpc import RpcRefusedError
 from hourglass.chain.port import Block
 from hourglass.errors import ChainError
@@ -12,7 +13,6 @@ from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import BlockNumber, ChainTime
 
 NOW = 1_800_000_000
-MAX_LAG_BLOCKS = 5
 DAY_S = 86_400
 
 
@@ -40,7 +40,7 @@ class Node:
 
 async def lags(node: Node, late: LateBlocks | None = None, now: float = NOW) -> bool:
     try:
-        await check_lag(node, node.newest, now, MAX_LAG_BLOCKS, late)
+        await check_lag(node, node.newest, now, LagLimit(), late)
     except ChainError as error:
         assert error.reason is Reason.ENDPOINT_LAGS
         assert "key" not in error.detail

@@ -1,0 +1,107 @@
+"""Detects EigenLayer's verifier, and connects to the chain of its core contracts, from which tables are rebuilt."""
+
+from contextlib import AsyncExitStack
+from dataclasses import replace
+from functools import partial
+
+from hourglass.chain.config import EigenLayerConfig, EndpointConfig
+from hourglass.chain.endpoints.advice import AdvisedRequests
+from hourglass.chain.endpoints.opening import chain_id_of, open_endpoint
+from hourglass.chain.endpoints.rpc import Requests
+from hourglass.chain.tables.eigenlayer import CORE_CONTRACTS, EigenLayerTables, open_tables
+from hourglass.chain.tables.operator_sets import root_validity
+from hourglass.chain.view_calls import ContractCalls
+from hourglass.errors import ChainError, ConfigError, RevertedError
+from hourglass.reasons import Reason
+from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, BlockNumber, ReferenceTimestamp
+
+SETTING_ADVICE = (
+    "Set `chain.eigenlayer.rpc_url` to an archive endpoint of Ethereum, or of Sepolia for a test network. "
+    "For a private deployment of EigenLayer, set `key_registrar` and `cross_chain_registry` in `chain.eigenlayer`."
+)
+ARCHIVE_ADVICE = "Set `chain.eigenlayer.rpc_url` to an archive endpoint of the chain that holds the stake."
+
+
+async def is_eigenlayer_verifier(calls: ContractCalls, verifier: Address) -> bool:
+    """Return True if the verifier gets its tables through a table updater that keeps roots. Raises ChainError."""
+    try:
+        return await root_validity(calls, verifier, ReferenceTimestamp(0)) is not None
+    except ChainError as error:
+        # Another verifier may have no table updater, or one that is not a contract.
+        if isinstance(error, RevertedError) or error.reason is Reason.CONTRACT_MISSING:
+            return False
+        raise
+
+
+async def uses_eigenlayer(calls: ContractCalls) -> bool:
+    """Return True if all of the state machine's verifiers are EigenLayer's. Raises ChainError."""
+    for function in ("verifier", "ecdsaVerifier"):
+        (verifier,) = await calls.read(function)
+        if verifier != ZERO_ADDRESS and not await is_eigenlayer_verifier(calls, verifier):
+            return False
+    return True
+
+
+def default_tables(calls: ContractCalls) -> EigenLayerTables:
+    """Return the tables for settings without `chain.eigenlayer`.
+
+    Raises:
+        ChainError: TABLE_UNAVAILABLE, if EigenLayer's core contracts are not on the state machine's chain.
+    """
+    if calls.chain_id not in CORE_CONTRACTS:
+        detail = (
+            f"The verifier on chain {calls.chain_id} is EigenLayer's, which stores only the roots of operator tables, "
+            "and `chain.eigenlayer` is not set."
+        )
+        error = ChainError(Reason.TABLE_UNAVAILABLE, detail)
+        error.advice = SETTING_ADVICE
+        raise error
+    return open_tables(EigenLayerConfig(), calls.chain_id, partial(_call_core, calls))
+
+
+async def require_table_source(calls: ContractCalls) -> None:
+    """Check settings without `chain.eigenlayer`. Raises ConfigError if no table can be read, and ChainError."""
+    if await uses_eigenlayer(calls):
+        try:
+            default_tables(calls)
+        except ChainError as cause:
+            error = ConfigError(Reason.INVALID_CONFIG, cause.detail)
+            error.advice = cause.advice
+            raise error from cause
+
+
+async def open_core_endpoint(
+    config: EigenLayerConfig, timeout_s: float, stack: AsyncExitStack
+) -> Requests | None:
+    """Open `chain.eigenlayer.rpc_url`; return None if it is not set. Raises ConfigError."""
+    if config.rpc_url is None:
+        return None
+    endpoint = open_endpoint(EndpointConfig(config.rpc_url, config.rpc_headers), timeout_s)
+    return AdvisedRequests(await stack.enter_async_context(endpoint), _core_advice)
+
+
+async def configured_tables(
+    config: EigenLayerConfig, calls: ContractCalls, timeout_s: float, stack: AsyncExitStack
+) -> EigenLayerTables:
+    """Return the tables that `chain.eigenlayer` describes. Raises ConfigError, ChainError."""
+    core = replace(calls, rpc=await open_core_endpoint(config, timeout_s, stack) or calls.rpc)
+    return open_tables(config, await chain_id_of(core.rpc), partial(_call_core, core))
+
+
+def _core_advice(reason: Reason) -> str:
+    if reason is Reason.RATE_LIMITED:
+        return "Raise the limit with the provider of `chain.eigenlayer.rpc_url`, or use another one."
+    return reason.advice.replace("`chain.rpc_url`", "`chain.eigenlayer.rpc_url`")
+
+
+async def _call_core(core: ContractCalls, to: Address, data: bytes, block: BlockNumber | None) -> bytes:
+    """Call a core contract. The endpoint may have no state of an older block."""
+    try:
+        return await core.call(to, data, block)
+    except ChainError as cause:
+        if cause.reason is not Reason.ENDPOINT_REFUSED:
+            raise
+        detail = f"{cause.detail}; it has no state of block {block}: an archive endpoint has."
+        error = ChainError(Reason.TABLE_UNAVAILABLE, detail)
+        error.advice = ARCHIVE_ADVICE
+        raise error from cause

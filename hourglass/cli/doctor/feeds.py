@@ -1,0 +1,59 @@
+"""Checks the stream feeds that an aggregator updates. Each trusts its own operator set, on its own chain."""
+
+from collections.abc import AsyncIterator
+from contextlib import AsyncExitStack
+from dataclasses import replace
+from typing import Any
+
+from aggregator.config import AggregatorConfig
+from hourglass.chain.client import EvmChain
+from hourglass.chain.reports.port import RemoteLimits
+from hourglass.chain.reports.remote import open_remote
+from hourglass.cli.doctor.contracts import find_consumers, optional_view
+from hourglass.cli.doctor.resources import NodeResources
+from hourglass.cli.doctor.results import CheckResult, CheckStatus
+from hourglass.cli.doctor.verifier_tables import TrustedSet, check_trusted_set
+from hourglass.errors import HourglassError
+from hourglass.workflow.identifiers import Address, OperatorSetId
+
+
+async def feeds_take_values(examined: NodeResources) -> AsyncIterator[CheckResult]:
+    """Check the operator table of each feed that a creator in `feeds_of` has named, on the configured chains."""
+    settings = examined.settings
+    if not isinstance(settings, AggregatorConfig) or not settings.feeds_of:
+        return
+    home = examined.chain.get()
+    consumers = await find_consumers(
+        home, settings.chain, {Address.parse(text) for text in settings.feeds_of}
+    )
+    async with AsyncExitStack() as stack:
+        chains = {int(home.chain_id): home}
+        for config in settings.chains:
+            chains[config.chain_id] = (await stack.enter_async_context(open_remote(config.settings()))).chain
+        for chain_id, address in dict.fromkeys(consumers):
+            about = f"{address} on chain {chain_id}"
+            try:
+                if chain_id in chains and (trusted := await _trusted_set(chains[chain_id], address)):
+                    yield replace(await check_trusted_set(home, trusted), about=about)
+            except HourglassError as error:
+                yield CheckResult.from_error(error, CheckStatus.FAILS, about)
+
+
+async def _trusted_set(chain: EvmChain, feed: Address) -> TrustedSet | None:
+    """Return the set that a `StreamFeed` trusts, or None for another kind of consumer."""
+    source = await _read(chain, feed, "verifier", "avs", "operatorSetId")
+    if source is None:
+        return None
+    verifier, avs, number = source
+    limits = await _read(chain, feed, "minStake", "maxTableAge")
+    return TrustedSet(chain, verifier, OperatorSetId(avs, number), RemoteLimits(*limits) if limits else None)
+
+
+async def _read(chain: EvmChain, feed: Address, *functions: str) -> list[Any] | None:
+    """Return the values of these views, or None if the contract lacks one."""
+    values: list[Any] = []
+    for function in functions:
+        if (returned := await optional_view(chain, "StreamFeed", feed, function)) is None:
+            return None
+        values += returned
+    return values

@@ -1,0 +1,65 @@
+"""Warns if an agent's settings lack a `Deliveries` or `Schedules` contract that its network has.
+
+The state machine does not know these contracts, so the check looks where this project's tools put them. It can miss
+one. Anyone can deploy another, so the remedy refers to the network's file and not to the address found.
+"""
+
+from collections.abc import AsyncIterator
+
+from hourglass.chain.client import EvmChain
+from hourglass.chain.codec import load_contract
+from hourglass.chain.create2 import address_of_creation
+from hourglass.chain.transactions.encoding import create_address
+from hourglass.chain.view_calls import ContractCalls
+from hourglass.cli.doctor.contracts import optional_view
+from hourglass.cli.doctor.resources import NodeResources
+from hourglass.cli.doctor.results import CheckResult, warns
+from hourglass.errors import ChainError
+from hourglass.workflow.identifiers import ZERO_ADDRESS, Address
+
+NEXT_NONCES = 16
+"""Deployment scripts create both contracts within this many transactions after the state machine."""
+OWN_VIEWS = {"Deliveries": ("startsFor", ZERO_ADDRESS, ZERO_ADDRESS), "Schedules": ("timedSchedule",)}
+"""For each contract, a call that no other contract of the state machine accepts."""
+
+
+async def network_contracts_are_named(examined: NodeResources) -> AsyncIterator[CheckResult]:
+    """Yield a warning for each of the two contracts that exists but is missing in `chain`."""
+    config = examined.on_network.chain
+    missing = [name for name in OWN_VIEWS if getattr(config, name.lower()) is None]
+    if not missing:
+        return
+    chain = examined.chain.get()
+    candidates = [
+        address_of_creation(load_contract(name).creation(str(chain.state_machine))) for name in missing
+    ]
+    if config.reports is not None:
+        candidates += await optional_view(chain, "Reports", Address.parse(config.reports), "deliveries") or ()
+    candidates += await _deployed_after_machine(chain)
+    deployed = [address for address in dict.fromkeys(candidates) if await chain.has_code(address)]
+    for name in missing:
+        for address in deployed:
+            serves_machine = await optional_view(chain, name, address, "machine") == (chain.state_machine,)
+            if serves_machine and await optional_view(chain, name, address, *OWN_VIEWS[name]) is not None:
+                setting = config.setting(name.lower())
+                seen = f"{setting} is not set, but {address} is a `{name}` contract of this state machine."
+                advice = (
+                    f"Copy {setting} from the network's file, or the agent may reject authorized executions."
+                )
+                yield warns(seen, advice=advice)
+                break
+
+
+async def _deployed_after_machine(chain: EvmChain) -> list[Address]:
+    """Return the addresses at which the state machine's deployer may have created its next contracts."""
+    calls = ContractCalls(chain.rpc, chain.chain_id, chain.state_machine, chain.machine)
+    first = hex(await chain.start_block())
+    query = {"address": str(chain.state_machine), "fromBlock": first, "toBlock": first}
+    try:
+        logs = await calls.ask("eth_getLogs", query)
+        creation = await calls.ask("eth_getTransactionByHash", logs[0]["transactionHash"])
+        deployer, nonce = Address.parse(creation["from"]), int(creation["nonce"], 16)
+    except (ChainError, LookupError, TypeError, ValueError):
+        # An agent's endpoint need not keep old logs or transactions.
+        return []
+    return [create_address(deployer, nonce + offset) for offset in range(1, NEXT_NONCES + 1)]
