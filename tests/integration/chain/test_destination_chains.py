@@ -103,7 +103,9 @@ async def chains(tmp_path: Path) -> AsyncIterator[TwoChains]:
 async def test_node_starts_while_all_endpoints_are_down_and_fails_over(chains: TwoChains) -> None:
     for endpoint in chains.endpoints:
         endpoint.errs = True
-    async with open_remote(OtherChainConfig(**chains.entry(**chains.fallbacks())).settings()) as remote:
+    # The first one rejects the WebSocket handshake.
+    entry = chains.entry(**chains.fallbacks(), rpc_url=chains.endpoints[0].url.replace("http", "ws"))
+    async with open_remote(OtherChainConfig(**entry).settings()) as remote:
         chains.endpoints[2].errs = False
         assert (await remote.terms()).threshold == THRESHOLD
 

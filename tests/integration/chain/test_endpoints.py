@@ -300,6 +300,7 @@ async def test_an_endpoint_that_does_not_know_a_block_yet_is_not_believed_that_n
 async def test_an_endpoint_that_stands_still_is_set_aside(several) -> None:
     async with several(2, {0: {"lag": 6}}) as net:
         for _ in range(8):
+            await net.world.chain.rpc.request("evm_increaseTime", 12)
             await net.world.mine()
         assert await net.chain.head() == await net.world.chain.head()
 
