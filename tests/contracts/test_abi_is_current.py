@@ -10,6 +10,8 @@ from eth_hash.auto import keccak
 from eth_utils.abi import abi_to_signature
 
 from hourglass.chain.codec import load_contract
+from hourglass.chain.gas_limits import MOST_SIMULATED
+from hourglass.chain.transactions.storage_costs import AMSTERDAM
 
 ROOT = Path(__file__).parents[2]
 PACKAGE_DATA = ROOT / "hourglass" / "chain" / "abi"
@@ -54,6 +56,8 @@ SIZE_LIMIT = 24_576
 """EIP-170."""
 ROOM = 1_000
 """What correcting a mistake may want."""
+CREATION_GAS = 500_000
+"""Calldata and new accounts, less the constructors' code, which is not stored."""
 
 
 pytestmark = pytest.mark.timeout(400)  # The first build on a fresh machine, with the other tests beside it.
@@ -96,6 +100,13 @@ def test_projects_get_the_sources_as_they_are(compiled: ModuleType) -> None:
 def test_nothing_else_is_committed_beside_them(export_abi: ModuleType) -> None:
     assert sorted(export_abi.EXPORTED) == list(EXPORTED)
     assert sorted(path.stem for path in PACKAGE_DATA.iterdir()) == list(EXPORTED)
+
+
+@pytest.mark.parametrize("name", EXPORTED)
+def test_every_contract_can_be_deployed_on_the_amsterdam_fork(name: str) -> None:
+    """A contract's creation code includes the contracts that its constructor creates."""
+    size = len(_committed(name).get("bytecode", "").removeprefix("0x")) // 2
+    assert size * AMSTERDAM.code_byte + CREATION_GAS <= MOST_SIMULATED
 
 
 @pytest.mark.parametrize("name", EXPORTED)

@@ -49,6 +49,8 @@ class StoragePrices:
 
 
 USUAL = StoragePrices(USUAL_SLOT, code_byte=200)
+AMSTERDAM = StoragePrices(110_020, code_byte=1_530)
+"""Ethereum's prices since the Amsterdam fork. Limits that must hold on every chain use them."""
 
 
 async def read_storage_prices(rpc: Requests) -> StoragePrices:
