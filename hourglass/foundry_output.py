@@ -12,10 +12,17 @@ SETTINGS = "foundry.toml"
 
 
 def foundry_output(folder: Path) -> tuple[Path, str]:
-    """The folder of compiled contracts, and the name of the folder of sources. Raises ConfigError."""
-    path = next((one for form in (SETTINGS, f"*/{SETTINGS}") for one in sorted(folder.glob(form))), None)
-    if path is None:
-        return folder / "out", "src"
+    """Return the folder of compiled contracts, and the name of the source folder. Raises ConfigError.
+
+    The project's own `foundry.toml` comes first, then its own `out/`, then the `foundry.toml` of a subfolder.
+    """
+    path, own_output = folder / SETTINGS, folder / "out"
+    if not path.is_file():
+        nested = sorted(folder.glob(f"*/{SETTINGS}"))
+        # Other tools also write to `out/`: only Foundry's layout takes precedence over a subfolder.
+        if not nested or any(own_output.glob("**/*.sol/*.json")):
+            return own_output, "src"
+        path = nested[0]
     try:
         profiles = tomllib.loads(decoded(path.read_bytes())).get("profile", {})
     except ValueError as error:

@@ -58,6 +58,22 @@ def test_foundry_s_project_may_be_a_folder_of_this_one(tmp_path: Path) -> None:
     assert compiled_contract(tmp_path, "Till").contract.bytecode == b"\x01"
 
 
+@pytest.mark.parametrize("settings", ["[profile.default]\n", "not TOML"])
+def test_own_out_folder_wins_over_a_subfolder_with_foundry_toml(settings: str, tmp_path: Path) -> None:
+    compiled(tmp_path / "out", "src/Till.sol", "Till", "01")
+    compiled(tmp_path / "vendor" / "out", "src/Till.sol", "Till", "02")
+    (tmp_path / "vendor" / "foundry.toml").write_text(settings)
+    assert compiled_contract(tmp_path, "Till").contract.bytecode == b"\x01"
+
+
+def test_out_folder_of_another_tool_does_not_hide_a_foundry_subfolder(tmp_path: Path) -> None:
+    compiled(tmp_path / "contracts" / "out", "src/Till.sol", "Till", "02")
+    (tmp_path / "contracts" / "foundry.toml").touch()
+    (tmp_path / "out").mkdir()
+    (tmp_path / "out" / "manifest.json").write_text("{}")
+    assert compiled_contract(tmp_path, "Till").contract.bytecode == b"\x02"
+
+
 def test_of_several_contracts_of_one_name_a_test_double_is_never_taken(tmp_path: Path) -> None:
     out = tmp_path / "out"
     compiled(out, "test/Doubles.sol", "Till", "01")
