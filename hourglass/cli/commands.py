@@ -11,6 +11,8 @@ from typing import Any
 import typer
 from typer.core import TyperCommand, TyperGroup
 
+from hourglass.cli.help_pages import Command, Group
+
 COMMANDS = {
     "new": "project.new:new",
     "status": "status:status",
@@ -122,14 +124,14 @@ def _made(name: str, place: str) -> Any:
     alone = typer.Typer(rich_markup_mode="rich")
     if isinstance(found, typer.Typer):
         for command in found.registered_commands:
-            command.callback = with_options(command.callback)
-        alone.add_typer(found, name=name, help=SUMMARIES[name], no_args_is_help=True)
+            command.callback, command.cls = with_options(command.callback), Command
+        alone.add_typer(found, name=name, cls=Group, help=SUMMARIES[name], no_args_is_help=True)
     else:
-        alone.command(name=name)(with_options(found))
+        alone.command(name=name, cls=Command)(with_options(found))
     return typer.main.get_group(alone).commands[name]
 
 
-class Root(TyperGroup):
+class Root(Group):
     """The `hourglass` command itself."""
 
     def __init__(self, **attributes: Any) -> None:

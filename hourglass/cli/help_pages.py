@@ -1,0 +1,37 @@
+"""Command classes that correct Typer's help pages."""
+
+import inspect
+import re
+from typing import Any
+
+from typer.core import TyperCommand, TyperGroup
+
+SOFT_BREAK = re.compile(r"(?<=\S)\n(?![\s*-]|\d+\. )")
+"""A line break within a paragraph. List items and indented lines keep theirs."""
+
+
+class Command(TyperCommand):
+    """A command whose help is wrapped to the terminal."""
+
+    def format_help(self, ctx: Any, formatter: Any) -> None:
+        """Print the help page."""
+        _tidy(self, ctx)
+        super().format_help(ctx, formatter)
+
+
+class Group(TyperGroup):
+    """A group of commands whose help is wrapped to the terminal."""
+
+    def format_help(self, ctx: Any, formatter: Any) -> None:
+        """Print the help page."""
+        _tidy(self, ctx)
+        super().format_help(ctx, formatter)
+
+
+def _tidy(command: Any, ctx: Any) -> None:
+    # Typer reflows only a docstring's first paragraph.
+    command.help = SOFT_BREAK.sub(" ", inspect.cleandoc(command.help or ""))
+    for parameter in command.get_params(ctx):
+        # Since 0.29, Typer shows `<bool>` after flags, as if they took a value.
+        if getattr(parameter, "is_flag", False):
+            parameter.metavar = ""

@@ -1,0 +1,51 @@
+"""Help pages fit the terminal, and show flags without a value."""
+
+from collections.abc import Iterator
+from typing import Any
+
+import pytest
+import typer
+from typer.testing import CliRunner
+
+from hourglass.cli.app import app
+from hourglass.cli.help_pages import Command, Group
+
+
+def all_commands(command: Any) -> Iterator[Any]:
+    yield command
+    for child in getattr(command, "commands", {}).values():
+        yield from all_commands(child)
+
+
+def test_every_command_uses_the_corrected_help_page() -> None:
+    commands = list(all_commands(typer.main.get_command(app)))
+    assert len(commands) > 100
+    assert [command.name for command in commands if not isinstance(command, Command | Group)] == []
+
+
+@pytest.mark.parametrize("command", ["", "cover", "stream", "workflow execute"])
+def test_flags_show_no_value(command: str) -> None:
+    page = CliRunner().invoke(app, [*command.split(), "--help"]).stdout
+    assert "--help" in page
+    assert "bool" not in page
+
+
+def test_paragraphs_are_reflowed_and_lists_keep_their_lines() -> None:
+    sample = typer.Typer(rich_markup_mode="rich")
+
+    @sample.command(cls=Command)
+    def run() -> None:
+        """Summary.
+
+        First line,
+        second line:
+        - an item
+        - another
+
+            an example
+            of two lines
+        """
+
+    lines = [line.strip() for line in CliRunner().invoke(sample, ["--help"]).stdout.splitlines()]
+    start = lines.index("First line, second line:")
+    assert lines[start + 1 : start + 6] == ["- an item", "- another", "", "an example", "of two lines"]
