@@ -75,7 +75,7 @@ def read(data: bytes, *, of_tick: bool = False) -> Reading:
         series = decode_series(data)
     except ValueError:
         return _single(data)
-    values = ", ".join(f"{tick}: {_single(value).text}" for tick, value in series)
+    values = ", ".join(f"{tick}: {_item(value)}" for tick, value in series)
     return Reading(data, SERIES, f"{series.count} of {series.ticks} ticks: {values}")
 
 
@@ -92,10 +92,16 @@ def _single(data: bytes) -> Reading:
     with suppress(ValueError):
         return _listed(data, "list of text", map(repr, TEXTS.decode(data)))
     with suppress(ValueError):
-        return _listed(data, "list of numbers", (f"{one:,}" for one in INTS.decode(data)))
+        return _listed(data, "list of numbers", map(str, INTS.decode(data)))
     with suppress(ValueError):
         return _listed(data, "list of bytes", ("0x" + one.hex() for one in BYTES_LIST.decode(data)))
     return Reading(data, "bytes", "0x" + data.hex() if data else "nothing")
+
+
+def _item(data: bytes) -> str:
+    """Format a value among others. Commas separate those, so a number has no thousands separators."""
+    reading = _single(data)
+    return reading.text if reading.number is None else str(reading.number)
 
 
 def _listed(data: bytes, form: str, items: Iterable[str]) -> Reading:

@@ -18,6 +18,8 @@ from hourglass.workflow.value_codecs import BYTES_LIST, INT, INTS, TEXTS
         (INT.encode(-3), "number", "-3"),
         (b"ETH/USD=4998.12", "text", "ETH/USD=4998.12"),
         (INTS.encode([1, -2]), "list of numbers", "[1, -2]"),
+        (INTS.encode([490_000, 510_000]), "list of numbers", "[490000, 510000]"),
+        (encode_series(Series(2, {Tick(1): INT.encode(1_000)})), "series", "1 of 2 ticks: 1: 1000"),
         (TEXTS.encode(["a", "b"]), "list of text", "['a', 'b']"),
         (BYTES_LIST.encode([b"\xff"]), "list of bytes", "[0xff]"),
         (encode_series(Series(3, {Tick(2): INT.encode(7)})), "series", "1 of 3 ticks: 2: 7"),
