@@ -29,6 +29,13 @@ AWAIT_NOTHING = (
     "struct.",
 )
 """Modules whose functions use a coroutine as if it were its value."""
+STORING = ("builtins.dict.", "builtins.list.", "builtins.set.")
+"""Methods such as `list.append`, which keep a coroutine for later."""
+COLLECTING = frozenset(
+    f"builtins.{name}"
+    for name in ("dict", "enumerate", "iter", "list", "next", "reversed", "set", "tuple", "zip")
+)
+"""Functions that pass the items of a collection on unchanged."""
 AWAITABLE = ("Awaitable", "Coroutine", "Future", "Task")
 
 Parents = Mapping[ast.AST, ast.AST]
@@ -51,20 +58,46 @@ def _is_coroutine(called: Meaning) -> bool:
 def _is_lost(node: ast.expr, parents: Parents, names: Names) -> bool:
     match parents.get(node):
         case ast.Assign(targets=[ast.Name(id=name)]):
-            uses = (
-                one
-                for one in parents
-                if isinstance(one, ast.Name) and one.id == name and isinstance(one.ctx, ast.Load)
-            )
-            return all(_is_lost(one, parents, names) for one in uses)
+            return all(_is_lost(use, parents, names) for use in _uses(name, parents))
         case ast.Return() as returned:
             return isinstance(_function_around(returned, parents), ast.AsyncFunctionDef)
         case ast.Call(func=called) if called is not node:
-            return any(one.startswith(AWAIT_NOTHING) for one in names.meaning(called).names)
+            return _needs_values(names.meaning(called))
+        case ast.IfExp(test=test) as choice if test is not node:
+            return _is_lost(choice, parents, names)
+        case ast.GeneratorExp() | ast.ListComp() | ast.SetComp() | ast.DictComp() as several:
+            return _is_collection_lost(several, parents, names)
         case ast.Dict() | ast.List() | ast.Set() | ast.Tuple() as several:
             return _is_result(several, parents)
         case parent:
             return parent is not None and not isinstance(parent, (*MAY_AWAIT, ast.Lambda, ast.NamedExpr))
+
+
+def _is_collection_lost(several: ast.expr, parents: Parents, names: Names) -> bool:
+    """True if a comprehension's coroutines are discarded, returned as values, or computed with."""
+    match parents.get(several):
+        case ast.Expr():
+            return True
+        case ast.Assign(targets=[ast.Name(id=name)]):
+            return all(_is_collection_lost(use, parents, names) for use in _uses(name, parents))
+        case ast.Call(func=called) as call if names.meaning(called).names & COLLECTING:
+            return _is_collection_lost(call, parents, names)
+        case ast.Call(func=called):
+            return _needs_values(names.meaning(called))
+        case _:
+            return _is_result(several, parents)
+
+
+def _needs_values(called: Meaning) -> bool:
+    return any(name.startswith(AWAIT_NOTHING) and not name.startswith(STORING) for name in called.names)
+
+
+def _uses(name: str, parents: Parents) -> Iterator[ast.Name]:
+    return (
+        node
+        for node in parents
+        if isinstance(node, ast.Name) and node.id == name and isinstance(node.ctx, ast.Load)
+    )
 
 
 def _is_result(several: ast.expr, parents: Parents) -> bool:

@@ -137,6 +137,10 @@ def test_a_loop_over_a_set_is_found_by_the_name_that_it_was_given() -> None:
         "x = ctx.chain.balance('0x'); return [x, 1]",
         "x = ctx.chain.balance('0x'); return os.fsdecode(json.dumps(x))",
         "a, b = ctx.chain.balance('0x')",
+        "[asyncio.sleep(1) for _ in range(2)]",
+        "sum(asyncio.sleep(1) for _ in range(2))",
+        "prices = [asyncio.sleep(1) for _ in range(2)]; return max(prices)",
+        "asyncio.gather(*(asyncio.sleep(1) for _ in range(2)))",
     ],
 )
 def test_a_missing_await_is_found_in_every_phase(phase: str, line: str) -> None:
@@ -154,6 +158,25 @@ def test_what_somebody_else_awaits_is_not_missing() -> None:
         "async def more() -> list[asyncio.Task[int]]: return [asyncio.create_task(price())]",
     )
     assert rules(OBSERVES, *lines) == []
+
+
+@pytest.mark.parametrize(
+    "line",
+    [
+        "await asyncio.gather(*(price() for _ in range(2)))",
+        "await asyncio.gather(*[price() for _ in range(2)])",
+        "await asyncio.gather(*list(price() for _ in range(2)))",
+        "await asyncio.gather(*(price() if n else price() for n in range(2)))",
+        "calls = [price() for _ in range(2)]; print(len(calls)); await asyncio.gather(*calls)",
+        "calls = {n: price() for n in range(2)}; await asyncio.gather(*calls.values())",
+        "[await call for call in asyncio.as_completed([price() for _ in range(2)])]",
+        "calls = []; calls.extend(price() for _ in range(2)); await asyncio.gather(*calls)",
+        "calls = list(); calls.append(price()); await asyncio.gather(*calls)",
+        "await (price() if ctx.payload else price())",
+    ],
+)
+def test_coroutines_collected_and_then_awaited_are_not_reported(line: str) -> None:
+    assert rules(OBSERVES, line) == []
 
 
 @pytest.mark.parametrize("line", ["time.sleep(1)", "fetch()", "subprocess.run(['true'])"])
