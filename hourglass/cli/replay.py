@@ -26,9 +26,10 @@ from hourglass.cli.progress import working
 from hourglass.cli.refusals import unknown_name
 from hourglass.cli.screen import out
 from hourglass.contract_addresses import CHAIN
-from hourglass.errors import ChainError
+from hourglass.errors import ChainError, ConfigError
+from hourglass.reasons import Reason
 from hourglass.replay.findings import ReplayedAttempt, ReplayFinding, ReplayVerdict
-from hourglass.replay.new_code import RerunResult, rerun
+from hourglass.replay.new_code import NO_TICKS, RerunResult, rerun
 from hourglass.replay.operator_results import ReplayTools
 from hourglass.replay.past_chain import PastChain
 from hourglass.replay.recording import Recording
@@ -66,7 +67,8 @@ async def replay(
 
     With --handlers, the deterministic handlers and reducers of new code run on the recorded inputs, and their results
     are compared with the certified ones: do that before you deploy. The exit code is 1 if anything differs. What the
-    recording lacks is shown as a gap, which does not count as a difference.
+    recording lacks is shown as a gap, which does not count as a difference. A recording without any result
+    or tick to compare is an error.
     """
     recording = _file_content(execution)
     if recording is None:
@@ -147,6 +149,12 @@ async def _rerun(recording: Recording, spec: str, context: Context, output: Form
         past = await _past_chain(recording, context)
         tools = ReplayTools(recording.workflow, handlers, default_backend(), secrets.token_bytes, past)
         found = await rerun(recording, workflow, tools)
+    if all(result.now == NO_TICKS for result in found):
+        raise ConfigError(
+            Reason.RECORDING_UNUSABLE,
+            "There is nothing to compare: it holds no phase result and no certified tick. The bus keeps ticks for a "
+            "day at most, so export a stream while it runs.",
+        )
     # The table has what differs, JSON everything.
     rows = [one for one in found if output is Format.json or one.verdict is not ReplayVerdict.EXACT]
     show(output, f"{recording.workflow.definition.name}, {spec}", [_compared(one) for one in rows])
@@ -190,6 +198,8 @@ def _conclude(verdicts: Sequence[str], fine: str, output: Format) -> None:
         gaps = f", {count['gap']} could not be told: the recording has gaps" if count["gap"] else ""
         if count["differs"]:
             _line(f"\n{count['differs']} of {len(verdicts)} differ{gaps}.", "bold red")
+        elif not count["exact"]:
+            _line(f"\nNothing was compared{gaps}.", "bold yellow")
         else:
             _line(f"\n{fine}: {count['exact']} of {len(verdicts)}{gaps}.", "bold")
     if count["differs"]:

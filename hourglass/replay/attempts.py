@@ -151,7 +151,7 @@ def decided_slots(attempt: RecordedAttempt) -> tuple[DecidedSlot, ...]:
     except ValueError:
         return (whole,)
     certified: dict[Tick, CertifiedTick] = {}
-    for one in _certified_ticks(attempt):
+    for one in certified_ticks(attempt):
         if one.tick in values and _value_of(one) == values[one.tick]:
             certified.setdefault(one.tick, one)
     ticks = (
@@ -161,7 +161,8 @@ def decided_slots(attempt: RecordedAttempt) -> tuple[DecidedSlot, ...]:
     return (*ticks, whole)
 
 
-def _certified_ticks(attempt: RecordedAttempt) -> Iterator[CertifiedTick]:
+def certified_ticks(attempt: RecordedAttempt) -> Iterator[CertifiedTick]:
+    """Yield the tick certificates in the recording. They come from the bus, and have not been verified."""
     for one in attempt.messages:
         match one.message:
             case TickCertificate(certified=tick):

@@ -4,28 +4,31 @@ Each phase gets its recorded inputs, so one difference never causes another. Det
 of phases that observe. Handlers that observe do not run: the world has changed since.
 """
 
-from dataclasses import dataclass
+from collections import defaultdict
+from dataclasses import dataclass, replace
 
 from hourglass.errors import ChainError, HandlerError, RefusedError
 from hourglass.reasons import Reason
-from hourglass.records.result_text import alike, cut
+from hourglass.records.result_text import alike, cut, read
 from hourglass.replay.attempts import DecidedSlot, RecordedAttempt, attempts_of, decided_slots
 from hourglass.replay.findings import ReplayVerdict, shown
-from hourglass.replay.operator_results import ReplayTools, result_in
-from hourglass.replay.recording import Recording
+from hourglass.replay.operator_results import ReplayTools, result_in, verified_ticks
+from hourglass.replay.recording import RecordedMessage, Recording
 from hourglass.workflow.authored_phase import Phase
 from hourglass.workflow.authoring import Workflow
 from hourglass.workflow.chain_reads import ChainReadError
 from hourglass.workflow.definition import PhaseDefinition
 from hourglass.workflow.identifiers import Attempt, PhaseIndex, Tick
 from hourglass.workflow.phases import PLANS
-from hourglass.workflow.series import TickValue
+from hourglass.workflow.series import certified_value
 from hourglass.workflow.trigger_conditions import DecidedByCode
 from hourglass.workflow.trigger_encoding import decode
 from hourglass.workflow.trigger_rules import chain_events
+from messages.types import Proposal
 
 MAX_CHARACTERS = 120
 """Characters of a result that are shown."""
+NO_TICKS = "no tick is in the recording"
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,15 +48,44 @@ class RerunResult:
 
 async def rerun(recording: Recording, workflow: Workflow, tools: ReplayTools) -> tuple[RerunResult, ...]:
     """Every result of the execution. The handlers of `tools` are those of `workflow`."""
-    return tuple(
-        [
-            await _rerun(one, attempt, workflow, tools)
-            for attempt in attempts_of(recording)
-            for one in decided_slots(attempt)
-            # A series consists of its ticks.
-            if one.slot.tick or not attempt.terms.plan.ticks
-        ]
+    results: list[RerunResult] = []
+    for attempt in attempts_of(recording):
+        if attempt.terms.plan.ticks:
+            results += await _rerun_ticks(attempt, workflow, tools)
+        else:
+            results += [await _rerun(slot, attempt, workflow, tools) for slot in decided_slots(attempt)]
+    return tuple(results)
+
+
+async def _rerun_ticks(attempt: RecordedAttempt, workflow: Workflow, tools: ReplayTools) -> list[RerunResult]:
+    """Compare a CONTINUOUS phase tick by tick: its result follows from those."""
+    ticks = [decided for decided in decided_slots(attempt) if decided.slot.tick] or verified_ticks(
+        attempt, tools
     )
+    if not ticks and attempt.completed is not None:
+        slot, recorded = attempt.terms.slot, read(attempt.completed.result).text
+        return [
+            RerunResult(
+                slot.phase_index,
+                attempt.terms.phase.name,
+                slot.attempt,
+                Tick(0),
+                ReplayVerdict.GAP,
+                cut(recorded, MAX_CHARACTERS),
+                NO_TICKS,
+            )
+        ]
+    # A stream has thousands of ticks: searching all messages for each would take quadratic time.
+    proposals: dict[Tick, list[RecordedMessage]] = defaultdict(list)
+    for recorded_message in attempt.messages:
+        if isinstance(recorded_message.message, Proposal):
+            proposals[recorded_message.message.slot.tick].append(recorded_message)
+    # Times are measured from the first message.
+    first = attempt.messages[:1]
+    return [
+        await _rerun(tick, replace(attempt, messages=(*first, *proposals[tick.slot.tick])), workflow, tools)
+        for tick in ticks
+    ]
 
 
 async def _rerun(
@@ -103,7 +135,7 @@ def _decoded(value: bytes, phase: Phase[object], tick: Tick) -> str:
     """The value in its type's words; like any other result if it is of another type."""
     ending, kind = "", phase.result_type
     if tick:
-        observed = TickValue.decode(value)
+        observed = certified_value(value)
         value, kind, ending = (
             observed.value,
             phase.value_type,

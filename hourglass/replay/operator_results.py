@@ -12,6 +12,7 @@ from agent.checks import Evidence, Identity, Objection
 from agent.condition import Met
 from agent.duty import Answer, Duty
 from agent.handlers import CodeRun, Handlers
+from agent.series_checks import scope_of
 from agent.signer.port import SignedBefore
 from agent.signer.unsigned import UnsignedAttestation, UnsignedObservation
 from agent.verification.pipeline import Message, Origin
@@ -20,10 +21,10 @@ from hourglass.bls.signatures import COEFFICIENT_BYTES
 from hourglass.certificate.certification import Entropy
 from hourglass.certificate.ecdsa import recover_signer
 from hourglass.certificate.slots import ObservationSlot, Slot
-from hourglass.certificate.ticks import CertifiedTick, TickScope, are_signed
+from hourglass.certificate.ticks import CertifiedTick, TickScope, are_signed, has_quorum
 from hourglass.chain.port import PhaseView
 from hourglass.errors import RefusedError
-from hourglass.replay.attempts import RecordedAttempt
+from hourglass.replay.attempts import DecidedSlot, RecordedAttempt, certified_ticks
 from hourglass.replay.past_chain import PastChain, whole_payload_of
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
@@ -87,6 +88,25 @@ async def result_in(
     if other is None and refusal is not None:
         raise refusal
     return other
+
+
+def verified_ticks(attempt: RecordedAttempt, tools: ReplayTools) -> list[DecidedSlot]:
+    """Return the recorded ticks whose certificates are valid, in order.
+
+    A stream's result holds only its latest value, and an open phase has none, so the chain cannot confirm their ticks.
+    """
+    terms = attempt.terms
+    scope = scope_of(terms.slot, _evidence(attempt, tools.workflow, terms.started_at))
+    verified: dict[Tick, DecidedSlot] = {}
+    for tick in certified_ticks(attempt):
+        if (
+            tick.tick
+            and tick.tick not in verified
+            and has_quorum(tick, scope)
+            and are_signed([tick], scope, tools.backend, tools.entropy(COEFFICIENT_BYTES))
+        ):
+            verified[tick.tick] = DecidedSlot(terms.slot.at_tick(tick.tick).in_round(tick.round), tick.value)
+    return [verified[number] for number in sorted(verified)]
 
 
 def was_proposed(slot: Slot, attempt: RecordedAttempt) -> bool:

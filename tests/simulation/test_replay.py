@@ -1,6 +1,7 @@
 """What ran on the in-memory network is recorded, becomes a file, and replays to the bit."""
 
-from collections.abc import Sequence
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import replace
 
 import pytest
 from samples import BACKEND
@@ -14,7 +15,7 @@ from hourglass.replay.findings import ReplayedAttempt, ReplayFinding, ReplayVerd
 from hourglass.replay.new_code import rerun
 from hourglass.replay.operator_results import ReplayTools
 from hourglass.replay.past_chain import PastChain
-from hourglass.replay.recording import Recording
+from hourglass.replay.recording import RecordedMessage, Recording
 from hourglass.replay.recording_file import decode_recording, encode_recording
 from hourglass.replay.replaying import replay, replay_definition
 from hourglass.testing.direct_performer import DirectPerformer
@@ -23,6 +24,7 @@ from hourglass.workflow.abi_signatures import event
 from hourglass.workflow.execution import PhaseStatus
 from hourglass.workflow.identifiers import Address, ExecutionId
 from hourglass.workflow.phases import PhaseType
+from messages.types import TickCertificate
 
 
 def entropy(size: int) -> bytes:
@@ -242,3 +244,52 @@ async def test_a_long_event_is_read_again_from_the_chain_of_which_the_recording_
     assert offline.verdict is ReplayVerdict.GAP
     assert "only the hash of the event" in offline.now
     assert "--network" in offline.now
+
+
+def ticker(pick: Callable[[Iterable[int]], int]) -> Workflow:
+    workflow = Workflow("ticker")
+
+    @reducer("pick")
+    def picked(observations: Sequence[Weighed[int]]) -> int:
+        return pick(observation.value for observation in observations)
+
+    @workflow.continuous(
+        operator_set=1, threshold="66.67%", timeout=80, interval=20, keep="latest", reduce=picked
+    )
+    async def price(ctx: Context) -> int:
+        return 1_000 * ctx.tick + ctx.operator[0]
+
+    return workflow
+
+
+async def test_stream_is_compared_tick_by_tick_while_it_runs_and_after_it_ends() -> None:
+    workflow = ticker(max)
+    async with memory_network(workflow) as network:
+        execution = await network.execute()
+        for tick in (1, 2):
+            await network.streamed(execution, workflow.phases[0], tick)
+            midway = await record(network.chain, MemoryBus(network.hub), execution)
+            network.ledger.advance(20)
+        await network.streamed(execution, workflow.phases[0], 3)
+        await network.ended(execution)
+        ended = await record(network.chain, MemoryBus(network.hub), execution)
+    for recording, ticks in ((midway, [1, 2]), (ended, [1, 2, 3])):
+        for code, verdict in ((workflow, ReplayVerdict.EXACT), (ticker(min), ReplayVerdict.DIFFERS)):
+            results = await rerun(recording, code, running(code, recording))
+            assert [(result.tick, result.verdict) for result in results] == [
+                (tick, verdict) for tick in ticks
+            ]
+            assert [int(result.now) // 1_000 for result in results] == ticks
+
+    def with_forged_value(recorded: RecordedMessage) -> RecordedMessage:
+        message = recorded.message
+        if not isinstance(message, TickCertificate) or message.certified.tick != 1:
+            return recorded
+        changed = replace(message.certified, value=message.certified.value[:-1] + b"\xff")
+        return replace(recorded, message=replace(message, certified=changed))
+
+    forged = replace(midway, messages=tuple(map(with_forged_value, midway.messages)))
+    assert [result.tick for result in await rerun(forged, workflow, running(workflow, forged))] == [2]
+    wiped = replace(ended, messages=())
+    (gap,) = await rerun(wiped, workflow, running(workflow, wiped))
+    assert gap.verdict is ReplayVerdict.GAP

@@ -17,6 +17,7 @@ import pytest
 from typer.testing import CliRunner
 
 from hourglass.cli.app import app
+from hourglass.errors import ConfigError
 
 ROOT = Path(__file__).parents[3]
 WORKFLOWS = {"price_agreement": "oracle", "price_oracle": "quick"}
@@ -72,3 +73,10 @@ def test_a_workflow_of_other_phases_is_no_match() -> None:
     exit_code, found = command("price_agreement", *code("price_oracle"))
     assert exit_code == 1
     assert found[0]["now"] == "the new code has 'Price Monitoring', CONTINUOUS in its place"
+
+
+def test_recording_with_nothing_to_compare_is_an_error() -> None:
+    recording = ROOT / "tests" / "golden" / "expected" / "open.recording"
+    result = CliRunner().invoke(app, ["replay", str(recording), *code("price_agreement")])
+    assert isinstance(result.exception, ConfigError)
+    assert "nothing to compare" in result.exception.detail
