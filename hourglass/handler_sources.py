@@ -4,6 +4,7 @@ Here, and not in `agent`: that process imports nothing of `agent`, `aggregator` 
 modules of those names are found.
 """
 
+import os
 import sysconfig
 import traceback
 from collections.abc import Mapping
@@ -45,7 +46,7 @@ def note_sources(specs: list[str]) -> dict[str, str]:
 
 def mistake(error: Exception, sources: dict[str, str]) -> str:
     """What is wrong with the author's code, and in which line. A missing module is added to the `sources`."""
-    words = error.detail.removesuffix(".") if isinstance(error, HourglassError) else _named(error)
+    words = error.detail.removesuffix(".") if isinstance(error, HourglassError) else exception_text(error)
     if isinstance(error, SyntaxError):
         return f"{error.filename}, line {error.lineno}: {type(error).__name__}: {error.msg}"
     lines = [one for one in traceback.extract_tb(error.__traceback__) if one.filename in sources]
@@ -53,8 +54,20 @@ def mistake(error: Exception, sources: dict[str, str]) -> str:
         return words
     if isinstance(error, ModuleNotFoundError) and error.name:
         sources[str(Path(lines[0].filename).with_name(error.name.rpartition(".")[2] + ".py"))] = ""
-    return f"{lines[-1].filename}, line {lines[-1].lineno}: {words}"
+    return f"{lines[-1].filename}, line {lines[-1].lineno}: {words}{variable_hint(error)}"
 
 
-def _named(error: Exception) -> str:
-    return f"{type(error).__name__}: {error}"
+def exception_text(error: BaseException) -> str:
+    """Return the exception's type and message. Some have no message, such as asyncio's TimeoutError."""
+    return f"{type(error).__name__}: {error}" if str(error) else type(error).__name__
+
+
+def variable_hint(error: BaseException) -> str:
+    """Return how to pass a variable to handlers if the exception comes from `os.environ[name]`, else ""."""
+    frames = [frame for frame, _ in traceback.walk_tb(error.__traceback__)]
+    if not (isinstance(error, KeyError) and frames and frames[-1].f_locals.get("self") is os.environ):
+        return ""
+    return (
+        ". This variable is not set for handlers: add it to the agent's `environment`, or run "
+        f"`hourglass dev --environment {error.args[0]}=VALUE`"
+    )

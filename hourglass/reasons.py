@@ -1011,7 +1011,19 @@ class Reason(Enum):
         "code_does_not_load", Fault.AUTHOR,
         "The workflow's code does not load.",
         "Importing it raised an exception: it has a mistake, or lacks a module or a variable.",
-        "Correct the line that is named. `python FILE` shows the whole traceback.",
+        "Correct the named line, or supply what it needs. Handlers see only variables in the agent's `environment`.",
+    )
+    STORY_FAILED = (
+        "story_failed", Fault.AUTHOR,
+        "The project's story failed.",
+        "`prepare` or `play` in story.py raised an exception on the local network.",
+        "Check the named line. If it timed out, `hourglass status` shows what it was waiting for.",
+    )
+    COVER_TOO_LATE = (
+        "cover_too_late", Fault.USER,
+        "An execution that has started cannot be insured.",
+        "Cover is sold only in the transaction that starts an execution, before anyone can know how it ends.",
+        "Buy cover as you start the execution, with `hourglass workflow execute --cover`.",
     )
     INVALID_CONFIG = (
         "invalid_config", Fault.USER,

@@ -1,7 +1,7 @@
 """Loads a workflow from "module:name" or "path/to/file.py:name"; without a name, the only one there.
 
 Commands load it beside this project's own modules (`load_workflow`). In the handlers' process the author's code comes
-first (`load_for_handlers`).
+first (`load_for_handlers`). Either way, a file is executed once, however many workflows it holds or who imports it.
 """
 
 import ast
@@ -17,11 +17,14 @@ from types import ModuleType
 
 from hourglass.contract_addresses import asked
 from hourglass.errors import ConfigError, HourglassError
+from hourglass.executed_files import ExecutedFiles
+from hourglass.handler_sources import exception_text
 from hourglass.reasons import Reason
 from hourglass.workflow.authoring import Workflow
 
 OURS = ("agent", "aggregator", "messages")
 """Names that an author's own modules may well have, too."""
+_executed = ExecutedFiles()
 
 
 def load_workflow(spec: str) -> Workflow:
@@ -43,6 +46,8 @@ def load_for_handlers(spec: str) -> Workflow:
     """The workflow for the process that runs handlers. Raises ConfigError(UNKNOWN_NAME), and whatever the author's code
     raises."""
     where, name = _parts(spec)
+    # An edit starts a new process. Within this one, a second module would break pickling and shared state.
+    _executed.expires = False
     return _chosen(_import(where, _first), where, name)
 
 
@@ -58,19 +63,22 @@ def load_file(path: Path) -> ModuleType:
 
 def mistake_in(where: str, error: Exception) -> str:
     """The exception, and the last line of the author's own that led to it."""
-    kind = type(error).__name__
+    frames = traceback.extract_tb(error.__traceback__)
+    while isinstance(error, ExceptionGroup):
+        error = error.exceptions[0]
+        frames += traceback.extract_tb(error.__traceback__)
     if isinstance(error, SyntaxError):
-        return f"{error.filename or where}, line {error.lineno}: {kind}: {error.msg}."
+        return f"{error.filename or where}, line {error.lineno}: {type(error).__name__}: {error.msg}."
     folder = Path(where).resolve().parent if where.endswith(".py") else Path.cwd()
     lines = [
         frame
-        for frame in traceback.extract_tb(error.__traceback__)
+        for frame in frames
         if Path(frame.filename).is_relative_to(folder)
         and "site-packages" not in frame.filename
         and not Path(frame.filename).is_relative_to(Path(__file__).parent)
     ]
     place = f"{lines[-1].filename}, line {lines[-1].lineno}" if lines else where
-    return f"{place}: {kind}: {error}."
+    return f"{place}: {exception_text(error).removesuffix('.')}."
 
 
 def _parts(spec: str) -> tuple[str, str]:
@@ -90,7 +98,8 @@ def _import(where: str, import_file: Callable[[Path], ModuleType]) -> ModuleType
         return import_file(Path(where).resolve())
     # As `python -m` finds it. Last, so that nothing here hides what is installed.
     sys.path.append(str(Path.cwd()))
-    return importlib.import_module(where)
+    with _executed.recording():
+        return importlib.import_module(where)
 
 
 def _chosen(module: ModuleType, where: str, name: str) -> Workflow:
@@ -108,18 +117,36 @@ def _chosen(module: ModuleType, where: str, name: str) -> Workflow:
 
 def _first(path: Path) -> ModuleType:
     """Import a file whose folder comes before everything that is installed."""
+    if module := _executed.module_of(path):
+        return module
     root, name = _module_at(path)
     sys.path[:0] = dict.fromkeys((str(path.parent), root))
-    return _run(path, name) if name == path.stem else importlib.import_module(name)
+    # Two folders may each have a workflow.py. The first keeps the name, by which pickle finds its functions.
+    namesakes = {
+        other.stem: sys.modules.pop(other.stem)
+        for other in _executed.paths
+        if other.parent != path.parent and path.with_name(other.name).is_file() and other.stem in sys.modules
+    }
+    try:
+        with _executed.recording(path):
+            if name != path.stem:
+                return importlib.import_module(name)
+            if name not in namesakes:
+                return _run(path, name)
+            return _run(path, f"{name}_{len(_executed.paths)}", alias=name)
+    finally:
+        sys.modules.update(namesakes)
 
 
 def _beside_ours(path: Path) -> ModuleType:
     """Import a file without hiding anything that a command still has to import."""
+    if module := _executed.module_of(path):
+        return module
     root, name = _module_at(path)
     folders = [*dict.fromkeys((str(path.parent), root))]
     sys.path += folders
     package = name.rpartition(".")[0].partition(".")[0]
-    with _own_modules_first(folders, package):
+    with _own_modules_first(folders, package), _executed.recording(path):
         return importlib.import_module(name) if package else _run(path, _free_name(name))
 
 
@@ -140,13 +167,13 @@ def _module_at(path: Path) -> tuple[str, str]:
     return str(folder), ".".join(names)
 
 
-def _run(path: Path, name: str) -> ModuleType:
+def _run(path: Path, name: str, alias: str | None = None) -> ModuleType:
     spec = importlib.util.spec_from_file_location(name, path)
     if spec is None or spec.loader is None:
         raise ImportError(f"{path} is not a Python file")
     module = importlib.util.module_from_spec(spec)
     # Registered: dataclasses and pickle look for the module that a class is defined in.
-    sys.modules[name] = module
+    sys.modules[name] = sys.modules[alias or name] = module
     spec.loader.exec_module(module)
     return module
 

@@ -28,7 +28,7 @@ import msgpack
 from hourglass.certificate.digests import definition_hash
 from hourglass.certificate.slots import MAX_TASK_BYTES
 from hourglass.errors import HandlerError, HourglassError
-from hourglass.handler_sources import mistake, note_sources
+from hourglass.handler_sources import exception_text, mistake, note_sources, variable_hint
 from hourglass.reasons import Reason
 from hourglass.workflow.authored_phase import LatestConditions, condition_from_code
 from hourglass.workflow.authoring import Workflow
@@ -46,7 +46,7 @@ from hourglass.workflow.phases import PLANS
 from hourglass.workflow.series import TickValue, decode_observations
 from hourglass.workflow.trigger_conditions import Condition
 from hourglass.workflow.trigger_encoding import encode_filtered, filtered_event
-from hourglass.workflow.value_codecs import BYTES, INT
+from hourglass.workflow.value_codecs import BYTES, INT, type_name
 from hourglass.workflow_files import load_for_handlers
 
 READ_BYTES = 65_536
@@ -131,7 +131,7 @@ def _words(error: BaseException, code: Any) -> str:
     file = getattr(getattr(code, "__code__", None), "co_filename", "")
     lines = [frame.lineno for frame in traceback.extract_tb(error.__traceback__) if frame.filename == file]
     place = f" ({Path(file).name}, line {lines[-1]})" if lines else ""
-    return f"{type(error).__name__}: {error}"[:MAX_WORDS] + place
+    return (exception_text(error) + variable_hint(error))[:MAX_WORDS] + place
 
 
 async def perform(workflow: Workflow, request: Message, chain: ChainSource | None = None) -> bytes:
@@ -189,7 +189,7 @@ async def watch(workflow: Workflow, request: Message, chain: ChainSource | None 
         return [bytes(one) for one in listed]
     if type(seen) is int:
         return [INT.encode(seen)]
-    odd = next(type(one).__name__ for one in listed if not isinstance(one, bytes))
+    odd = next(type_name(item) for item in listed if not isinstance(item, bytes))
     given = f"a list of {odd}" if isinstance(seen, list) else odd
     raise HandlerError(
         Reason.HANDLER_WRONG_TYPE,
@@ -245,7 +245,7 @@ def reduce(workflow: Workflow, request: Message) -> bytes:
     try:
         reduced = phase.reducer.reduce(observations)
     except BaseException as error:
-        raise HandlerError(Reason.REDUCER_FAILED, f"{type(error).__name__}: {error}"[:MAX_WORDS]) from error
+        raise HandlerError(Reason.REDUCER_FAILED, exception_text(error)[:MAX_WORDS]) from error
     try:
         encoded: bytes = phase.value_type.encode(reduced)
     except HandlerError as error:

@@ -123,9 +123,7 @@ async def buy(
     """Refuses: cover is sold when an execution starts. Use `hourglass workflow execute --cover`."""
     execution_of(execution)
     raise ConfigError(
-        Reason.DEADLINE_PASSED,
-        "Cover is sold only when an execution starts, before anybody can know how it ends: use `hourglass workflow "
-        f"execute NAME --cover {amount}`.",
+        Reason.COVER_TOO_LATE, f"For a new one, run `hourglass workflow execute NAME --cover {amount}`."
     )
 
 

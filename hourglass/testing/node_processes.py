@@ -54,8 +54,7 @@ class NodeProcess:
                         self.announced = line[len(READY_LINE) :].decode().strip()
                         return
         await self.kill()
-        last_words = self.log.read_text("utf-8", errors="replace")[-LAST_WORDS:]
-        raise ConfigError(Reason.INVALID_CONFIG, f"{self.name} did not start:\n{last_words}")
+        raise start_failure(self.name, self.log.read_text("utf-8", errors="replace"))
 
     @property
     def pid(self) -> int | None:
@@ -90,6 +89,22 @@ class NodeProcess:
         if self.process is not None and self.running:
             self.process.send_signal(signal.SIGKILL)
             await self.process.wait()
+
+
+def start_failure(name: str, log: str) -> ConfigError:
+    """Return the error with which a node exited, or else one that quotes the last lines of its log."""
+    message = f"\n{log}".rpartition("\nError: ")[2].strip()
+    for reason in Reason:
+        ending = f"→ {reason.advice}"
+        if message.startswith(reason.summary) and message.endswith(ending):
+            detail = message.removeprefix(reason.summary).removesuffix(ending).strip()
+            return ConfigError(
+                reason, f"{name} did not start: {detail}" if detail else f"{name} did not start."
+            )
+    tail = log[-LAST_WORDS:]
+    if len(log) > LAST_WORDS:
+        tail = tail.partition("\n")[2] or tail
+    return ConfigError(Reason.INVALID_CONFIG, f"{name} did not start:\n{tail}")
 
 
 def _surroundings() -> dict[str, str]:

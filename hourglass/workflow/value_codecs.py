@@ -56,13 +56,19 @@ class ValueType(Generic[T]):
             value = str(value)
         if type(value) is not (get_origin(self.python_type) or self.python_type):
             raise HandlerError(
-                Reason.HANDLER_WRONG_TYPE, f"It returned {type(value).__name__}, but declares {self.name}."
+                Reason.HANDLER_WRONG_TYPE, f"It returned {type_name(value)}, but declares {self.name}."
             )
         return self.to_bytes(value)
 
     def decode(self, data: bytes) -> T:
         """The value. Raises ValueError for bytes that `encode` never gives."""
         return self.from_bytes(data)
+
+
+def type_name(value: object) -> str:
+    """Return the name of the value's type, with its module unless it is built in: NumPy has a `bool` of its own."""
+    kind = type(value)
+    return kind.__name__ if kind.__module__ == "builtins" else f"{kind.__module__}.{kind.__name__}"
 
 
 def _name_of(python_type: object) -> str:

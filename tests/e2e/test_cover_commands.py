@@ -63,7 +63,9 @@ def test_whoever_starts_an_execution_that_fails_is_paid(shell: Shell) -> None:
     assert "Covered for 0.5 ETH: 0.01 ETH" in failed.stderr
     assert "Consumers now accept" in failed.stderr
     execution = failed.stdout.split('"')[3]
-    assert "hourglass workflow execute" in shell.refused("cover", "buy", execution, "0.5")
+    refusal = shell.refused("cover", "buy", execution, "0.5")
+    assert "hourglass workflow execute" in refusal
+    assert "timeout" not in refusal
     # The account has underwritten it itself, and gets the premium, too.
     assert shell.ask("cover", "claim", execution)["paid out"] == "0.51 ETH"
     paid = {one["offer"]: one for one in shell.ask("cover", "list", "covered")}[offer["offer"]]

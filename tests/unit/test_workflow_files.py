@@ -144,3 +144,65 @@ def test_a_workflow_may_be_in_a_package(
     assert hasattr(sys.modules.get("json", json), "loads")
     served = subprocess.run([sys.executable, "-c", FOR_HANDLERS, spec], capture_output=True, text=True)
     assert served.stdout == "packed\n", served.stderr
+
+
+LOAD_ALL = """
+import pickle, sys
+from hourglass import workflow_files
+workflows = [getattr(workflow_files, sys.argv[1])(spec) for spec in sys.argv[2:]]
+for workflow in workflows:
+    if sys.argv[1] == "load_for_handlers":
+        pickle.dumps(workflow.task_handler)
+    print(workflow.name)
+"""
+COUNTED = """
+with open("runs", "a") as runs:
+    runs.write("{name} ")
+
+async def double(number):
+    return 2 * number
+
+a, b = Workflow("{name}.a"), Workflow("{name}.b")
+a.task(double), b.task(double)
+"""
+
+
+@pytest.mark.parametrize("loader", ["load_workflow", "load_for_handlers"])
+@pytest.mark.parametrize(
+    ("files", "specs"),
+    [
+        ({"desk": ""}, "desk.py:a desk.py:b ./desk.py:a"),
+        ({"desk": ""}, "desk.py:a desk:b"),
+        ({"desk": ""}, "desk:a desk.py:b"),
+        ({"desk": "", "main": "import desk"}, "desk.py:a main.py:a"),
+        ({"desk": "", "main": "import desk"}, "main.py:a desk.py:a"),
+        ({"shop/desk": "", "main": "import shop.desk"}, "shop/desk.py:a main.py:a"),
+        ({"shop/desk": "", "main": "import shop.desk"}, "main.py:a shop/desk.py:a"),
+        (
+            {"shop/desk": "", "shop/main": "from . import desk"},
+            "shop/main.py:a shop/desk.py:a shop/main.py:b",
+        ),
+        ({"shop/desk": "", "shop/main": "from . import desk"}, "shop/desk.py:a shop/main.py:a"),
+        ({"east/desk": "", "west/desk": ""}, "east/desk.py:a west/desk.py:a east/desk.py:b west/desk.py:b"),
+    ],
+)
+def test_each_file_is_executed_once(loader: str, files: dict[str, str], specs: str, tmp_path: Path) -> None:
+    for name, imports in files.items():
+        path = tmp_path / f"{name}.py"
+        path.parent.mkdir(exist_ok=True)
+        path.write_text(HEAD + imports + COUNTED.format(name=name))
+    command = [sys.executable, "-P", "-c", LOAD_ALL, loader, *specs.split()]
+    done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True)
+    expected = [spec.removeprefix("./").replace(".py", "").replace(":", ".") for spec in specs.split()]
+    assert done.stdout.split() == expected, done.stderr
+    assert sorted((tmp_path / "runs").read_text().split()) == sorted(files)
+
+
+def test_command_reloads_a_file_after_its_source_or_addresses_change(tmp_path: Path) -> None:
+    text = "from hourglass import contract_address\nw = Workflow(str(contract_address('Till')))\n"
+    path = module(tmp_path, text)
+    assert load_workflow(path) is load_workflow(path)
+    address = "0x" + "11" * 20
+    (tmp_path / "addresses.json").write_text(json.dumps({"31337": {"Till": address}}))
+    assert load_workflow(path).name == address
+    assert load_workflow(module(tmp_path, "w = Workflow('edited')")).name == "edited"

@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING
 
 from rich.markup import escape
 
-from hourglass.cli.refusals import invalid_config
 from hourglass.contract_addresses import PROJECT, read_addresses
-from hourglass.errors import HourglassError
+from hourglass.errors import ConfigError, HourglassError
+from hourglass.reasons import Reason
 from hourglass.workflow_files import load_file, mistake_in
 
 if TYPE_CHECKING:
@@ -101,4 +101,4 @@ class LocalProject:
         except HourglassError:
             raise
         except Exception as error:
-            raise invalid_config(mistake_in(str(path), error)) from error
+            raise ConfigError(Reason.STORY_FAILED, mistake_in(str(path), error)) from error

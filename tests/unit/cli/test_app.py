@@ -101,3 +101,11 @@ def test_a_taken_port_is_named_before_anything_starts(hourglass: Callable[..., t
         code, _, complaint = hourglass("dev", "--chain-port", str(port))
     assert code == 2
     assert f"--chain-port {port} is not available" in complaint
+
+
+def test_cover_buy_names_execute_cover(hourglass: Callable[..., tuple[int, str, str]]) -> None:
+    code, _, error = hourglass("cover", "buy", "0x" + "11" * 32, "0.5")
+    assert code == 2
+    assert "workflow execute NAME --cover 0.5" in error
+    assert "--cover" in error.partition("→")[2]
+    assert "timeout" not in error

@@ -8,6 +8,7 @@ import pytest
 
 from hourglass.cli.local.project import LocalProject
 from hourglass.errors import ConfigError
+from hourglass.reasons import Reason
 
 STORY = """
 async def play(chain):
@@ -29,3 +30,23 @@ async def test_a_story_that_fails_is_told_with_its_line_and_ends_no_network(tmp_
     assert "story.py, line 4: TimeoutError: nobody counts" in said[1]
     with pytest.raises(ConfigError, match="nobody counts"):
         await project.play(NETWORK)
+
+
+@pytest.mark.parametrize("error", ["TimeoutError()", "ExceptionGroup('tasks', [error])"])
+async def test_story_exception_is_not_blamed_on_the_configuration(error: str, tmp_path: Path) -> None:
+    (tmp_path / "story.py").write_text(f"error = TimeoutError()\nasync def play(chain):\n    raise {error}\n")
+    with pytest.raises(ConfigError) as failed:
+        await LocalProject(tmp_path, print).play(NETWORK)
+    assert failed.value.reason is Reason.STORY_FAILED
+    assert failed.value.detail == f"{tmp_path / 'story.py'}, line 3: TimeoutError."
+
+
+async def test_story_file_is_executed_once(tmp_path: Path) -> None:
+    (tmp_path / "story.py").write_text(
+        "turns = []\nasync def play(chain):\n    turns.append(1)\n    chain.say(str(turns))\n"
+    )
+    said: list[str] = []
+    project = LocalProject(tmp_path, said.append)
+    await project.play(NETWORK)
+    await project.play(NETWORK)
+    assert said == ["[1]", "[1, 1]"]
