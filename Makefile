@@ -9,7 +9,7 @@ SHELL := /bin/bash
 # Tests start hundreds of processes: without bytecode, each would compile whatever it imports.
 unexport PYTHONDONTWRITEBYTECODE
 .DELETE_ON_ERROR:
-.PHONY: help demo dev test ready compiled test-containers images lint bench soak chaos mutants abi stubs docs lock clean
+.PHONY: help demo dev test ready compiled test-containers images lint bench soak chaos mutants abi stubs docs surface lock clean
 
 help: ## Show this list
 	@grep -E '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:[^#]*## /\t/' | expand -t 18
@@ -78,6 +78,9 @@ stubs: .setup/dev ## Write the messages of gRPC services from protos/
 
 docs: .setup/run ## Write the generated parts of the documentation
 	$(BIN)/python docs/generate.py
+
+surface: .setup/run ## Record additions to the public surface in its snapshot
+	PYTHONPATH=tests $(BIN)/python -m surface
 
 lock: ## Resolve the dependencies anew
 	$(BIN)/pip-compile -q --generate-hashes --no-emit-index-url --no-emit-find-links --no-emit-trusted-host --strip-extras --extra local --extra grpc -o requirements/run.txt pyproject.toml

@@ -1,0 +1,1 @@
+"""The public surface, and its committed snapshot. See docs/compatibility.md."""
