@@ -111,7 +111,8 @@ def test_agents_that_skip_their_cause_and_clock_checks_are_caught(monkeypatch: p
         "the creator did not authorize the stream's starter",
         "the tick is due only in",
     }
-    monkeypatch.setattr(aggregator, "REVISITS", 0.6)
+    monkeypatch.setattr(aggregator, "REVISITS", 30.0)
+    monkeypatch.setattr(aggregator, "PASS_S", (0.2, 2.0))
     for seed in (seed for seed in range(0, 80, 4) if lying_aggregators(WORKLOADS, seed)):
         violations = "\n".join(simulate(WORKLOADS, seed).violations)
         missing = {rule for rule in missing if rule not in violations}

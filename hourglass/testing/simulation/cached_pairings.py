@@ -2,6 +2,7 @@
 when it is mined, and two aggregators may submit the same one."""
 
 from collections.abc import Sequence
+from functools import lru_cache
 
 from hourglass.bls.curve import Backend, G1Point, G2Point, hash_to_g1
 
@@ -15,6 +16,7 @@ class CachingBackend:
         self.inner, self.name = inner, inner.name
         self.g1_sum, self.g1_combine = inner.g1_sum, inner.g1_combine
         self.g2_sum, self.g2_combine = inner.g2_sum, inner.g2_combine
+        self._in_subgroup = lru_cache(MAX_REMEMBERED)(inner.g2_in_subgroup)
         self._paired: dict[tuple[tuple[G1Point, G2Point], ...], bool] = {}
 
     def sign(self, digest: bytes, scalar: int) -> G1Point:
@@ -22,8 +24,8 @@ class CachingBackend:
         return self.inner.g1_combine([hash_to_g1(digest)], [scalar])
 
     def g2_in_subgroup(self, point: G2Point) -> bool:
-        """Passed on to the inner backend."""
-        return self.inner.g2_in_subgroup(point)
+        """The inner one's answer, computed once for each set of signers."""
+        return self._in_subgroup(point)
 
     def pairing_is_one(self, pairs: Sequence[tuple[G1Point, G2Point]]) -> bool:
         """The inner one's answer, computed once."""

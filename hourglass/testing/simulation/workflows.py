@@ -92,7 +92,17 @@ def ticker() -> CompiledWorkflow:
 @cache
 def reaction() -> CompiledWorkflow:
     """The workflow that follows an event. Its second phase can be signed speculatively."""
-    return _compiled(_agree_then_act("reaction", consumer=None))
+    workflow = Workflow("reaction")
+
+    @workflow.coordination(reduce=stake_weighted_median, **ON_BN254)
+    async def agree(ctx: Context) -> int:
+        return seen_by(ctx.operator, ctx.payload)
+
+    @workflow.immediate(after=[agree], **ON_BN254)
+    async def act(ctx: Context) -> int:
+        return ctx.result(agree) * 2
+
+    return _compiled(workflow)
 
 
 @cache
@@ -110,7 +120,16 @@ def source() -> CompiledWorkflow:
 @cache
 def follower() -> CompiledWorkflow:
     """The workflow that starts after each result of `source`."""
-    workflow = _two_curves("follower", consumer=None)
+    workflow = Workflow("follower")
+
+    @workflow.immediate(**ON_ECDSA)
+    async def first(ctx: Context) -> int:
+        return true_value(ctx.payload)
+
+    @workflow.coordination(after=[first], reduce=stake_weighted_median, **ON_BN254)
+    async def agree(ctx: Context) -> int:
+        return seen_by(ctx.operator, ctx.payload)
+
     workflow.after(source().workflow, source().definition.phases[0].name)
     return _compiled(workflow)
 
@@ -123,10 +142,6 @@ def every_work() -> tuple[CompiledWorkflow, ...]:
 def _compiled(workflow: Workflow) -> CompiledWorkflow:
     definition = workflow.compile()
     return CompiledWorkflow(workflow, definition, definition_hash(definition))
-
-
-def _delivered_to(consumer: Address | None) -> dict[str, Any]:
-    return {} if consumer is None else {"deliver_to": consumer}
 
 
 def _with_one_phase(workflow: Workflow) -> Workflow:
@@ -168,24 +183,24 @@ def _five_types() -> Workflow:
     return workflow
 
 
-def _agree_then_act(name: str = "agree then act", consumer: Address | None = RECEIVER) -> Workflow:
-    workflow = Workflow(name)
+def _agree_then_act() -> Workflow:
+    workflow = Workflow("agree then act")
 
     @workflow.coordination(reduce=stake_weighted_median, attempts=2, **ON_BN254)
     async def agree(ctx: Context) -> int:
         return seen_by(ctx.operator, ctx.payload)
 
-    @workflow.immediate(after=[agree], **_delivered_to(consumer), **ON_BN254)
+    @workflow.immediate(after=[agree], deliver_to=RECEIVER, **ON_BN254)
     async def act(ctx: Context) -> int:
         return ctx.result(agree) * 2
 
     return workflow
 
 
-def _two_curves(name: str = "two curves", consumer: Address | None = REFUSER) -> Workflow:
-    workflow = Workflow(name)
+def _two_curves() -> Workflow:
+    workflow = Workflow("two curves")
 
-    @workflow.immediate(attempts=3, **_delivered_to(consumer), **ON_ECDSA)
+    @workflow.immediate(attempts=3, deliver_to=REFUSER, **ON_ECDSA)
     async def first(ctx: Context) -> int:
         return true_value(ctx.payload)
 

@@ -30,7 +30,7 @@ from hourglass.workflow.trigger_conditions import ChainEvent
 
 SENSOR = Address(b"\xe8" * ADDRESS_BYTES)
 """Emits the events for `reaction`."""
-SHARE = 0.3
+SHARE = 0.2
 """The probability of each workload in a seed."""
 LATEST_START_S = 110.0
 """Late enough for some workloads to start in the calm time, where they must complete."""

@@ -4,6 +4,7 @@ The attacker is rushing: it sees each block and each honest message first, and i
 """
 
 import asyncio
+from collections import Counter
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
@@ -28,11 +29,13 @@ from messages.wire import Message
 
 OPENING_MUTATIONS = 2
 """Mutated requests for a slot that has just appeared, before any honest request."""
-REVISITS = 0.2
-"""The probability of another attack on an open slot, in each pass."""
-PASS_S = (0.2, 3.0)
+REVISITS = 0.4
+"""The probability of a second attack on an open slot, in each pass. It falls with the square of the attacks so far."""
+LATE_ATTACKS = 0.05
+"""The probability of an attack on any earlier slot, in each pass."""
+PASS_S = (0.2, 6.0)
 """The range of the time between two passes over all open slots."""
-FRONT_RUNS = 0.25
+FRONT_RUNS = 0.15
 """The share of honest aggregators' messages that a mutation precedes."""
 UNCHANGED = 0.4
 """The share of its own messages that it sends without a mutation."""
@@ -55,6 +58,7 @@ class ByzantineAggregator:
     withholds: bool = field(init=False)
     """True if it submits nothing, so that an honest aggregator must take over."""
     _attacked: dict[tuple[ObservationSlot, bool], PhaseRequest] = field(default_factory=dict)
+    _attacks: Counter[tuple[ObservationSlot, bool]] = field(default_factory=Counter)
 
     def __post_init__(self) -> None:
         self.withholds = self.random.random() < 0.5
@@ -104,16 +108,16 @@ class ByzantineAggregator:
         for target in list(targets(self.coalition, self.account.address, self.clock())):
             request = target.request
             key = request.slot, request.certified is None
-            is_new = key not in self._attacked
-            self._attacked[key] = request
-            if not is_new and self.random.random() >= REVISITS:
+            self._attacked[key], attacks = request, self._attacks[key]
+            if attacks and self.random.random() >= REVISITS / attacks**2:
                 continue
-            self._send(request, OPENING_MUTATIONS if is_new else 1)
+            self._attacks[key] += 1
+            self._send(request, 1 if attacks else OPENING_MUTATIONS)
             for message in self._follow_ups(target):
                 self._send(message, 1)
             if not self.withholds:
                 self._submit(target)
-        if self._attacked and self.random.random() < REVISITS:
+        if self._attacked and self.random.random() < LATE_ATTACKS:
             self._revisit(self.random.choice(list(self._attacked.values())))
 
     def _revisit(self, request: PhaseRequest) -> None:
