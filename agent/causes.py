@@ -17,7 +17,8 @@ from hourglass.chain.port import Chain, ExecutionView
 from hourglass.chain.starting_event import found_on
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
-from hourglass.workflow.identifiers import Address, BlockNumber, ChainTime, ExecutionId
+from hourglass.workflow.definition import RegisteredWorkflow
+from hourglass.workflow.identifiers import BlockNumber, ChainTime, ExecutionId
 from hourglass.workflow.starting_event import StartingEvent, event_in, is_result, whole_payload
 
 MAX_EXECUTIONS = 1_024
@@ -67,7 +68,8 @@ class CauseChecks:
     async def _verify(self, origin: Origin) -> _Cause | Objection:
         if origin.payload is not None and event_in(origin.payload) is None and not origin.is_stream:
             return _Cause(None)
-        execution, creator = await self._execution(origin.execution_id)
+        execution, workflow = await self._execution(origin.execution_id)
+        creator = workflow.creator
         is_creators = execution.initiator == creator
         named = event_in(execution.payload)
         event = None if named is None else await self._find(named, origin)
@@ -77,19 +79,21 @@ class CauseChecks:
             upstream = await self.authorization.unauthorized_cause(creator, event)
             if upstream is not None:
                 return self._unauthorized(f"Upstream execution 0x{upstream.execution_id.hex()}", upstream)
-        if origin.is_stream and not await self.authorization.sponsors(creator, execution):
+        # An event's execution cannot be replaced once any phase has a result, so all its phases need this check.
+        has_stream = event is not None and any(phase.is_stream for phase in workflow.definition.phases)
+        if (origin.is_stream or has_stream) and not await self.authorization.sponsors(creator, execution):
             return self._unauthorized("The stream", execution)
         if named is None or event is None:
             return _Cause(None if is_creators or not origin.is_stream else origin.head)
         return _Cause(origin.head, whole_payload(event) if named.is_by_hash else None)
 
-    async def _execution(self, execution_id: ExecutionId) -> tuple[ExecutionView, Address]:
-        """Return the execution and its workflow's creator."""
+    async def _execution(self, execution_id: ExecutionId) -> tuple[ExecutionView, RegisteredWorkflow]:
+        """Return the execution and its workflow."""
         execution = await self.chain.execution(execution_id)
         workflow = None if execution is None else await self.chain.workflow(execution.workflow_id)
         if execution is None or workflow is None:
             raise ChainError(Reason.UNKNOWN_EXECUTION)
-        return execution, workflow.creator
+        return execution, workflow
 
     async def _find(self, event: StartingEvent, origin: Origin) -> StartingEvent | Objection:
         """Return the event with all its data, if it happened, has enough confirmations and counts for its schedule."""

@@ -170,7 +170,7 @@ def check_phase(message: AggregatorMessage, view: PhaseView) -> Objection | None
         detail = f"Attempt {attempt} has not begun by block {view.block}."
         return Objection(Reason.UNKNOWN_EXECUTION, detail)
     if message.operator_set != view.operator_set:
-        detail = f"It says {message.operator_set}, the chain {view.operator_set}."
+        detail = f"The chain has {view.operator_set}."
         return Objection(Reason.WRONG_OPERATOR_SET, detail)
     if view.execution_status is not ExecutionStatus.RUNNING or view.status is not PhaseStatus.ACTIVE:
         detail = f"The phase is {view.status.name}, its execution {view.execution_status.name}."

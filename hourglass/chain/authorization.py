@@ -31,8 +31,8 @@ class Accounts(Protocol):
         """Return True if the creator has named the account with `Deliveries.setStarter`."""
         ...
 
-    async def starter_of(self, schedule: Address, event: StartingEvent) -> Address:
-        """Return the account that made the schedule start its latest execution for this event."""
+    async def starter_of(self, schedule: Address, event: StartingEvent) -> Address | None:
+        """Return the caller of the schedule's latest start for this event; None if it is not an event schedule."""
         ...
 
 
@@ -69,15 +69,11 @@ class Authorization:
             return False
         if initiator == creator or event is None or self.accounts is None:
             return True
-        owner = await self.accounts.owner_of(initiator)
-        if owner == initiator:
-            return True
+        # The initiator itself is asked: a trusted schedule may come from a factory that this node does not know.
         starter = await self.accounts.starter_of(initiator, event)
-        return (
-            starter == owner
-            or starter in await self.chain.aggregators()
-            or await self.trusts(creator, starter)
-        )
+        if starter is None or starter in (creator, await self.accounts.owner_of(initiator)):
+            return True
+        return starter in await self.chain.aggregators() or await self.trusts(creator, starter)
 
     async def unauthorized_cause(self, creator: Address, event: StartingEvent) -> ExecutionView | None:
         """Return the upstream execution that a third party started, or None if the chain of causes has none.

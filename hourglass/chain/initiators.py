@@ -8,6 +8,8 @@ from hourglass.chain.deliveries.client import EvmDeliveries
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.chain.schedules.client import EvmSchedules
 from hourglass.chain.starting_event import found_on
+from hourglass.errors import ChainError, RevertedError
+from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, ExecutionId
 from hourglass.workflow.starting_event import StartingEvent
 
@@ -32,10 +34,10 @@ class EvmInitiators:
         """Has the creator said that the account's executions count as their own?"""
         return self.deliveries is not None and await self.deliveries.starts_for(creator, account)
 
-    async def starter_of(self, schedule: Address, event: StartingEvent) -> Address:
+    async def starter_of(self, schedule: Address, event: StartingEvent) -> Address | None:
         """The account that had a schedule start an execution for this event.
 
-        Zero: nobody, or the event is long and has not happened.
+        Zero: nobody, or the event is long and has not happened. None: the account is not a schedule for events.
         """
         if event.is_by_hash:
             found = await found_on(self.chain, event)
@@ -43,7 +45,12 @@ class EvmInitiators:
                 return ZERO_ADDRESS
             event, _ = found
         log = event.transaction_hash, event.index, event.topics, event.data
-        (starter, _) = await self.chain.view(load_contract("EventSchedule"), schedule, "begun", log)
+        try:
+            (starter, _) = await self.chain.view(load_contract("EventSchedule"), schedule, "begun", log)
+        except ChainError as error:
+            if isinstance(error, RevertedError) or error.reason is Reason.CONTRACT_MISSING:
+                return None
+            raise
         return Address.parse(starter)
 
     async def has_paid(self, execution_id: ExecutionId) -> bool:

@@ -87,7 +87,7 @@ BYZANTINE = (
         "only aggregators check who started a stream",
         "one request makes operators work a third party's stream",
         "agent/causes.py",
-        "        if origin.is_stream and not await self.authorization.sponsors(creator, execution):",
+        "        if (origin.is_stream or has_stream) and not await self.authorization.sponsors(creator, execution):",
         "        if False:",
         symptom="did not authorize the stream's starter",
     ),

@@ -14,7 +14,8 @@ from hourglass.chain.calls import ExecuteWorkflow
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.testing.network import ADMIN, memory_network
 from hourglass.testing.node_files import new_account
-from hourglass.workflow.execution import ExecutionStatus
+from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
+from hourglass.workflow.starting_event import StartingEvent, payload_of
 
 
 def prices():
@@ -94,3 +95,26 @@ async def test_rejected_requests_leave_nothing_in_an_agent():
             await publish(MemoryBus(network.hub), request)
         await until(lambda: sum(agent.refused.values()) == len(forged) and not agent.under_way)
         assert not any([agent.duties, agent._unconfirmed, agent._tasks_of, agent.io._built_on])
+
+
+async def test_no_phase_beside_a_stream_is_signed_for_a_third_partys_start_of_an_event():
+    """A result would keep aggregators from replacing the execution, and the event would lose its stream."""
+    mixed = Workflow("mixed")
+
+    @mixed.immediate(operator_set=1, threshold="66.67%", timeout=60)
+    async def note(ctx: Context) -> int:
+        return 1
+
+    @mixed.continuous(operator_set=1, threshold="66.67%", timeout="1d", interval="1s", keep="latest")
+    async def price(ctx: Context) -> int:
+        return 500_100
+
+    async with memory_network(mixed) as network:
+        network.ledger.log(network.operators[0], (bytes(32),), b"")
+        (log,) = network.ledger.newest.logs
+        payload = payload_of(StartingEvent(log.emitter, log.tx_hash, 0, log.topics, log.data))
+        sender = TransactionSender(network.chain, new_account())
+        started = started_in(await sender.send(ExecuteWorkflow(network.workflow_id, payload)))
+        await until(lambda: network.refusals(started.execution_id) == ["start_unauthorized"] * 5)
+        own = await network.execute(payload)
+        await until(lambda: network.status(own, note.index) is PhaseStatus.COMPLETED)

@@ -1,7 +1,7 @@
 """Compares the answers of several endpoints to one request. Pure."""
 
 import json
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Any, Generic, TypeVar
 
@@ -43,37 +43,50 @@ def decided(
     return tuple(winners), tuple(vote for vote in votes if vote.ballot != winners[0].ballot)
 
 
-def plain_logs(found: Any) -> str:
-    """The fields of logs that all clients return, for comparison: some add others."""
-    fields = ("address", "topics", "data", "blockHash", "logIndex")
+def ballot_for(answer: Any, voted: Callable[[Any], Any]) -> tuple[str, Any]:
+    """Return the ballot for an answer, and the answer to use if that ballot wins.
+
+    `voted` extracts the fields that all clients agree on. They replace the endpoint's own spelling, so the first
+    endpoint of a quorum decides nothing that the others did not confirm. A malformed answer matches no valid one.
+    """
     try:
-        return json.dumps([[one[name] for name in fields] for one in found]).lower()
-    except (LookupError, TypeError):
-        return json.dumps(found, sort_keys=True)
+        fields = None if answer is None else voted(answer)
+    except (AttributeError, LookupError, TypeError, ValueError):
+        return f"malformed {json.dumps(answer, sort_keys=True)}", answer
+    if isinstance(fields, tuple):
+        return json.dumps(fields), answer
+    return json.dumps(fields), (answer | fields) if isinstance(fields, dict) else fields
 
 
-def plain_receipt(receipt: Any) -> str:
-    """Return the fields of a receipt that all clients agree on."""
-    try:
-        place = [receipt[name] for name in ("blockHash", "blockNumber", "status")]
-        blocks = [log["blockNumber"] for log in receipt["logs"]]
-        return json.dumps([place, blocks, plain_logs(receipt["logs"])]).lower()
-    except (LookupError, TypeError):
-        return json.dumps(receipt, sort_keys=True)
+def voted_logs(logs: Any) -> list[dict[str, Any]]:
+    """Return every field of the logs that nodes read."""
+    if not isinstance(logs, list):
+        raise TypeError("logs come as a list")
+    names = "address", "data", "blockHash", "blockNumber", "transactionHash", "logIndex"
+    return [_lower(log, names) | {"topics": [topic.lower() for topic in log["topics"]]} for log in logs]
 
 
-def plain_simulation(blocks: Any) -> str:
-    """Return each simulated call's return data, or its failure. Clients report revert data and gas differently."""
-    try:
-        calls = [call for block in blocks for call in block["calls"]]
-        return json.dumps([call["returnData"] if int(call["status"], 16) else None for call in calls]).lower()
-    except (LookupError, TypeError, ValueError):
-        return json.dumps(blocks, sort_keys=True)
+def voted_receipt(receipt: Any) -> dict[str, Any]:
+    """Return a receipt's position, status and logs. Clients differ in the fields for fees."""
+    names = "transactionHash", "blockHash", "blockNumber", "status"
+    return _lower(receipt, names) | {"logs": voted_logs(receipt["logs"])}
 
 
-def plain_header(block: Any) -> str:
-    """Return the fields of a block that nodes rely on."""
-    try:
-        return json.dumps([block.get(name) for name in ("number", "hash", "parentHash", "timestamp")]).lower()
-    except AttributeError:
-        return json.dumps(block, sort_keys=True)
+def voted_header(block: Any) -> dict[str, Any]:
+    """Return the fields that identify a block."""
+    return _lower(block, ("number", "hash", "parentHash", "timestamp"))
+
+
+def voted_simulation(blocks: Any) -> tuple[list[str | None], ...]:
+    """Return each simulated call's return data, or None if it failed. Clients differ in revert data and gas.
+
+    The result is a tuple because it is only compared: callers get the whole answer.
+    """
+    return tuple(
+        [call["returnData"].lower() if int(call["status"], 16) else None for call in block["calls"]]
+        for block in blocks
+    )
+
+
+def _lower(found: Any, names: Sequence[str]) -> dict[str, Any]:
+    return {name: found[name].lower() for name in names}

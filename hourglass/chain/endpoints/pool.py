@@ -22,11 +22,12 @@ from typing import Any, TypeVar
 
 from hourglass.chain.endpoints.agreement import (
     Vote,
+    ballot_for,
     decided,
-    plain_header,
-    plain_logs,
-    plain_receipt,
-    plain_simulation,
+    voted_header,
+    voted_logs,
+    voted_receipt,
+    voted_simulation,
 )
 from hourglass.chain.endpoints.provider_errors import holds_it_already
 from hourglass.chain.endpoints.rpc import Requests, RpcRefusedError
@@ -48,8 +49,8 @@ MAX_HEAD_AGE_S = 60
 HASH_DIGITS = len("0x") + 64
 
 T = TypeVar("T")
-Ballot = Callable[[Any], str]
-"""Reduces an answer to what honest endpoints have in common."""
+Voted = Callable[[Any], Any]
+"""Extracts what honest endpoints' answers have in common."""
 
 log = Logger()
 
@@ -126,11 +127,11 @@ class Endpoints:
             case "eth_call", (question, "latest") if self.quorum > 1:
                 return await self._agreed_at_head(partial(_call_at, question), str)
             case "eth_simulateV1", (question, "latest") if self.quorum > 1:
-                return await self._agreed_at_head(partial(_simulation_at, question), plain_simulation)
+                return await self._agreed_at_head(partial(_simulation_at, question), voted_simulation)
             case "eth_getTransactionReceipt", _ if self.quorum > 1:
-                return await self._agreed_if_known((method, *parameters), plain_receipt)
+                return await self._agreed_if_known((method, *parameters), voted_receipt)
             case "eth_getBlockByNumber", (str(number), _) if self.quorum > 1 and number.startswith("0x"):
-                return await self._agreed_if_known((method, *parameters), plain_header)
+                return await self._agreed_if_known((method, *parameters), voted_header)
             case (("eth_call" | "eth_getBalance"), (_, {"blockHash": _})) if self.quorum > 1:
                 return await self._agreed_state(method, parameters)
             case "eth_getLogs", ({"topics": _, "toBlock": last},) if self.quorum > 1:
@@ -266,7 +267,7 @@ class Endpoints:
         unheard = [one for one in failures if one.reason in UNANSWERED]
         raise (unheard or refusals or failures)[0]
 
-    async def _agreed_at_head(self, request_at: Callable[[Head], tuple[Any, ...]], ballot: Ballot) -> Any:
+    async def _agreed_at_head(self, request_at: Callable[[Head], tuple[Any, ...]], voted: Voted) -> Any:
         """A quorum's answer as of the newest block that a quorum has, also where there are two forks."""
         heads = sorted(await self._heads(self._jury()), key=lambda head: -head.number)
         # Others may have the block by now, so all are asked. An endpoint that lacks it has no vote.
@@ -277,7 +278,7 @@ class Endpoints:
             if count < self.quorum:
                 continue
             asked = request_at(head)
-            votes, refused = await self._votes(voters, partial(self._vote, asked, ballot=ballot))
+            votes, refused = await self._votes(voters, partial(self._vote, asked, voted=voted))
             if len(votes) >= self.quorum:
                 return self._counted(votes, f"{asked[0]} at block {head.number}")
             if asked[0] == "eth_simulateV1" and len(votes) + len(refused) >= self.quorum:
@@ -303,12 +304,12 @@ class Endpoints:
         others = [other.endpoint for other in heads if other.block != head.block]
         return agreeing + len(await self._some(others, agrees, self.quorum - agreeing))
 
-    async def _agreed_if_known(self, asked: tuple[Any, ...], ballot: Ballot) -> Any:
+    async def _agreed_if_known(self, asked: tuple[Any, ...], voted: Voted) -> Any:
         """A quorum's receipt or block, or None until a quorum has one.
 
         Agents take starting events from receipts, and read state at the hash that a block's number gives.
         """
-        votes = await self._at_least(self.quorum, partial(self._vote, asked, ballot=ballot))
+        votes = await self._at_least(self.quorum, partial(self._vote, asked, voted=voted))
         known = [vote for vote in votes if vote.answer is not None]
         return self._counted(known, f"{asked[0]} of {asked[1]}") if len(known) >= self.quorum else None
 
@@ -321,7 +322,7 @@ class Endpoints:
         async def ask(endpoint: Endpoint) -> Vote[Endpoint]:
             await self._require_block(endpoint, last)
             found = await self._ask(endpoint, "eth_getLogs", query)
-            return Vote(endpoint, endpoint.name, plain_logs(found), found)
+            return Vote(endpoint, endpoint.name, *ballot_for(found, voted_logs))
 
         votes = await self._at_least(self.quorum, ask)
         return self._counted(votes, f"eth_getLogs up to block {int(last, 16)}")
@@ -360,7 +361,7 @@ class Endpoints:
         return [one for one in self.members if one in well or one.reason in UNANSWERED]
 
     async def _vote(
-        self, question: tuple[Any, ...], endpoint: Endpoint, ballot: Ballot = str
+        self, question: tuple[Any, ...], endpoint: Endpoint, voted: Voted = str
     ) -> Vote[Endpoint]:
         """The answer, or the contract's refusal. Raises RpcRefusedError if the endpoint refuses, as when it lacks the
         block."""
@@ -370,7 +371,7 @@ class Endpoints:
             if error.is_revert:
                 return Vote(endpoint, endpoint.name, f"revert {error.data.hex()}", None, error)
             raise
-        return Vote(endpoint, endpoint.name, ballot(answer), answer)
+        return Vote(endpoint, endpoint.name, *ballot_for(answer, voted))
 
     async def _votes(
         self, endpoints: Sequence[Endpoint], ask: Callable[[Endpoint], Awaitable[T]]

@@ -23,10 +23,12 @@ class MemoryInitiators:
         """Return False: creators cannot name starters here."""
         return False
 
-    async def starter_of(self, schedule: Address, event: StartingEvent) -> Address:
-        """Return the account that started the event's latest execution, or the zero address."""
-        kind = (await self.chain.newest()).state.schedules[schedule].kind
-        start = kind.begun.get(payload_of(event)) if isinstance(kind, Events) else None
+    async def starter_of(self, schedule: Address, event: StartingEvent) -> Address | None:
+        """Return the event's latest starter or the zero address; None if the account is not an event schedule."""
+        kept = (await self.chain.newest()).state.schedules.get(schedule)
+        if kept is None or not isinstance(kept.kind, Events):
+            return None
+        start = kept.kind.begun.get(payload_of(event))
         return ZERO_ADDRESS if start is None else start.starter
 
     async def has_paid(self, execution_id: ExecutionId) -> bool:

@@ -64,6 +64,8 @@ async def test_contracts_tell_who_owns_a_schedule_who_started_it_and_who_is_trus
 
             false = shortened(replace(event, data=bytes(16_000)))
             assert await initiators.starter_of(schedule, false) == ZERO_ADDRESS
+            for other in (STRANGER.address, chain.state_machine):
+                assert await initiators.starter_of(other, event) is None
 
             assert not await initiators.is_trusted(creator, STRANGER.address)
             await admin.send(deliveries.trusting(STRANGER.address))

@@ -88,7 +88,7 @@ class Scene:
 
     async def starter_of(self, schedule: Address, event: StartingEvent) -> Address:
         assert (schedule, event) == (self.initiator, EVENT)
-        return self.starter
+        return self.starter if schedule in OWNERS else None
 
     async def has_paid(self, _: ExecutionId) -> bool:
         return self.has_paid_fee

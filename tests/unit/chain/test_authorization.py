@@ -94,3 +94,21 @@ async def test_without_the_contracts_only_the_creator_is_authorized():
     rules = Authorization(world)
     assert await rules.unauthorized_cause(ALICE, world.result(ALICE, ALICE)) is None
     assert await rules.unauthorized_cause(ALICE, world.result(ALICE, ALICES_SCHEDULE)) is not None
+
+
+@pytest.mark.parametrize(
+    ("starter", "is_sponsored"), [(MALLORY, False), (ALICE, True), (BOB, True), (None, True)]
+)
+async def test_a_trusted_schedule_of_an_unknown_factory_is_asked_for_its_starter(starter, is_sponsored):
+    class Listed(World):
+        async def starter_of(self, _schedule, _event):
+            return starter
+
+        async def aggregators(self):
+            return (BOB,)
+
+    world = Listed()
+    execution = SimpleNamespace(
+        initiator=TRUSTED, payload=payload_of(StartingEvent(MACHINE, bytes(32), 0, (), b""))
+    )
+    assert await Authorization(world, world).sponsors(ALICE, execution) is is_sponsored

@@ -52,9 +52,15 @@ class Node:
     old_claims: dict[str, str] = field(default_factory=dict)
     """False fields of its blocks by number."""
     receipt: Any = None
+    logs: Any = None
 
     def header(self, number: int) -> dict[str, str]:
-        return {"number": hex(number), "hash": f"{self.fork}{number}", "timestamp": hex(12 * number)}
+        return {
+            "number": hex(number),
+            "hash": f"{self.fork}{number}",
+            "parentHash": f"{self.fork}{number - 1}",
+            "timestamp": hex(12 * number),
+        }
 
     async def request(self, method: str, *parameters: Any) -> Any:
         self.asked += 1
@@ -84,6 +90,8 @@ class Node:
                 return [
                     {"calls": [worked | {"gasUsed": self.url}, {"status": "0x0", "returnData": self.url}]}
                 ]
+            case "eth_getLogs", _ if self.logs is not None:
+                return self.logs
             case "eth_getTransactionReceipt", _:
                 return self.receipt
             case "eth_call", (_, {"blockHash": block}):
@@ -201,17 +209,41 @@ def test_an_old_block_is_not_taken_for_the_latest_while_an_endpoint_is_slow() ->
     among(three, 2, scenario)
 
 
+LOG = {
+    "address": "0xab",
+    "topics": ["0x1"],
+    "data": "0x",
+    "blockHash": "a9",
+    "blockNumber": "0x9",
+    "transactionHash": "0x5",
+    "logIndex": "0x0",
+}
+
+
+@pytest.mark.parametrize(
+    "answer",
+    [
+        *([LOG | {name: ["0x3"] if name == "topics" else "0x3"}] for name in LOG),
+        *([{other: LOG[other] for other in LOG if other != name}] for name in LOG),
+        [LOG | {"address": "0xAb", "removed": True}],
+        [list(LOG.values())],
+        {},
+    ],
+)
+def test_the_first_endpoint_chooses_no_field_of_a_log(answer: Any) -> None:
+    three = nodes(3)
+    three[0].logs, three[1].logs, three[2].logs = answer, [LOG], [LOG | {"blockTimestamp": "0x1"}]
+
+    async def scenario(endpoints: Endpoints) -> None:
+        assert await endpoints.request("eth_getLogs", {"topics": [], "toBlock": "0x9"}) == [LOG]
+
+    among(three, 2, scenario)
+
+
 def test_a_receipt_counts_once_a_quorum_has_the_same() -> None:
     def receipt(data: str) -> dict[str, Any]:
-        log = {
-            "address": "0x1",
-            "topics": [],
-            "data": data,
-            "blockHash": "a9",
-            "blockNumber": "0x9",
-            "logIndex": "0x0",
-        }
-        return {"blockHash": "a9", "blockNumber": "0x9", "status": "0x1", "logs": [log]}
+        place = {"transactionHash": "0x5", "blockHash": "a9", "blockNumber": "0x9"}
+        return place | {"status": "0x1", "logs": [LOG | {"data": data}]}
 
     three = nodes(3)
     three[0].receipt = receipt("invented")
