@@ -15,7 +15,7 @@ from agent.handlers import CodeRun, Handlers
 from agent.read_point import ReadBlock, attempt_start, first_held, newest
 from agent.remote_deliveries import NoOtherChains
 from hourglass.certificate.digests import approval_digest
-from hourglass.certificate.ecdsa import recover_signer
+from hourglass.chain.approvals import verified_approvals
 from hourglass.chain.port import Chain, ChainLog
 from hourglass.errors import ChainError, DefinitionError
 from hourglass.reasons import Reason
@@ -28,6 +28,7 @@ from hourglass.workflow.trigger_encoding import decode, encode_log
 from hourglass.workflow.trigger_rules import (
     Facts,
     TriggerDataError,
+    approvers,
     awaited_deliveries,
     chain_events,
     compares_value,
@@ -53,7 +54,8 @@ class _Look:
 
     condition: Condition
     facts: Facts
-    watched: list[bytes] | None
+    approvals: dict[bytes, Address]
+    """The valid approvals among what `watch` returned, with their signers."""
     value: bytes | None
     """What is compared, if it is one value."""
     found: Found
@@ -61,9 +63,8 @@ class _Look:
     def holds(self) -> bool:
         """Whether that is enough. Raises TriggerDataError."""
         logs = {event: encode_log(log.emitter, log.topics, log.data) for event, log in self.found.items()}
-        recover = partial(_recover, self.facts.approval_digest)
-        data = watched_data(self.condition, self.value, self.watched or (), logs.get, recover)
-        return holds(self.condition, self.facts, data, _recover)
+        data = watched_data(self.condition, self.value, tuple(self.approvals), logs.get, self.approvals.get)
+        return holds(self.condition, self.facts, data, lambda _, approval: self.approvals.get(approval))
 
 
 async def judge(
@@ -87,7 +88,10 @@ async def judge(
     confirmed = BlockNumber(view.block - me.confirmations)
     events = EventSearch(from_start, chain, handlers, me.deliveries, searched)
     found, value = await events.find(condition, confirmed), _watched_value(code.request, watched)
-    look = _Look(condition, _facts(code.request, code.evidence), watched, value, found)
+    facts = _facts(code.request, code.evidence)
+    check = partial(_contract_accepts, chain, confirmed)
+    approvals = await verified_approvals(watched or (), facts.approval_digest, approvers(condition), check)
+    look = _Look(condition, facts, approvals, value, found)
     words = describe(condition)
     waits = f"It waits until {words[:1].lower()}{words[1:]}"
     try:
@@ -160,8 +164,18 @@ async def _met(look: _Look, evidence: Evidence, chain: Chain, confirmed: BlockNu
     )
 
 
-def _recover(digest: bytes, signature: bytes) -> Address | None:
-    return recover_signer(Digest(digest), signature)
+async def _contract_accepts(
+    chain: Chain, confirmed: BlockNumber, digest: Digest, account: Address, signature: bytes
+) -> bool:
+    """Check a contract account's approval as of the latest confirmed block.
+
+    The attempt's first block cannot serve: approvals arrive after endpoints have pruned its state, and an account may
+    approve by a transaction.
+    """
+    block = await chain.block(BlockNumber(max(confirmed, 0)))
+    if block is None:
+        raise ChainError(Reason.ENDPOINT_LAGS, f"It does not have block {confirmed} yet.")
+    return await chain.accepts_approval(digest, account, signature, block)
 
 
 def _watched_value(request: PhaseRequest, seen: list[bytes] | None) -> bytes | None:

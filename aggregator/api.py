@@ -22,10 +22,11 @@ from aggregator.reports_by_hand import ReportsByHand
 from aggregator.stream_routes import stream_routes
 from aggregator.streams import Streams
 from hourglass.chain.deliveries.port import DeliveryArguments
-from hourglass.errors import ConfigError, HourglassError
+from hourglass.errors import ChainError, ConfigError, HourglassError
 from hourglass.monitoring.config import ApiConfig
 from hourglass.monitoring.metrics import Exposition
 from hourglass.monitoring.status_server import Watched, json_answer, refuse_websites, serving
+from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import WORD_BYTES, ChainId, ExecutionId, PhaseIndex
 
 
@@ -69,6 +70,11 @@ async def serve_status(
         except ConfigError as error:
             refusal = {"reason": error.reason.code, "detail": error.detail}
             return web.json_response(refusal, status=HTTPStatus.CONFLICT)
+        except ChainError as error:
+            # Other details may name the node's endpoints.
+            detail = error.detail if error.reason is Reason.BUSY else error.reason.summary
+            refusal = {"reason": error.reason.code, "detail": detail}
+            return web.json_response(refusal, status=HTTPStatus.SERVICE_UNAVAILABLE)
         return web.json_response({"signer": str(signer)})
 
     async def report(request: web.Request) -> web.Response:

@@ -1,6 +1,7 @@
 """What AVS developers import from `hourglass`."""
 
 from hourglass.contract_addresses import contract_address
+from hourglass.workflow.approval_encoding import contract_approval
 from hourglass.workflow.authored_phase import Phase
 from hourglass.workflow.authoring import Workflow
 from hourglass.workflow.chain_reads import ChainReader, ChainReadError, ContractError, SeenEvent
@@ -81,6 +82,7 @@ __all__ = [
     "chain_event",
     "concatenation",
     "contract_address",
+    "contract_approval",
     "data_hash",
     "delivered",
     "identical",

@@ -7,6 +7,7 @@ from eth_hash.auto import keccak
 
 from hourglass.certificate.ecdsa import HALF_ORDER, address_of, sign_digest
 from hourglass.workflow import abi
+from hourglass.workflow.approval_encoding import contract_approval
 from hourglass.workflow.identifiers import Address, ChainId, Digest, PhaseIndex
 from hourglass.workflow.trigger_conditions import (
     AllOf,
@@ -171,6 +172,11 @@ class TriggerCases:
         if signatures and self.chance.random() < 0.3:
             at = self.chance.randrange(len(signatures))
             signatures[at] = self.chance.choice(bad_signatures(signatures[at]))
+        elif signatures and self.chance.random() < 0.3:
+            # As a hardware wallet writes it, or in the form for contract accounts, which a key cannot use.
+            first = signatures[0]
+            forms = first[:-1] + bytes([first[-1] - 27]), contract_approval(signers[0], first)
+            signatures[0] = self.chance.choice(forms)
         return abi.encode(["bytes[]"], [signatures])
 
     def log(self, condition: ChainEvent) -> bytes:
@@ -266,7 +272,7 @@ def bad_signatures(signature: bytes) -> Sequence[bytes]:
     flipped = (ORDER - s).to_bytes(WORD, "big") + bytes([55 - v])
     return (
         r + flipped,
-        signature[:-1] + bytes([v - 27]),
+        signature[:-1] + bytes([28 - v]),
         signature[:-1] + bytes([v + 2]),
         signature[:-1] + bytes([55 - v]),
         bytes(WORD) + signature[WORD:],

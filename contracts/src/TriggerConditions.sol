@@ -1,6 +1,7 @@
 // SPDX-License-Identifier: MIT
 pragma solidity ^0.8.30;
 
+import {IERC1271} from "@openzeppelin/contracts/interfaces/IERC1271.sol";
 import {ECDSA} from "@openzeppelin/contracts/utils/cryptography/ECDSA.sol";
 
 import {ITriggerConditions} from "./interfaces/ITriggerConditions.sol";
@@ -24,9 +25,16 @@ contract TriggerConditions is ITriggerConditions {
     /// @notice As many as a log can have.
     uint256 public constant MAX_TOPICS = 4;
     uint256 public constant MAX_VALUE = uint256(type(int256).max);
+    /// @notice The gas that a contract account gets to check one approval.
+    uint256 public constant APPROVAL_GAS = 500_000;
+    /// @notice The longest signature of a contract account.
+    uint256 public constant MAX_CONTRACT_SIGNATURE_BYTES = 2_048;
 
     uint256 private constant WORD = StrictAbi.WORD;
     uint256 private constant SIGNATURE_BYTES = 65;
+    uint8 private constant V_OFFSET = 27;
+    /// @dev A call forwards at most 63/64 of the remaining gas (EIP-150). The rest covers the call's own cost.
+    uint256 private constant GAS_BEFORE_APPROVAL = APPROVAL_GAS * 64 / 63 + 20_000;
     bytes4 private constant MALFORMED = TriggerMalformed.selector;
     bytes4 private constant DATA_MALFORMED = TriggerDataMalformed.selector;
 
@@ -38,7 +46,7 @@ contract TriggerConditions is ITriggerConditions {
     }
 
     /// @inheritdoc ITriggerConditions
-    function holds(bytes calldata condition, Facts calldata facts, bytes calldata data) external pure returns (bool) {
+    function holds(bytes calldata condition, Facts calldata facts, bytes calldata data) external view returns (bool) {
         uint256 count = facts.dependencies.length;
         if (facts.results.length != count || facts.present.length != count) {
             revert TriggerFactsMismatch(count, facts.results.length, facts.present.length);
@@ -164,7 +172,7 @@ contract TriggerConditions is ITriggerConditions {
     // ── What holds ───────────────────────────────────────────────────────────────────────────────────
     // Of conditions that `_check` has let pass: their shape is not looked at again.
 
-    function _holds(bytes calldata condition, Facts calldata facts, bytes calldata data) private pure returns (bool) {
+    function _holds(bytes calldata condition, Facts calldata facts, bytes calldata data) private view returns (bool) {
         (TriggerConditionType kind, bytes calldata params) = _open(condition);
         if (kind == TriggerConditionType.NONE) return true;
         if (kind == TriggerConditionType.TIME_THRESHOLD) return facts.timestamp >= params.wordAt(0, MALFORMED);
@@ -188,7 +196,7 @@ contract TriggerConditions is ITriggerConditions {
 
     function _combined(bytes calldata params, Facts calldata facts, bytes calldata data, bool all)
         private
-        pure
+        view
         returns (bool)
     {
         bytes[] calldata children = params.asList(MALFORMED);
@@ -244,22 +252,63 @@ contract TriggerConditions is ITriggerConditions {
         return left >= right;
     }
 
-    function _isApproved(bytes calldata params, bytes32 digest, bytes calldata data) private pure returns (bool) {
-        bytes[] calldata signatures = data.asList(DATA_MALFORMED);
-        StrictAbi.demand(signatures.length <= MAX_SIGNERS, DATA_MALFORMED);
-        for (uint256 i = 0; i < signatures.length; ++i) {
-            StrictAbi.demand(signatures[i].length == SIGNATURE_BYTES, DATA_MALFORMED);
+    function _isApproved(bytes calldata params, bytes32 digest, bytes calldata data) private view returns (bool) {
+        bytes[] calldata approvals = data.asList(DATA_MALFORMED);
+        StrictAbi.demand(approvals.length <= MAX_SIGNERS, DATA_MALFORMED);
+        for (uint256 i = 0; i < approvals.length; ++i) {
+            if (approvals[i].length != SIGNATURE_BYTES) _openContractApproval(approvals[i]);
         }
         // Counted before anything is recovered, which is what costs gas.
-        if (signatures.length < params.wordAt(WORD, MALFORMED)) return false;
+        if (approvals.length < params.wordAt(WORD, MALFORMED)) return false;
         (bytes32[] calldata signers,) = params.wordsAt(2 * WORD, MALFORMED);
         address last = address(0);
-        for (uint256 i = 0; i < signatures.length; ++i) {
-            (address signer, ECDSA.RecoverError failure,) = ECDSA.tryRecoverCalldata(digest, signatures[i]);
-            if (failure != ECDSA.RecoverError.NoError || signer <= last || !_isListed(signers, signer)) return false;
-            last = signer;
+        for (uint256 i = 0; i < approvals.length; ++i) {
+            last = _nextApprover(signers, last, digest, approvals[i]);
+            if (last == address(0)) return false;
         }
         return true;
+    }
+
+    /// @dev Returns the approval's signer, or zero if the approval is invalid or its signer is unlisted or not above `last`.
+    ///      A contract is called only after these checks, so only listed accounts run, and each at most once per list.
+    function _nextApprover(bytes32[] calldata signers, address last, bytes32 digest, bytes calldata approval)
+        private
+        view
+        returns (address signer)
+    {
+        bool isContract = approval.length != SIGNATURE_BYTES;
+        if (isContract) (signer, approval) = _openContractApproval(approval);
+        else signer = _recover(digest, approval);
+        if (signer <= last || !_isListed(signers, signer)) return address(0);
+        if (isContract && !_accepts(signer, digest, approval)) return address(0);
+    }
+
+    function _openContractApproval(bytes calldata approval) private pure returns (address, bytes calldata) {
+        StrictAbi.demand(approval.wordAt(WORD, DATA_MALFORMED) == 2 * WORD, DATA_MALFORMED);
+        (bytes calldata signature, uint256 end) = approval.bytesAt(2 * WORD, DATA_MALFORMED);
+        StrictAbi.demand(end == approval.length && signature.length <= MAX_CONTRACT_SIGNATURE_BYTES, DATA_MALFORMED);
+        return (approval.addressAt(0, DATA_MALFORMED), signature);
+    }
+
+    /// @dev Returns zero for an invalid signature. Some hardware wallets write v as 0 or 1.
+    function _recover(bytes32 digest, bytes calldata signature) private pure returns (address signer) {
+        uint8 v = uint8(signature[2 * WORD]);
+        (signer,,) =
+            ECDSA.tryRecover(digest, v < 2 ? v + V_OFFSET : v, bytes32(signature), bytes32(signature[WORD:2 * WORD]));
+    }
+
+    /// @dev ERC-1271. The account always gets exactly APPROVAL_GAS, so the caller's gas limit cannot change its answer.
+    ///      Only one word of the answer is copied, so its length costs the caller nothing.
+    function _accepts(address account, bytes32 digest, bytes calldata signature) private view returns (bool accepts) {
+        // The identity precompile would echo the selector, which is also the value that accepts.
+        if (account.code.length == 0) return false;
+        bytes memory request = abi.encodeCall(IERC1271.isValidSignature, (digest, signature));
+        bytes32 accepted = IERC1271.isValidSignature.selector;
+        if (gasleft() < GAS_BEFORE_APPROVAL) revert TriggerGasTooLow(GAS_BEFORE_APPROVAL, gasleft());
+        assembly ("memory-safe") {
+            let success := staticcall(APPROVAL_GAS, account, add(request, 0x20), mload(request), 0, 0x20)
+            accepts := and(success, and(gt(returndatasize(), 0x1f), eq(mload(0), accepted)))
+        }
     }
 
     function _isListed(bytes32[] calldata signers, address signer) private pure returns (bool) {

@@ -22,7 +22,11 @@ class Section:
 
 
 SECTIONS = (
-    Section("Workflows", "hourglass", (hourglass.Workflow, hourglass.Consumer, hourglass.contract_address)),
+    Section(
+        "Workflows",
+        "hourglass",
+        (hourglass.Workflow, hourglass.Consumer, hourglass.contract_address, hourglass.contract_approval),
+    ),
     Section(
         "What handlers are given",
         "hourglass",

@@ -309,6 +309,34 @@ def approval_digest(slot: ObservationSlot | Slot) -> Digest:
     return _typed(_workflow_domain(slot), struct)
 
 
+def approval_typed_data(slot: ObservationSlot | Slot) -> dict[str, object]:
+    """The EIP-712 typed data whose hash is `approval_digest`, as `eth_signTypedData_v4` takes it."""
+
+    def members(**types: str) -> list[dict[str, str]]:
+        return [{"name": name, "type": kind} for name, kind in types.items()]
+
+    return {
+        "types": {
+            "EIP712Domain": members(
+                name="string", version="string", chainId="uint256", verifyingContract="address"
+            ),
+            "TriggerApproval": members(executionId="bytes32", phaseIndex="uint32", attempt="uint32"),
+        },
+        "primaryType": "TriggerApproval",
+        "domain": {
+            "name": DOMAIN_NAME.decode(),
+            "version": DOMAIN_VERSION.decode(),
+            "chainId": slot.chain_id,
+            "verifyingContract": str(slot.state_machine),
+        },
+        "message": {
+            "executionId": "0x" + slot.execution_id.hex(),
+            "phaseIndex": slot.phase_index,
+            "attempt": slot.attempt,
+        },
+    }
+
+
 def _workflow_domain(slot: ObservationSlot | Slot) -> bytes:
     return _domain(DOMAIN_NAME, DOMAIN_VERSION, slot.chain_id, slot.state_machine)
 

@@ -52,6 +52,7 @@ class EvmChain:
         calls = self._calls = ContractCalls(self.rpc, self.chain_id, self.state_machine, self.machine)
         self.view, self.call_at, self.schedule_since = calls.view, calls.call_at, calls.schedule_since
         self.balance, self.balance_at, self.check_id = calls.balance, calls.balance_at, calls.check_id
+        self.accepts_approval = calls.accepts_approval
         self.code, self.has_code, self.word_at = calls.code, calls.has_code, calls.word_at
 
         state = StateReader(calls, self.eigenlayer)

@@ -65,6 +65,7 @@ REASONS = {
     "NotATriggerSource": Reason.UNAUTHORIZED,
     "TriggerNotMet": Reason.CONDITION_UNMET,
     "TriggerDataMalformed": Reason.TRIGGER_DATA_INVALID,
+    "TriggerGasTooLow": Reason.CALL_REFUSED,
     "TriggerDataTooLarge": Reason.TRIGGER_DATA_INVALID,
     "NotTheInitiator": Reason.UNAUTHORIZED,
     "NotTheCreator": Reason.UNAUTHORIZED,

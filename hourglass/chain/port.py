@@ -21,6 +21,7 @@ from hourglass.workflow.identifiers import (
     BlockNumber,
     ChainId,
     ChainTime,
+    Digest,
     ExecutionId,
     InputsHash,
     OperatorSetId,
@@ -242,6 +243,13 @@ class Chain(Protocol):
         Raises RevertedError if it refuses, with the same text for every endpoint. Raises ChainError also if the
         endpoint lacks the block, or has discarded its state.
         """
+        ...
+
+    async def accepts_approval(
+        self, digest: Digest, account: Address, signature: bytes, block: Block | None = None
+    ) -> bool:
+        """Return True if `TriggerConditions` counts this contract account's approval (ERC-1271) as of this block, by
+        default the latest. Always False with contracts before 0.6.0. Raises ChainError as `call_at`."""
         ...
 
     async def schedule_since(self, account: Address, block: Block) -> BlockNumber | None:

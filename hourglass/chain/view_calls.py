@@ -20,7 +20,10 @@ from hourglass.chain.other_errors import other_error
 from hourglass.chain.port import Block
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
-from hourglass.workflow.identifiers import Address, BlockNumber, ChainId
+from hourglass.workflow import abi, trigger_encoding
+from hourglass.workflow.approval_encoding import contract_approval
+from hourglass.workflow.identifiers import Address, BlockNumber, ChainId, Digest
+from hourglass.workflow.trigger_conditions import MultiSig
 
 T = TypeVar("T")
 
@@ -73,6 +76,26 @@ class ContractCalls:
                 raise RevertedError(Reason.CALL_REFUSED, UNNAMED, words, error.data) from error
             raise self.refused("eth_call", error) from error
         return self.understood(as_bytes, answer)
+
+    async def accepts_approval(
+        self, digest: Digest, account: Address, signature: bytes, block: Block | None = None
+    ) -> bool:
+        """Have the deployed `TriggerConditions` judge the approval, so that caller and gas are those of a trigger."""
+        (address,) = await self.read("triggerConditions")
+        conditions = load_contract("TriggerConditions")
+        call = conditions.call(
+            "holds",
+            trigger_encoding.encode(MultiSig((account,), 1)),
+            (0, 0, digest, (), (), ()),
+            abi.encode(["bytes[]"], [[contract_approval(account, signature)]]),
+        )
+        try:
+            answer = await self._call_any(
+                Address.parse(address), call, "latest" if block is None else exactly(block)
+            )
+        except RevertedError:
+            return False  # releases before 0.6.0 reject the encoding
+        return answer == abi.encode(["bool"], [True])
 
     async def schedule_since(self, account: Address, block: Block) -> BlockNumber | None:
         """The block from which on this schedule counts events; None if it is another account."""

@@ -4,7 +4,7 @@ Besides the chain's own facts a condition is judged by `data`, whose form depend
 
 - a price or an oracle's value: abi.encode(int256)
 - DATA_HASH: any bytes
-- MULTI_SIG: abi.encode(bytes[]), signatures in ascending order of their signers
+- MULTI_SIG: abi.encode(bytes[]), approvals (`approval_encoding`) in ascending order of their signers
 - CHAIN_EVENT: abi.encode(address emitter, bytes32[] topics, bytes data), one log
 - ALL and ANY: abi.encode(bytes[]), one for each of their conditions
 - NOT: the data of the condition that it negates
@@ -20,6 +20,7 @@ from typing import Any
 
 from hourglass.keccak import keccak
 from hourglass.workflow import abi
+from hourglass.workflow.approval_encoding import SIGNATURE_BYTES, is_approval, with_standard_v
 from hourglass.workflow.identifiers import WORD_BYTES, Address, Digest, PhaseIndex
 from hourglass.workflow.trigger_conditions import (
     MAX_SIGNERS,
@@ -42,9 +43,8 @@ from hourglass.workflow.trigger_conditions import (
     leaves_of,
 )
 
-SIGNATURE_BYTES = 65
 Recover = Callable[[Digest, bytes], Address | None]
-"""Recovers the signer from a digest and a signature r ‖ s ‖ v; None for signatures that a careful contract refuses."""
+"""Returns the signer of an approval of this digest, or None if the approval is invalid."""
 
 
 class TriggerDataError(ValueError):
@@ -165,13 +165,13 @@ def _is_approved(condition: MultiSig, facts: Facts, data: bytes, recover: Recove
     if not data:
         return False
     (signatures,) = _strictly(("bytes[]",), data)
-    if len(signatures) > MAX_SIGNERS or any(len(one) != SIGNATURE_BYTES for one in signatures):
+    if len(signatures) > MAX_SIGNERS or not all(map(is_approval, signatures)):
         raise TriggerDataError(
-            f"approvals must be at most {MAX_SIGNERS} signatures of {SIGNATURE_BYTES} bytes"
+            f"approvals must be at most {MAX_SIGNERS} signatures of {SIGNATURE_BYTES} bytes or contract approvals"
         )
     before = b""
     for signature in signatures:
-        signer = recover(facts.approval_digest, signature)
+        signer = recover(facts.approval_digest, with_standard_v(signature))
         if signer is None or signer <= before or signer not in condition.signers:
             return False
         before = signer
@@ -202,6 +202,13 @@ def chain_events(condition: Condition) -> tuple[ChainEvent, ...]:
 def awaited_deliveries(condition: Condition) -> tuple[ResultDelivered, ...]:
     """The deliveries to look for, each once."""
     return tuple(dict.fromkeys(leaf for leaf in leaves_of(condition) if isinstance(leaf, ResultDelivered)))
+
+
+def approvers(condition: Condition) -> frozenset[Address]:
+    """The accounts that any MULTI_SIG in the condition lists."""
+    return frozenset(
+        signer for leaf in leaves_of(condition) if isinstance(leaf, MultiSig) for signer in leaf.signers
+    )
 
 
 def reads_data(condition: Condition) -> bool:
@@ -239,11 +246,11 @@ def watched_data(
                 return data_of(child)
             case PriceThreshold() | OracleValue():
                 # A condition with a number and approvals may have only one approval so far.
-                return value if value and len(value) != SIGNATURE_BYTES else b""
+                return value if value and not is_approval(value) else b""
             case DataHash():
                 return value or b""
-            case MultiSig(signers):
-                usable = approvals if signer_of is None else _of_listed(signers, approvals, signer_of)
+            case MultiSig():
+                usable = approvals if signer_of is None else _of_listed(one, approvals, signer_of)
                 return abi.encode(["bytes[]"], [tuple(usable)[:MAX_SIGNERS]]) if usable else b""
             case ChainEvent():
                 return log_of(one) or b""
@@ -256,7 +263,16 @@ def watched_data(
 
 
 def _of_listed(
-    signers: Sequence[Address], approvals: Sequence[bytes], signer_of: Callable[[bytes], Address | None]
+    condition: MultiSig, approvals: Sequence[bytes], signer_of: Callable[[bytes], Address | None]
 ) -> tuple[bytes, ...]:
-    found = {signer_of(approval): approval for approval in approvals}
-    return tuple(found[signer] for signer in sorted(signers) if signer in found)
+    """Select every key's approval, and only as many contract approvals as are still needed, shortest first.
+
+    A contract can burn gas or change its answer in the transaction, so none is called without need.
+    """
+    chosen: dict[Address, bytes] = {}
+    for approval in sorted(approvals, key=len):
+        signer = signer_of(approval)
+        is_wanted = len(approval) == SIGNATURE_BYTES or len(chosen) < condition.required
+        if signer is not None and signer in condition.signers and is_wanted:
+            chosen.setdefault(signer, approval)
+    return tuple(chosen[signer] for signer in sorted(chosen))

@@ -96,7 +96,7 @@ def data_hash(digest: bytes | str) -> Condition:
 
 
 def approved_by(*signers: Address | str, required: int | None = None) -> Condition:
-    """`required` of these accounts, by default all, have approved this attempt with a signature."""
+    """`required` of these accounts, by default all, have approved this attempt: keys, or contracts by ERC-1271."""
     listed = tuple(_address(signer, "a signer") for signer in signers)
     return MultiSig(listed, len(listed) if required is None else required)
 

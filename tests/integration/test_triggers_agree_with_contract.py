@@ -29,6 +29,7 @@ ABI = json.loads(
 RULES = {one["name"] for one in ABI["abi"] if one["type"] == "error"} - {
     "TriggerDataMalformed",
     "TriggerFactsMismatch",
+    "TriggerGasTooLow",
 }
 """The contract's refusals of a condition."""
 

@@ -7,7 +7,8 @@ from typing import Any
 import aiohttp
 import pytest
 
-from hourglass import Consumer, Context, Workflow, approved_by
+from aggregator.approvals import MAX_CONTRACT_CHECKS
+from hourglass import Consumer, Context, Workflow, approved_by, contract_approval
 from hourglass.certificate.digests import approval_digest
 from hourglass.certificate.ecdsa import address_of, sign_digest
 from hourglass.certificate.slots import phase_slot
@@ -15,8 +16,10 @@ from hourglass.errors import RevertedError
 from hourglass.monitoring.status_client import ask_approvals, send_approval
 from hourglass.records.approvals import approval_states, given_in
 from hourglass.testing.network import MemoryNetwork, memory_network
+from hourglass.workflow import abi
+from hourglass.workflow.approval_encoding import ERC1271_SELECTOR
 from hourglass.workflow.execution import PhaseStatus
-from hourglass.workflow.identifiers import ExecutionId, PhaseIndex
+from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex
 
 ALICE, BOB, MALLORY = (bytes([number]) * 32 for number in (1, 2, 3))
 APPROVERS = address_of(ALICE), address_of(BOB)
@@ -90,3 +93,68 @@ async def test_a_test_needs_no_keys_to_approve(network: MemoryNetwork) -> None:
     await network.approve(execution, pay, *APPROVERS)
     assert await network.result(execution, pay) == 7
     await network.delivered(execution, pay)
+
+
+# ── Wallets and contract accounts ─────────────────────────────────────────────────────────────────────
+
+TEAM, BOARD = Address(b"\x71" * 20), Address(b"\x72" * 20)
+ACCOUNTS: Any = {
+    account: {
+        "isValidSignature(bytes32,bytes)(bytes4)": lambda _, signature: (
+            ERC1271_SELECTOR if signature.startswith(b"yes") else bytes(4)
+        )
+    }
+    for account in (TEAM, BOARD)
+}
+grants = Workflow("grants")
+
+
+@grants.conditional(
+    operator_set=1,
+    threshold="66.67%",
+    timeout=600,
+    triggered_by="source",
+    when=approved_by(TEAM, BOARD, APPROVERS[0]),
+)
+async def grant(ctx: Context) -> int:
+    return 8
+
+
+async def submit(network: MemoryNetwork, execution: ExecutionId, approval: bytes) -> str:
+    url = f"http://127.0.0.1:{network.aggregator_nodes[0].port}"
+    while "waits for no" in (
+        error := await asyncio.to_thread(send_approval, url, execution, 0, approval, "")
+    ):
+        await asyncio.sleep(0.01)  # until the aggregator has read of the execution
+    return error
+
+
+async def test_aggregator_collects_wallet_and_contract_approvals_that_open_the_gate() -> None:
+    async with memory_network(grants, chain=ACCOUNTS) as network:
+        execution = await waiting(network)
+        key = approval(network, execution, ALICE)
+        team, board = contract_approval(TEAM, b"yes"), contract_approval(BOARD, b"yes")
+        assert "no listed approver's" in await submit(network, execution, contract_approval(TEAM, b"no"))
+        padded = contract_approval(TEAM, b"yes" + bytes(2_000))
+        for given in (key[:-1] + bytes([key[-1] - 27]), team, board, padded):
+            assert await submit(network, execution, given) == ""
+        url = f"http://127.0.0.1:{network.aggregator_nodes[0].port}"
+        kept = given_in(await asyncio.to_thread(ask_approvals, url, execution, ""), 0)
+        assert kept == {APPROVERS[0]: key, TEAM: team, BOARD: board}
+
+        def data(approvals: dict[Address, bytes]) -> bytes:
+            return abi.encode(["bytes[]"], [[approvals[signer] for signer in sorted(approvals)]])
+
+        with pytest.raises(RevertedError, match="TriggerNotMet"):
+            await network.trigger(execution, grant, data(kept | {BOARD: contract_approval(BOARD, b"no")}))
+        await network.trigger(execution, grant, data(kept))
+        assert await network.result(execution, grant) == 8
+
+
+async def test_aggregator_rate_limits_contract_checks_but_not_keys() -> None:
+    async with memory_network(grants, chain=ACCOUNTS) as network:
+        execution = await waiting(network)
+        junk = contract_approval(TEAM, b"no")
+        errors = [await submit(network, execution, junk) for _ in range(MAX_CONTRACT_CHECKS + 1)]
+        assert ["at most" in error for error in errors] == [False] * MAX_CONTRACT_CHECKS + [True]
+        assert await submit(network, execution, approval(network, execution, ALICE)) == ""

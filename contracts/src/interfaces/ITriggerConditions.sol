@@ -95,6 +95,8 @@ interface ITriggerConditionsErrors is ITriggerConditionsTypes {
     error TriggerFactsMismatch(uint256 dependencies, uint256 results, uint256 present);
     /// @notice The data is not of its condition's shape.
     error TriggerDataMalformed();
+    /// @notice Too little gas is left to check a contract account's approval: raise the transaction's gas limit.
+    error TriggerGasTooLow(uint256 minimum, uint256 actual);
 }
 
 /// @title What conditional phases wait for: which conditions can be, and when one holds
@@ -116,8 +118,9 @@ interface ITriggerConditions is ITriggerConditionsErrors {
     /// @notice Whether the condition holds. `data` is, exactly as `abi.encode` gives it:
     /// - PRICE_THRESHOLD, ORACLE_VALUE: (int256 value)
     /// - DATA_HASH: any bytes
-    /// - MULTI_SIG: (bytes[] signatures), each r ‖ s ‖ v with low s and v 27 or 28, in strictly ascending order of their
-    ///   signers. One that recovers to nobody, or to nobody listed, spoils all.
+    /// - MULTI_SIG: (bytes[] approvals), in strictly ascending order of their signers. A key's approval is r ‖ s ‖ v with
+    ///   low s and v 27, 28, 0 or 1. A contract account's is (address account, bytes signature), which the account checks
+    ///   by ERC-1271 with APPROVAL_GAS. One that is invalid, or from an unlisted signer, spoils all.
     /// - CHAIN_EVENT: (address emitter, bytes32[] topics, bytes data), one log
     /// - ALL, ANY: (bytes[] datas), one for each of their conditions
     /// - NOT: what the other condition takes
@@ -125,8 +128,9 @@ interface ITriggerConditions is ITriggerConditionsErrors {
     /// Empty data means that there is nothing to judge by yet: but for ALL, ANY and DATA_HASH, the condition then does not
     /// hold. Every condition within ALL and ANY is judged, also where one alone decides.
     /// Requirements: one result per dependency (TriggerFactsMismatch); as for `check`; data of the condition's shape, with
-    /// at most MAX_SIGNERS signatures and MAX_TOPICS topics (TriggerDataMalformed).
-    function holds(bytes calldata condition, Facts calldata facts, bytes calldata data) external pure returns (bool);
+    /// at most MAX_SIGNERS approvals, MAX_CONTRACT_SIGNATURE_BYTES in each, and MAX_TOPICS topics (TriggerDataMalformed);
+    /// APPROVAL_GAS left for each contract account (TriggerGasTooLow).
+    function holds(bytes calldata condition, Facts calldata facts, bytes calldata data) external view returns (bool);
 
     /// @notice Whether results alone decide the condition: NONE holds, RESULT_COMPARE tells, and NOT, ALL and ANY follow from
     /// the conditions within them, ALL from one that does not hold and ANY from one that does, whatever the others are. Any

@@ -256,7 +256,7 @@ contract TriggerHoldsTest is Conditions {
         (uint8 v, bytes32 r, bytes32 s) = keys.sign(secrets[0], DIGEST);
         _yes(_approvedBy(1, 1), abi.encode(several(abi.encodePacked(r, s, v), 1)));
         if (which == 0) (v, s) = (55 - v, bytes32(ORDER - uint256(s)));
-        if (which == 1) v -= 27;
+        if (which == 1) v = 28 - v;
         if (which == 2) v += 2;
         if (which == 3) v = 55 - v;
         if (which == 4) r = 0;

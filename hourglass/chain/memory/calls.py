@@ -36,6 +36,7 @@ from hourglass.chain.calls import (
     Trigger,
 )
 from hourglass.chain.memory.after_deadline import AfterDeadline, after_deadline
+from hourglass.chain.memory.consumers import MemoryContract
 from hourglass.chain.memory.cover_rules import CoverCall
 from hourglass.chain.memory.cover_state import COVER
 from hourglass.chain.memory.delivery_rules import DELIVERIES, perform_delivery_call
@@ -55,7 +56,10 @@ from hourglass.chain.memory.task_rules import answered
 from hourglass.chain.memory.transitions import Progress
 from hourglass.chain.quorum_limits import MAX_TABLE_AGE_S
 from hourglass.errors import DefinitionError, RevertedError
+from hourglass.workflow import abi
 from hourglass.workflow.ahead import FIRST_ROUND_AHEAD, ROUNDS_AHEAD
+from hourglass.workflow.approval_encoding import ERC1271_SELECTOR, decode_contract_approval
+from hourglass.workflow.chain_reads import ContractError
 from hourglass.workflow.definition import (
     MAX_PAYLOAD_BYTES,
     MAX_RESULT_BYTES,
@@ -146,7 +150,7 @@ class Performance(Progress):
 
     def _perform_as(self, sender: Address, call: Call) -> None:
         """Perform a contract's call of the state machine."""
-        own = Performance(self.home, self.state, self.block, sender)
+        own = Performance(self.home, self.state, self.block, sender, contracts=self.contracts)
         own.perform(call)
         self.state = own.state
         self.events += own.events
@@ -396,14 +400,31 @@ class Performance(Progress):
         )
         condition = decode(phase.trigger_condition, phase.dependencies)
         try:
-            return holds(condition, facts, call.data, _recover)
+            return holds(condition, facts, call.data, self._approver)
         except TriggerDataError as error:
             raise refusal("TriggerDataMalformed") from error
+
+    def _approver(self, digest: Digest, approval: bytes) -> Address | None:
+        decoded = decode_contract_approval(approval)
+        if decoded is None:
+            return _recover(digest, approval)
+        account, signature = decoded
+        return account if contract_accepts(self.contracts.get(account), digest, signature) else None
+
+
+def contract_accepts(contract: MemoryContract | None, digest: Digest, signature: bytes) -> bool:
+    """Call `isValidSignature` (ERC-1271) as `TriggerConditions` does. Gas is not modelled."""
+    request = ERC1271_SELECTOR + abi.encode(("bytes32", "bytes"), (digest, signature))
+    try:
+        answer = b"" if contract is None else contract.call(request)
+    except ContractError:
+        return False
+    return answer[:WORD_BYTES] == ERC1271_SELECTOR.ljust(WORD_BYTES, b"\0")
 
 
 def played_approval(digest: Digest, signer: Address) -> bytes:
     """Stands for an approval by an account whose key a test does not have. Only the in-memory chain takes it."""
-    return bytes(signer) + digest + bytes(SIGNATURE_BYTES - len(signer) - len(digest))
+    return bytes(signer) + digest.ljust(SIGNATURE_BYTES - len(signer), b"\xff")
 
 
 def _recover(digest: bytes, signature: bytes) -> Address | None:

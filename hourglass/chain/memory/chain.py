@@ -13,6 +13,7 @@ from hourglass.certificate.phase_certificates import PhaseCertificate
 from hourglass.chain.calldata import calldata
 from hourglass.chain.calls import Batch, Call, FeeQuote, Receipt, SigningAccount, SubmitPhaseResult
 from hourglass.chain.codec import load_contract
+from hourglass.chain.memory.calls import contract_accepts
 from hourglass.chain.memory.delivery_rules import DELIVERIES
 from hourglass.chain.memory.ledger import GAS_USED, Ledger, Mined
 from hourglass.chain.memory.logs import raw_delivery_log, raw_log
@@ -36,6 +37,7 @@ from hourglass.workflow.identifiers import (
     BlockNumber,
     ChainId,
     ChainTime,
+    Digest,
     ExecutionId,
     InputsHash,
     OperatorSetId,
@@ -258,6 +260,14 @@ class MemoryChain:
             return b"" if contract is None else contract.call(data)
         except ContractError as error:
             raise RevertedError(Reason.CALL_REFUSED, "unknown", str(error)) from error
+
+    async def accepts_approval(
+        self, digest: Digest, account: Address, signature: bytes, block: Block | None = None
+    ) -> bool:
+        """The answer of the contract that the test set, at every block."""
+        await self.before("accepts_approval")
+        self._require(block or self._seen.header)
+        return contract_accepts(self.ledger.contracts.get(account), digest, signature)
 
     async def schedule_since(self, account: Address, block: Block) -> BlockNumber | None:
         """None if it is not a schedule for events."""

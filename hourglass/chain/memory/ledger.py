@@ -237,7 +237,13 @@ class Ledger:
         the head, optionally after the pool's transactions."""
         state = self._pending() if after_pool and at is self.newest else at.state
         performance = Performance(
-            self.home, state, at.header, sender, code=self.code, gas_price_wei=gas_price_wei
+            self.home,
+            state,
+            at.header,
+            sender,
+            code=self.code,
+            gas_price_wei=gas_price_wei,
+            contracts=self.contracts,
         )
         performance.perform(call)
         return tuple(performance.reverted)
@@ -356,6 +362,7 @@ class Ledger:
             one.sender,
             gas=one.plan.gas_limit,
             code=self.code,
+            contracts=self.contracts,
             gas_price_wei=self._refunded_price(one.plan),
         )
         performance = begun()

@@ -10,7 +10,7 @@ from hourglass.certificate.digests import inputs_hash
 from hourglass.chain.calls import RevertedCall
 from hourglass.chain.deliveries.port import ConsumerSet, Delivered
 from hourglass.chain.gas_limits import GAS_CAP
-from hourglass.chain.memory.consumers import MemoryConsumer
+from hourglass.chain.memory.consumers import MemoryConsumer, MemoryContract
 from hourglass.chain.memory.rules import (
     AttemptStart,
     ContractState,
@@ -57,6 +57,8 @@ class Progress:
     events: list[WorkflowEvent | ConsumerSet | Delivered | ChainLog] = field(default_factory=list)
     reverted: list[RevertedCall] = field(default_factory=list)
     """The reverted calls of a batch."""
+    contracts: Mapping[Address, MemoryContract] = field(default_factory=dict)
+    """Other contracts by address. Only approvals call them."""
 
     @property
     def now(self) -> ChainTime:

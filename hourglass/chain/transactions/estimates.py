@@ -44,7 +44,7 @@ class GasEstimates:
         An endpoint that has no pending state answers by the latest block.
         """
         from hourglass.chain.calldata import calldata, receiver_of, value_of
-        from hourglass.chain.calls import CallContract, SubmitPhaseResult
+        from hourglass.chain.calls import CallContract, SubmitPhaseResult, Trigger
         from hourglass.chain.transactions.batches import gas_alone
 
         at = "pending" if after_pool else "latest"
@@ -59,7 +59,8 @@ class GasEstimates:
             "gas": hex(GAS_CAP),
         }
         simulated = None
-        if outcomes is None and type(call) is not CallContract:
+        # A trigger must have each contract approver's whole gas allowance left, however little that uses.
+        if outcomes is None and type(call) not in (CallContract, Trigger):
             with suppress(RpcRefusedError):
                 simulated = await self.calls.rpc.request("eth_createAccessList", transaction, at)
         match simulated:

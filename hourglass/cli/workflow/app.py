@@ -15,12 +15,14 @@ from hourglass.cli.arguments import (
     PhaseName,
     Spec,
     address_of,
+    data_of,
     execution_of,
     payload_of,
 )
 from hourglass.cli.context import AccountContext, Context
 from hourglass.cli.output import Format, Output, show_one
 from hourglass.cli.progress import during
+from hourglass.cli.refusals import invalid_config
 from hourglass.cli.screen import note
 from hourglass.cli.workflow.graph import graph
 from hourglass.cli.workflow.validate import validate
@@ -180,6 +182,19 @@ async def approve(
             "--send", help="Also hand it in to the network's aggregators, for others to see and use."
         ),
     ] = False,
+    typed_data: Annotated[
+        bool,
+        typer.Option("--typed-data", help="Only print the EIP-712 typed data for a wallet to sign, as JSON."),
+    ] = False,
+    signature: Annotated[
+        str | None, typer.Option(help="A wallet's signature of the typed data, 0x…, instead of --key.")
+    ] = None,
+    signer: Annotated[
+        str | None,
+        typer.Option(
+            help="The contract account (ERC-1271) that approves. Without --signature it must have approved on-chain."
+        ),
+    ] = None,
     output: Output = Format.table,
 ) -> None:
     """Approve an attempt of a phase, and print the signature, which a MULTI_SIG condition counts.
@@ -187,9 +202,18 @@ async def approve(
     Sends nothing without --send. With it, `hourglass status` and the console show who has approved, and
     `workflow trigger` finds the approvals. A new attempt needs a new approval.
     """
-    from hourglass.cli.workflow.triggers import approve_phase
+    from hourglass.cli.workflow.triggers import WalletSignature, approve_phase, typed_data_of
 
-    show_one(output, await approve_phase(context, execution_of(execution), phase, send))
+    wallet = None
+    if signature is not None or signer is not None:
+        account = None if signer is None else address_of(signer)
+        wallet = WalletSignature(data_of(signature or "0x", "--signature"), account)
+    if not typed_data:
+        show_one(output, await approve_phase(context, execution_of(execution), phase, send, wallet))
+    elif wallet is not None or send:
+        raise invalid_config("--typed-data only prints what to sign: omit --signature, --signer and --send.")
+    else:
+        show_one(Format.json, await typed_data_of(context, execution_of(execution), phase))
 
 
 @app.command()

@@ -21,6 +21,7 @@ from hourglass.chain.transactions.measured_gas import (
 )
 from hourglass.chain.transactions.simulation import simulate
 from hourglass.chain.transactions.storage_costs import StoragePrices, guess_storage_prices
+from hourglass.cli.workflow.approver_checks import check_approvers
 from hourglass.errors import RevertedError
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import WorkflowDefinition
@@ -86,6 +87,7 @@ class PlannedRegistration:
         known = {one: await operator_set_state(self.chain, one) for one in dict.fromkeys(sets)}
         head = await self.chain.head()
         findings = [*check_operator_sets(self.definition, [known[one] for one in sets], head.timestamp)]
+        findings += await check_approvers(self.chain, self.definition)
         prices = await guess_storage_prices(self.chain.rpc)
         vault, costs = await FeeVault.find(self.chain), Costs()
         if self.creator is None:

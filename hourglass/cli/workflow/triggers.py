@@ -9,9 +9,10 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from hourglass.certificate.digests import approval_digest
+from hourglass.certificate.digests import approval_digest, approval_typed_data
 from hourglass.certificate.ecdsa import recover_signer
 from hourglass.certificate.slots import Slot
+from hourglass.chain.approvals import verified_approvals
 from hourglass.chain.calls import CancelExecution, Trigger
 from hourglass.chain.client import EvmChain
 from hourglass.chain.endpoints.block_ranges import in_ranges
@@ -23,19 +24,26 @@ from hourglass.cli.network import token_of
 from hourglass.cli.network_config import NetworkConfig
 from hourglass.cli.progress import during
 from hourglass.cli.refusals import invalid_config
-from hourglass.cli.sending import Payer
+from hourglass.cli.screen import note
 from hourglass.cli.status import ask_for_approvals
+from hourglass.cli.workflow.approver_checks import KEYS_ONLY, supports_contract_approvals
 from hourglass.errors import ConfigError
 from hourglass.monitoring.status_client import send_approval
 from hourglass.reasons import Reason
 from hourglass.records.approvals import approvals_of, given_in
 from hourglass.secret_files import decoded
+from hourglass.workflow.approval_encoding import (
+    APPROVAL_GAS,
+    contract_approval,
+    decode_contract_approval,
+    normalized,
+)
 from hourglass.workflow.definition import PhaseDefinition
 from hourglass.workflow.definition_warnings import conditions_of
-from hourglass.workflow.identifiers import Digest, ExecutionId, PhaseIndex, Round, Tick
+from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex, Round, Tick
 from hourglass.workflow.trigger_conditions import ChainEvent, DecidedByCode, MultiSig
 from hourglass.workflow.trigger_encoding import decode, encode_log
-from hourglass.workflow.trigger_rules import chain_events, watched_data
+from hourglass.workflow.trigger_rules import approvers, chain_events, watched_data
 from hourglass.workflow.value_codecs import INT, in_int256
 
 
@@ -50,6 +58,15 @@ class GivenData:
     def __post_init__(self) -> None:
         if self.data is not None and (self.price is not None or self.approvals is not None):
             raise invalid_config("Use either --data, or --price and --approvals.")
+
+
+@dataclass(frozen=True, slots=True)
+class WalletSignature:
+    """A signature made outside this program."""
+
+    signature: bytes
+    signer: Address | None
+    """Required for a contract account; a key's address is recovered."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,22 +100,32 @@ async def trigger_phase(
 
 
 async def approve_phase(
-    context: Context, execution_id: ExecutionId, phase: str, send: bool
+    context: Context, execution_id: ExecutionId, phase: str, send: bool, wallet: WalletSignature | None = None
 ) -> dict[str, Any]:
-    """Sign the phase's newest attempt. `send`: also hand the signature in to an aggregator."""
-    payer = await context.payer()
-    target = await _target(payer.chain, execution_id, phase)
-    _require_signer(target, payer)
-    signature = await asyncio.to_thread(payer.sender.account.sign, _approval_digest(payer.chain, target))
+    """Sign the phase's latest attempt, or verify a wallet's signature. `send`: also submit it to an aggregator."""
+    chain = await context.chain()
+    target = await _target(chain, execution_id, phase)
+    if wallet is None:
+        signer = context.account.address
+        _require_signer(target, signer)
+        approval = await asyncio.to_thread(context.account.sign, approval_digest(_slot(chain, target)))
+    else:
+        signer, approval = await _wallet_approval(chain, target, wallet)
     if send:
-        await asyncio.to_thread(_hand_in, payer.network, target, signature)
+        await asyncio.to_thread(_hand_in, context.network, target, approval)
     return {
         "execution": "0x" + execution_id.hex(),
         "phase": target.definition.name,
         "attempt": target.view.attempt,
-        "signer": str(payer.address),
-        "approval": "0x" + signature.hex(),
+        "signer": str(signer),
+        "approval": "0x" + approval.hex(),
     }
+
+
+async def typed_data_of(context: Context, execution_id: ExecutionId, phase: str) -> dict[str, object]:
+    """Return the typed data that a wallet signs to approve the phase's latest attempt."""
+    chain = await context.chain()
+    return approval_typed_data(_slot(chain, await _target(chain, execution_id, phase)))
 
 
 async def cancel_execution(context: Context, execution_id: ExecutionId) -> dict[str, Any]:
@@ -133,15 +160,17 @@ async def _handed_in(network: NetworkConfig, target: _Target) -> tuple[bytes, ..
 
 async def _data(chain: EvmChain, target: _Target, given: GivenData, handed_in: tuple[bytes, ...]) -> bytes:
     condition = decode(target.definition.trigger_condition, target.definition.dependencies)
-    digest = _approval_digest(chain, target)
+    digest = approval_digest(_slot(chain, target))
     logs = {event: await _log(chain, target, event) for event in chain_events(condition)}
-    return watched_data(
-        condition,
-        None if given.price is None else _word(given.price),
-        handed_in if given.approvals is None else read_approvals(given.approvals),
-        logs.get,
-        lambda signature: recover_signer(digest, signature),
-    )
+    approvals = handed_in if given.approvals is None else read_approvals(given.approvals)
+    valid = await verified_approvals(approvals, digest, approvers(condition), chain.accepts_approval)
+    if ignored := set(map(normalized, approvals)) - valid.keys():
+        cause = f"not a listed approver's for attempt {target.view.attempt}, or a duplicate."
+        if any(map(decode_contract_approval, ignored)) and not await supports_contract_approvals(chain):
+            cause = KEYS_ONLY
+        note(f"Ignored {len(ignored)} of {len(approvals)} approvals: {cause}")
+    price = None if given.price is None else _word(given.price)
+    return watched_data(condition, price, tuple(valid), logs.get, valid.get)
 
 
 def _word(price: int) -> bytes:
@@ -163,23 +192,53 @@ async def _log(chain: EvmChain, target: _Target, event: ChainEvent) -> bytes | N
 # ── Approving ─────────────────────────────────────────────────────────────────────────────────────────
 
 
-def _require_signer(target: _Target, payer: Payer) -> None:
+async def _wallet_approval(
+    chain: EvmChain, target: _Target, wallet: WalletSignature
+) -> tuple[Address, bytes]:
+    """Verify a wallet's signature, and return its signer and approval. Raises ConfigError."""
+    digest, approval = approval_digest(_slot(chain, target)), normalized(wallet.signature)
+    recovered = recover_signer(digest, approval)
+    advice = f"Sign the output of --typed-data for attempt {target.view.attempt}, as typed data (EIP-712)."
+    signer = wallet.signer or recovered
+    if signer is None:
+        raise invalid_config(
+            f"--signature is not a key's signature ({len(wallet.signature)} bytes). For a contract account, add "
+            "--signer with its address."
+        )
+    _require_signer(target, signer, "" if wallet.signer else f" If another account signed: {advice}")
+    if signer == recovered:
+        return signer, approval
+    if not await chain.has_code(signer):
+        raise ConfigError(Reason.UNAUTHORIZED, f"--signature was not made by {signer}. {advice}")
+    if not await supports_contract_approvals(chain):
+        raise invalid_config(f"{signer} is a contract, but {KEYS_ONLY}")
+    try:
+        approval = contract_approval(signer, wallet.signature)
+    except ValueError as error:
+        raise invalid_config(f"--signature: {error}.") from error
+    if not await chain.accepts_approval(digest, signer, wallet.signature):
+        raise ConfigError(
+            Reason.UNAUTHORIZED,
+            f"Contract {signer} did not accept the signature (ERC-1271, within {APPROVAL_GAS:,} gas). {advice}",
+        )
+    return signer, approval
+
+
+def _require_signer(target: _Target, signer: Address, advice: str = "") -> None:
     """A signature by anybody else would make the others invalid."""
     conditions = tuple(conditions_of(target.definition))
     if any(isinstance(one, DecidedByCode) for one in conditions):
         return  # its code lists the signers
     listed = [one.signers for one in conditions if isinstance(one, MultiSig)]
-    if not any(payer.address in signers for signers in listed):
+    if not any(signer in signers for signers in listed):
         raise ConfigError(
-            Reason.UNAUTHORIZED, f"{payer.address} is not an approver of phase {target.definition.name!r}."
+            Reason.UNAUTHORIZED, f"{signer} is not an approver of phase {target.definition.name!r}.{advice}"
         )
 
 
-def _approval_digest(chain: EvmChain, target: _Target) -> Digest:
+def _slot(chain: EvmChain, target: _Target) -> Slot:
     execution, phase, attempt = target.execution_id, target.phase_index, target.view.attempt
-    return approval_digest(
-        Slot(chain.chain_id, chain.state_machine, execution, phase, attempt, Tick(0), Round(0))
-    )
+    return Slot(chain.chain_id, chain.state_machine, execution, phase, attempt, Tick(0), Round(0))
 
 
 # ── What they share ───────────────────────────────────────────────────────────────────────────────────

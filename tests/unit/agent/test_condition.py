@@ -2,6 +2,7 @@
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from functools import partial
 from types import SimpleNamespace
 from typing import Any, cast
 from unittest.mock import AsyncMock
@@ -16,6 +17,7 @@ from agent.event_search import Searched
 from agent.handlers import CodeRun, Handlers
 from agent.performers.port import Work
 from agent.remote_deliveries import WatchedChains
+from hourglass import contract_approval
 from hourglass.certificate.digests import approval_digest
 from hourglass.certificate.ecdsa import sign_digest
 from hourglass.chain.codec import load_contract
@@ -167,6 +169,27 @@ async def test_approvals_are_those_of_this_attempt() -> None:
     assert await verdict(approved_by(signer), seen=[good]) is None
     assert await verdict(approved_by(signer), seen=[stale]) is Reason.CONDITION_UNMET
     assert await verdict(approved_by(signer), seen=[]) is Reason.CONDITION_UNMET
+
+
+async def test_a_hardware_wallet_s_approval_counts() -> None:
+    signature = sign_digest(samples.SECRETS[1], approval_digest(samples.OBSERVATION_SLOT))
+    from_wallet = signature[:-1] + bytes([signature[-1] - 27])
+    assert await verdict(approved_by(samples.OPERATORS[1]), seen=[from_wallet]) is None
+
+
+async def test_contract_approvals_are_checked_at_the_latest_confirmed_block() -> None:
+    class Accounts(Logs):
+        """Each account has approved since the block whose number is its first byte."""
+
+        async def accepts_approval(self, digest: bytes, account: Address, _: bytes, block: Block) -> bool:
+            return digest == approval_digest(samples.OBSERVATION_SLOT) and block.number >= account[0]
+
+    early, late = Address(bytes([15]) * 20), Address(bytes([18]) * 20)
+    seen = [contract_approval(late), contract_approval(early, b"signature")]
+    judged = partial(verdict, logs=Accounts(), confirmations=3, started_block=10)
+    assert await judged(approved_by(early, late), seen=seen, block=20) is Reason.CONDITION_UNMET
+    assert await judged(approved_by(early, late), seen=seen, block=21) is None
+    assert await judged(any_of(price_above(1), approved_by(late)), seen=seen[:1], block=21) is None
 
 
 async def test_one_approval_is_no_price_and_spoils_no_condition_that_takes_either() -> None:

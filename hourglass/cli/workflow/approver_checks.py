@@ -1,0 +1,68 @@
+"""Checks whether approvers that are contracts can approve on this network."""
+
+from hourglass.chain.client import EvmChain
+from hourglass.chain.codec import load_contract
+from hourglass.errors import ChainError, RevertedError
+from hourglass.reasons import Reason
+from hourglass.records.approvals import approvals_of
+from hourglass.workflow import abi
+from hourglass.workflow.approval_encoding import ERC1271_SELECTOR, SIGNATURE_BYTES
+from hourglass.workflow.definition import WorkflowDefinition
+from hourglass.workflow.definition_warnings import Finding, Severity
+from hourglass.workflow.identifiers import WORD_BYTES, Address, PhaseIndex
+
+RULE = "contract_approver"
+DELEGATION = bytes.fromhex("ef0100")
+"""The prefix of an account's code under EIP-7702. Such an account still has its key."""
+KEYS_ONLY = (
+    "this network's TriggerConditions accepts approvals from keys only. Upgrade the state machine to 0.6.0 "
+    "(`hourglass deploy upgrade`), or list a key."
+)
+
+
+async def supports_contract_approvals(chain: EvmChain) -> bool:
+    """Return True if the deployed TriggerConditions implements ERC-1271 approvals. Raises ChainError."""
+    (conditions,) = await chain.view(chain.machine, chain.state_machine, "triggerConditions")
+    try:
+        await chain.call_latest(
+            Address.parse(conditions), load_contract("TriggerConditions").call("APPROVAL_GAS")
+        )
+    except RevertedError:
+        return False
+    return True
+
+
+async def check_approvers(chain: EvmChain, definition: WorkflowDefinition) -> list[Finding]:
+    """Return a finding for each approver that is a contract. Raises ChainError."""
+    findings = []
+    for index, phase in enumerate(definition.phases):
+        for approver in dict.fromkeys(signer for leaf in approvals_of(phase) for signer in leaf.signers):
+            code = await chain.code(approver)
+            if code and not code.startswith(DELEGATION):
+                severity, verdict = await _judge(chain, approver)
+                text = f"Approver {approver} is a contract, {verdict}"
+                findings.append(Finding(severity, RULE, text, PhaseIndex(index)))
+    return findings
+
+
+async def _judge(chain: EvmChain, approver: Address) -> tuple[Severity, str]:
+    if not await supports_contract_approvals(chain):
+        return Severity.WARNING, f"but {KEYS_ONLY}"
+    # ERC-1271 has no feature test. An account that implements it rejects a blank signature with a value or a reason.
+    probe = ERC1271_SELECTOR + abi.encode(("bytes32", "bytes"), (bytes(WORD_BYTES), bytes(SIGNATURE_BYTES)))
+    try:
+        response = await chain.call_latest(approver, probe)
+    except RevertedError as error:
+        response = error.data
+    except ChainError as error:
+        if error.reason is not Reason.ENDPOINT_REFUSED:
+            raise
+        response = b""  # out of gas, or an invalid opcode
+    if not response:
+        return Severity.WARNING, (
+            "and gave no response to `isValidSignature`. It can approve only if it implements ERC-1271: test it "
+            "with `hourglass workflow approve --signer`, or list a key."
+        )
+    if response[:WORD_BYTES] == ERC1271_SELECTOR.ljust(WORD_BYTES, b"\0"):
+        return Severity.WARNING, "and accepts a blank signature, so anybody can approve in its name."
+    return Severity.FINE, "and responds to `isValidSignature` (ERC-1271)."

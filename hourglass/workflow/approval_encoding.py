@@ -1,0 +1,72 @@
+"""The two encodings of an approval that `TriggerConditions` accepts. Pure.
+
+A key approves with its 65-byte signature r ‖ s ‖ v. A contract account (ERC-1271) approves with
+`abi.encode(address account, bytes signature)`, whose length is a multiple of 32, so the two never collide.
+"""
+
+from hourglass.workflow import abi
+from hourglass.workflow.identifiers import WORD_BYTES, Address, address_in
+
+SIGNATURE_BYTES = 65
+MAX_CONTRACT_SIGNATURE_BYTES = 2_048
+APPROVAL_GAS = 500_000
+"""The gas that a contract account gets to check one approval."""
+ERC1271_SELECTOR = bytes.fromhex("1626ba7e")
+"""The selector of `isValidSignature(bytes32,bytes)`, and the value with which it accepts."""
+V_OFFSET = 27
+CURVE_ORDER = 0xFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFEBAAEDCE6AF48A03BBFD25E8CD0364141
+CONTRACT_APPROVAL = ("address", "bytes")
+
+
+def contract_approval(account: Address | str, signature: bytes = b"") -> bytes:
+    """Encode the approval of a contract account (ERC-1271), such as a Safe, for `watch` to return.
+
+    `signature` is passed to the account's `isValidSignature`; leave it empty if the account approved on-chain.
+    Raises ValueError if it is longer than 2,048 bytes.
+    """
+    if len(signature) > MAX_CONTRACT_SIGNATURE_BYTES:
+        raise ValueError(
+            f"the signature has {len(signature):,} bytes, but the limit is {MAX_CONTRACT_SIGNATURE_BYTES:,}"
+        )
+    return abi.encode(CONTRACT_APPROVAL, (address_in(account), signature))
+
+
+def decode_contract_approval(approval: bytes) -> tuple[Address, bytes] | None:
+    """Return the account and its signature, or None if this is not a contract account's approval."""
+    try:
+        account, signature = abi.decode(CONTRACT_APPROVAL, approval)
+    except ValueError:
+        return None
+    return (account, signature) if len(signature) <= MAX_CONTRACT_SIGNATURE_BYTES else None
+
+
+def is_approval(data: bytes) -> bool:
+    """Return True if the data has the shape of either kind of approval."""
+    return len(data) == SIGNATURE_BYTES or decode_contract_approval(data) is not None
+
+
+def with_standard_v(approval: bytes) -> bytes:
+    """Rewrite a v of 0 or 1, as some hardware wallets return it, to 27 or 28."""
+    if len(approval) == SIGNATURE_BYTES and approval[-1] in (0, 1):
+        return approval[:-1] + bytes([approval[-1] + V_OFFSET])
+    return approval
+
+
+def normalized(approval: bytes) -> bytes:
+    """Rewrite a key's signature to the form that every release of the contracts accepts: low s, v 27 or 28.
+
+    Accepts v 0 or 1, the 64-byte form of EIP-2098, and the high s that key management services return.
+    Any other data is returned unchanged.
+    """
+    if len(approval) not in (2 * WORD_BYTES, SIGNATURE_BYTES):
+        return approval
+    r, s = approval[:WORD_BYTES], int.from_bytes(approval[WORD_BYTES : 2 * WORD_BYTES], "big")
+    if len(approval) == SIGNATURE_BYTES:
+        parity = with_standard_v(approval)[-1] - V_OFFSET
+    else:
+        parity, s = divmod(s, 2**255)
+    if parity not in (0, 1) or s >= CURVE_ORDER:
+        return approval
+    if s > CURVE_ORDER // 2:
+        parity, s = 1 - parity, CURVE_ORDER - s
+    return r + s.to_bytes(WORD_BYTES, "big") + bytes([V_OFFSET + parity])

@@ -1,0 +1,173 @@
+"""Approvals from hardware wallets and contract accounts through the commands, with current and released contracts."""
+
+import asyncio
+import json
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import pytest
+import yaml
+from eth_account import Account
+from released_machines import put_behind_proxy
+from shared_chain import SharedChain, evm
+from typer.testing import CliRunner
+
+from hourglass import approved_by, contract_approval
+from hourglass.certificate.ecdsa import address_of
+from hourglass.cli.app import app
+from hourglass.cli.workflow.approver_checks import check_approvers
+from hourglass.errors import ConfigError, RevertedError
+from hourglass.testing.chain_under_test import FIRST, ChainUnderTest, chain_with_contracts, phase
+from hourglass.testing.development_chain import DevelopmentChain
+from hourglass.workflow.definition import TriggerMode, WorkflowDefinition
+from hourglass.workflow.definition_warnings import Severity
+from hourglass.workflow.execution import PhaseStatus
+from hourglass.workflow.identifiers import Address, Digest, ExecutionId
+from hourglass.workflow.phases import PhaseType
+from hourglass.workflow.trigger_encoding import encode
+
+SECRETS = b"\x31" * 32, b"\x32" * 32
+KEYS = tuple(map(address_of, SECRETS))
+TEAM, BOARD, BURNER, REVERTER, CARELESS = (Address(bytes([number]) * 20) for number in range(0x71, 0x76))
+ACCEPTED = "1626ba7e" + "00" * 28
+RETURN_WORD = "5f5260205ff3"
+CODE = {
+    # Approves on-chain: returns the storage slot whose key is the digest.
+    TEAM: "60043554" + RETURN_WORD,
+    # Returns the signature's first word.
+    BOARD: "606435" + RETURN_WORD,
+    BURNER: "fe",
+    REVERTER: "5f5ffd",
+    CARELESS: "7f" + ACCEPTED + RETURN_WORD,
+    # An EIP-7702 delegation.
+    KEYS[1]: "ef0100" + REVERTER.hex(),
+}
+
+
+def gate(*approvers: Address, required: int | None = None) -> WorkflowDefinition:
+    condition = encode(approved_by(*approvers, required=required))
+    gated = phase("release", kind=PhaseType.CONDITIONAL, condition=condition, trigger_mode=TriggerMode.SOURCE)
+    return WorkflowDefinition("gate", (gated,))
+
+
+@dataclass(frozen=True)
+class Network:
+    anvil: DevelopmentChain
+    world: ChainUnderTest
+    folder: Path
+
+    async def run(self, command: str, execution: ExecutionId, *options: str) -> Any:
+        words = ["workflow", command, "0x" + execution.hex(), "release", *options, "-o", "json"]
+        words += ["--network", str(self.folder / "network.yaml")]
+        ran = await asyncio.to_thread(CliRunner().invoke, app, words, catch_exceptions=False)
+        return json.loads(ran.stdout)
+
+    async def trigger(self, execution: ExecutionId, *approvals: str) -> None:
+        (self.folder / "approvals").write_text("\n".join(approvals))
+        options = "--approvals", str(self.folder / "approvals"), "--key", str(self.folder / "key")
+        await self.run("trigger", execution, *options)
+        assert (await self.world.view(execution, FIRST)).status is PhaseStatus.ACTIVE
+
+    async def wallet_signature(self, execution: ExecutionId, secret: bytes) -> str:
+        """Sign the typed data with eth-account, and write v as 0 or 1."""
+        typed_data = await self.run("approve", execution, "--typed-data")
+        signature = bytes(Account.sign_typed_data(secret, full_message=typed_data).signature)
+        return f"0x{signature[:-1].hex()}{signature[-1] - 27:02x}"
+
+    async def approve_on_chain(self, execution: ExecutionId) -> Digest:
+        chain = evm(self.world)
+        (digest,) = await chain.view(chain.machine, chain.state_machine, "getApprovalDigest", execution, FIRST)
+        await self.anvil.mine()
+        await self.anvil.rpc.request("anvil_setStorageAt", str(TEAM), "0x" + digest.hex(), "0x" + ACCEPTED)
+        await self.anvil.mine()
+        return Digest(digest)
+
+
+@asynccontextmanager
+async def opened(shared: SharedChain, folder: Path, release: str | None = None) -> AsyncIterator[Network]:
+    async with shared.as_deployed() as (anvil, deployed):
+        if release is not None:
+            await put_behind_proxy(anvil, deployed, release)
+        for account, code in CODE.items():
+            await anvil.rpc.request("anvil_setCode", str(account), "0x" + code)
+        await anvil.mine()
+        chain = {
+            "rpc_url": anvil.rpc_url,
+            "chain_id": anvil.chain_id,
+            "state_machine": str(deployed.state_machine),
+        }
+        # No key in the file: a wallet's owner has none to give.
+        (folder / "network.yaml").write_text(yaml.safe_dump({"chain": chain}))
+        (folder / "key").write_text(deployed.admin.secret.hex())
+        (folder / "key").chmod(0o600)
+        async with chain_with_contracts(anvil, deployed) as world:
+            yield Network(anvil, world, folder)
+
+
+@pytest.mark.parametrize("release", [None, "0.5.0"])
+async def test_hardware_wallets_approve_typed_data(
+    shared_chain: SharedChain, tmp_path: Path, release: str | None
+) -> None:
+    async with opened(shared_chain, tmp_path, release) as network:
+        execution = await network.world.started(gate(*KEYS))
+        first, second = [await network.wallet_signature(execution, secret) for secret in SECRETS]
+        approved = await network.run("approve", execution, "--signature", first)
+        assert approved["signer"] == str(KEYS[0])
+        with pytest.raises(ConfigError, match=f"not made by {KEYS[0]}"):
+            await network.run("approve", execution, "--signature", second, "--signer", str(KEYS[0]))
+        await network.trigger(execution, second, json.dumps(approved))
+
+
+async def test_contract_accounts_approve_despite_one_that_burns_its_gas(
+    shared_chain: SharedChain, tmp_path: Path
+) -> None:
+    async with opened(shared_chain, tmp_path) as network:
+        execution = await network.world.started(gate(TEAM, BOARD, BURNER, KEYS[0], required=3))
+        for account in (TEAM, BOARD, BURNER):
+            with pytest.raises(ConfigError, match=f"Contract {account} did not accept"):
+                await network.run("approve", execution, "--signer", str(account))
+        board = await network.run("approve", execution, "--signer", str(BOARD), "--signature", ACCEPTED)
+        others = (
+            board["approval"],
+            "0x" + contract_approval(BURNER).hex(),
+            await network.wallet_signature(execution, SECRETS[0]),
+        )
+        with pytest.raises(RevertedError, match="TriggerNotMet"):
+            await network.trigger(execution, "0x" + contract_approval(TEAM).hex(), *others)
+
+        chain = network.world.chain
+        before = await chain.head()
+        digest = await network.approve_on_chain(execution)
+        assert not await chain.accepts_approval(digest, TEAM, b"", before)
+        assert await chain.accepts_approval(digest, TEAM, b"", await chain.head())
+        team = await network.run("approve", execution, "--signer", str(TEAM))
+        await network.trigger(execution, team["approval"], *others)
+
+
+async def test_validate_warns_of_contracts_that_cannot_approve(
+    shared_chain: SharedChain, tmp_path: Path
+) -> None:
+    async with opened(shared_chain, tmp_path) as network:
+        findings = await check_approvers(evm(network.world), gate(*KEYS, TEAM, BURNER, REVERTER, CARELESS))
+    assert [(found.text.split()[1], found.severity) for found in findings] == [
+        (str(TEAM), Severity.FINE),
+        *((str(account), Severity.WARNING) for account in (BURNER, REVERTER, CARELESS)),
+    ]
+    assert "anybody can approve" in findings[-1].text
+
+
+async def test_released_contracts_are_reported_as_keys_only(
+    shared_chain: SharedChain, tmp_path: Path
+) -> None:
+    async with opened(shared_chain, tmp_path, "0.5.0") as network:
+        definition = gate(BOARD, KEYS[0], required=1)
+        (finding,) = await check_approvers(evm(network.world), definition)
+        assert (finding.severity, "keys only" in finding.text) == (Severity.WARNING, True)
+        execution = await network.world.started(definition)
+        with pytest.raises(ConfigError, match="keys only"):
+            await network.run("approve", execution, "--signer", str(BOARD), "--signature", ACCEPTED)
+        unusable = "0x" + contract_approval(BOARD, bytes.fromhex(ACCEPTED)).hex()
+        await network.trigger(execution, unusable, await network.wallet_signature(execution, SECRETS[0]))
