@@ -2,17 +2,57 @@
 
 import os
 from pathlib import Path
-from typing import Annotated
+from typing import Annotated, Any
 
-from pydantic import AfterValidator, BaseModel, ConfigDict
+from pydantic import AfterValidator, BaseModel, ConfigDict, ValidationInfo, field_validator
 
+from hourglass.workflow.durations import PATTERN, parse_duration
 from hourglass.workflow.identifiers import Address, ChecksumError
+
+SECONDS_SUFFIX = "_s"
+
+
+def _in_seconds(value: object) -> object:
+    if isinstance(value, dict):
+        return {name: _in_seconds(entry) for name, entry in value.items()}
+    if not isinstance(value, str):
+        return value
+    try:
+        float(value)
+    except ValueError:
+        return float(parse_duration(value))
+    return value  # pydantic reads a plain number
+
+
+def _allow_durations(schema: dict[str, Any]) -> None:
+    """Let editors and Helm accept a duration wherever the model's schema has seconds."""
+
+    def widen(part: dict[str, Any]) -> None:
+        if part.get("type") in ("number", "integer"):
+            part.update(type=[part["type"], "string"], pattern=PATTERN)
+        for inner in (*part.get("anyOf", ()), part.get("additionalProperties")):
+            if isinstance(inner, dict):
+                widen(inner)
+
+    for name, setting in schema.get("properties", {}).items():
+        if name.endswith(SECONDS_SUFFIX):
+            widen(setting)
 
 
 class StrictModel(BaseModel):
-    """Data from outside that does not change, and has no field but its own."""
+    """Data from outside that does not change, and has no field but its own.
 
-    model_config = ConfigDict(frozen=True, extra="forbid", defer_build=True)
+    A field whose name ends in `_s` holds seconds, and also accepts a duration such as "1h30m".
+    """
+
+    model_config = ConfigDict(
+        frozen=True, extra="forbid", defer_build=True, json_schema_extra=_allow_durations
+    )
+
+    @field_validator("*", mode="before")
+    @classmethod
+    def _parse_durations(cls, value: object, info: ValidationInfo) -> object:
+        return _in_seconds(value) if (info.field_name or "").endswith(SECONDS_SUFFIX) else value
 
 
 def at_home(path: str) -> str:

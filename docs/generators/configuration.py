@@ -45,7 +45,8 @@ NAMES: dict[Any, str] = {str: "text", Path: "path", int: "integer", float: "numb
 INTRODUCTION = """\
 Each node reads one YAML file, and refuses unknown settings. Environment variables override the file: `bus.url` is
 `HOURGLASS_BUS__URL`. [configure-a-node.md](../operators/configure-a-node.md) shows how to check a file and see which
-values apply. Times are in seconds. Editors and tools can use the JSON schemas in [schemas](schemas).
+values apply. Settings that end in `_s` take seconds, or a duration such as `200ms`, `5m` or `1h30m`.
+Editors and tools can use the JSON schemas in [schemas](schemas).
 """
 
 

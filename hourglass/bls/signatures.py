@@ -91,6 +91,22 @@ def default_backend() -> Backend:
         return ReferenceBackend()
 
 
+SLOW_BACKEND_ADVICE = (
+    "Run the node on x86-64 Linux with glibc, or on macOS, with mclbn256 installed. In Docker, use "
+    "--platform linux/amd64. Operator sets with ECDSA keys are not affected."
+)
+
+
+def slow_backend_warning() -> str | None:
+    """Return a warning if `default_backend` is the pure-Python fallback."""
+    if default_backend().name == "mcl":
+        return None
+    return (
+        "BN254 signatures use py_ecc, because mclbn256 does not load here (it has no wheel for Linux on Arm). "
+        "A verification takes about 0.6 s instead of 1 ms, too slow for streams and busy networks."
+    )
+
+
 def sign(secret: SecretKey, digest: bytes, backend: Backend) -> G1Point:
     """scalar · H(digest). The same digest always gives the same signature."""
     return backend.sign(digest, secret.scalar)

@@ -12,6 +12,7 @@ from hourglass.cli.completion import executions, executions_in, recent_starts, w
 from hourglass.cli.refusals import invalid_config, unknown_name
 from hourglass.errors import ChainError, ConfigError, DecodeError
 from hourglass.reasons import Reason
+from hourglass.workflow.durations import has_unit, whole_seconds
 from hourglass.workflow.identifiers import (
     WORD_BYTES,
     Address,
@@ -29,8 +30,6 @@ if TYPE_CHECKING:
     from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
 
 T = TypeVar("T")
-SPAN = re.compile(r"([0-9]{1,6})([mhd])")
-SECONDS_OF = {"m": 60, "h": 3_600, "d": 86_400}
 BEGINNING = re.compile(r"(0x)?([0-9a-f]{4,63})…?")
 """The beginning of an execution's id, as lists and logs show it. Four digits are rarely ambiguous."""
 LOOKUP_S = 10.0
@@ -199,17 +198,18 @@ def operator_of(text: str, names: Mapping[str, str]) -> Address:
 
 
 def span_of(text: str, option: str) -> int:
-    """The seconds of a time span such as 90m, 24h or 7d. Raises ConfigError(INVALID_CONFIG)."""
-    span = SPAN.fullmatch(text)
-    if span is None:
-        raise invalid_config(f"{option} {text!r}: expected a time span such as 90m, 24h or 7d.")
-    return int(span[1]) * SECONDS_OF[span[2]]
+    """Return the whole seconds of a duration such as 30s, 90m or 7d. Raises ConfigError(INVALID_CONFIG)."""
+    try:
+        return whole_seconds(text)
+    except ValueError as error:
+        raise invalid_config(f"{option} {text!r}: {error}.") from None
 
 
 def since_of(text: str, now: ChainTime) -> ChainTime:
     """The start of a time span before now, or of a day. Raises ConfigError(INVALID_CONFIG)."""
-    if SPAN.fullmatch(text):
-        return ChainTime(now - span_of(text, "--since"))
+    # A plain number could be a year, a date or a Unix time.
+    if has_unit(text):
+        return ChainTime(max(0, now - span_of(text, "--since")))
     try:
         moment = datetime.fromisoformat(text)
         return ChainTime(int((moment if moment.tzinfo else moment.replace(tzinfo=UTC)).timestamp()))

@@ -10,6 +10,7 @@ from typing import TypeVar
 import structlog
 from pydantic import BaseModel
 
+from hourglass.bls.signatures import SLOW_BACKEND_ADVICE, slow_backend_warning
 from hourglass.cli.config.loading import files_named, load_node_settings
 from hourglass.cli.config.model_fields import spelled, values_in
 from hourglass.cli.log_setup import redact_tracebacks, set_up_logs
@@ -50,6 +51,8 @@ def prepare_node(path: Path | None, model: type[Model]) -> Model:
     remember_secrets(settings)
     redact_tracebacks()
     warn_of_exposed_secrets(settings)
+    if (warning := slow_backend_warning()) is not None:
+        log.warning("the BLS library is slow", detail=warning, advice=SLOW_BACKEND_ADVICE)
     return settings
 
 

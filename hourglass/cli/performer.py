@@ -6,6 +6,7 @@ from typing import Annotated
 
 import typer
 
+from hourglass.cli.duration_options import duration_option
 from hourglass.cli.refusals import invalid_config
 from hourglass.cli.signals import say_ready, until_told_to_stop
 
@@ -31,7 +32,8 @@ def serve(
         ),
     ] = "127.0.0.1:8080",
     timeout: Annotated[
-        float, typer.Option("--timeout", min=0.001, help="The time limit of a handler, in seconds.")
+        float,
+        duration_option("--timeout", min=0.001, help="The time limit of a handler, in seconds or as 10m."),
     ] = 600.0,
 ) -> None:
     """Serve a workflow's handlers as a gRPC performer until Ctrl-C or SIGTERM.

@@ -57,7 +57,7 @@ async def stream(
         str, typer.Option(help="A feed gets a new price if it is at least so far from its own.")
     ] = "0.5%",
     heartbeat: Annotated[
-        str, typer.Option(help="It also gets one if its own is older than this, in m, h or d.")
+        str, typer.Option(help="It also gets one if its own is older than this, such as 30s or 1h.")
     ] = "1h",
     output: Output = Format.table,
 ) -> None:

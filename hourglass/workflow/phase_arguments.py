@@ -12,6 +12,7 @@ from typing import Any
 
 from hourglass.errors import DefinitionError
 from hourglass.workflow.definition import MOST_CONFIRMATIONS, Consumer
+from hourglass.workflow.durations import parse_duration
 from hourglass.workflow.identifiers import Address, BasisPoints, address_in
 
 PERCENT = re.compile(r"\s*(\d+(?:\.\d+)?)\s*%\s*")
@@ -19,9 +20,6 @@ BASIS_POINTS_PER_PERCENT = 100
 ANY_STAKE = "none"
 LEAST_BARE = 100
 """A lower number is probably a percentage without its sign: 67 for "67%" would let 0.67 % decide."""
-UNITS = {"s": 1, "m": 60, "h": 3_600, "d": 86_400, "w": 604_800}
-SPAN = re.compile(r"(?:(\d+)([smhdw]))+")
-PART = re.compile(r"(\d+)([smhdw])")
 
 Duration = str | int | timedelta
 """A time as authors write it: "1h30m", seconds, or a timedelta."""
@@ -50,17 +48,15 @@ def basis_points(threshold: str | int, where: str) -> BasisPoints:
 
 def seconds(time: Duration, where: str, what: str) -> int:
     """Whole seconds, also from a time such as "1h30m". Raises DefinitionError."""
-    match time:
-        case str() if SPAN.fullmatch(time):
-            return sum(int(number) * UNITS[unit] for number, unit in PART.findall(time))
-        case timedelta():
-            if time % timedelta(seconds=1):
-                raise DefinitionError(f"{where}: {what} must be a whole number of seconds.")
-            return time // timedelta(seconds=1)
-        case int() if not isinstance(time, bool):
-            return time
-        case _:
-            raise DefinitionError(f'{where}: write {what} as "5m", "1h30m", a timedelta or whole seconds.')
+    try:
+        length = parse_duration(time)
+    except ValueError:
+        raise DefinitionError(
+            f'{where}: write {what} as "5m", "1h30m", a timedelta or whole seconds, not {time!r}.'
+        ) from None
+    if length.denominator != 1:
+        raise DefinitionError(f"{where}: {what} must be a whole number of seconds, not {float(length):g}.")
+    return int(length)
 
 
 def known_options(given: Iterable[str], known: Collection[str], where: str) -> None:

@@ -16,20 +16,12 @@ from enum import IntEnum
 from hourglass.errors import DefinitionError
 from hourglass.workflow.definition import MAX_PAYLOAD_BYTES
 from hourglass.workflow.phase_arguments import Duration, seconds, whole
+from hourglass.workflow.schedule_notations import is_cron, standard_notation
 
 LONGEST_S = 2**32 - 1
 EVERY_DAY, EVERY_WEEKDAY = 2**32 - 2, 2**7 - 1
 LAST_DAY = 1
 """The mask of days for the month's last one."""
-NAMED = {
-    "@hourly": "0 * * * *",
-    "@daily": "0 0 * * *",
-    "@midnight": "0 0 * * *",
-    "@weekly": "0 0 * * 0",
-    "@monthly": "0 0 1 * *",
-    "@yearly": "0 0 1 1 *",
-    "@annually": "0 0 1 1 *",
-}
 ALL_RUNS = 2**32 - 1
 """The contract's number for an unlimited schedule."""
 
@@ -82,7 +74,8 @@ class Cron:
             found = CronSim(expression, datetime.now(UTC))
         except CronSimError as error:
             raise DefinitionError(
-                f"{expression!r} is not a cron expression of five fields, such as '0 8 * * 1-5': {error}."
+                f"{expression!r} is not a cron expression of five fields, such as '0 8 * * 1-5': {error}. "
+                'Write an interval as "5m" or "1h30m".'
             ) from error
         # Beside other days, earlier contracts would leave it out in silence.
         is_last = found.days == {CronSim.LAST} and set(range(7)) <= found.weekdays
@@ -132,9 +125,9 @@ def schedule(
 ) -> Schedule:
     """Create a schedule with the arguments of `Workflow.every`. Raises DefinitionError."""
     where = f"schedule {str(when)!r}"
-    expression = NAMED.get(str(when), str(when))
-    by_cron = isinstance(when, str) and len(expression.split()) > 1
-    interval_s = 0 if by_cron else seconds_in(when, where)
+    notation = standard_notation(when) if isinstance(when, str) else when
+    by_cron = isinstance(notation, str) and is_cron(notation)
+    interval_s = 0 if by_cron else seconds_in(notation, where)
     if not by_cron and interval_s == 0:
         raise DefinitionError(f"{where}: an interval must be at least one second.")
     if overlap not in ("skip", "wait", "start"):
@@ -145,7 +138,7 @@ def schedule(
     return Schedule(
         when=str(when),
         interval_s=interval_s,
-        cron=Cron.parse(expression) if by_cron else None,
+        cron=Cron.parse(str(notation)) if by_cron else None,
         payload=_payload(payload, where),
         overlap=Overlap[overlap.upper()],
         catch_up_s=seconds_in(catch_up, where),

@@ -11,6 +11,7 @@ from typing import Annotated, Any
 
 import typer
 
+from hourglass.cli.duration_options import duration_option, parse_seconds
 from hourglass.cli.local.dev import GRACE_S
 from hourglass.cli.output import Format, Output, show
 from hourglass.cli.progress import working
@@ -107,7 +108,7 @@ def throughput(
 
 @app.command()
 def blocks(
-    block_time: Annotated[int, typer.Option(min=2, help="Seconds between blocks.")] = 4,
+    block_time: Annotated[int, duration_option(min=2, whole=True, help="Seconds between blocks.")] = 4,
     phases: Annotated[int, typer.Option(min=2, max=16, help="Phases in a row.")] = 5,
     runs: Annotated[int, typer.Option(min=1, help="How many executions of each workflow to measure.")] = 3,
     output: Output = Format.table,
@@ -128,15 +129,18 @@ def delivery(
 ) -> None:
     """Deliver results to a consumer contract on a local network: how soon after the certificate does it act?"""
     measure = _measurement("delivery").measure
-    _report(output, "Deliveries", "Delivering results on a local network", measure(_numbers(blocks), runs))
+    block_times = [int(parse_seconds(text, whole=True)) for text in blocks.split(",")]
+    _report(output, "Deliveries", "Delivering results on a local network", measure(block_times, runs))
 
 
 @app.command()
 def stream(
     streams: Annotated[str, typer.Option(help="How many streams run at once, comma-separated.")] = "1,10,50",
-    seconds: Annotated[int, typer.Option(min=5, help="How long to measure, for each of them.")] = 60,
+    seconds: Annotated[
+        int, duration_option(min=5, whole=True, help="How long to measure, for each of them.")
+    ] = 60,
     block_time: Annotated[
-        int, typer.Option(min=0, help="Seconds between blocks; 0: a block for each transaction.")
+        int, duration_option(whole=True, help="Seconds between blocks; 0: a block for each transaction.")
     ] = 12,
     ticks: Annotated[
         int,
@@ -229,7 +233,7 @@ def overhead(
 @app.command()
 def endpoints(
     seconds: Annotated[
-        int, typer.Option(min=12, help="How long to count an idle aggregator's requests.")
+        int, duration_option(min=12, whole=True, help="How long to count an idle aggregator's requests.")
     ] = 240,
     runs: Annotated[int, typer.Option(min=1, help="How many executions to measure.")] = 30,
     output: Output = Format.table,

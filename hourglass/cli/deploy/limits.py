@@ -5,6 +5,9 @@ from hourglass.chain.quorum_limits import MAX_TABLE_AGE_S, default_min_stake
 from hourglass.cli.arguments import span_of
 from hourglass.cli.refusals import invalid_config
 
+MIN_TABLE_AGE_S = 60
+"""Less is a missing unit: "10" for "10d"."""
+
 
 def choose_min_stake(given: int | None, state: OperatorSetState, required: int = 0) -> int:
     """Return the given minimum, or else half of the set's stake and at least `required`.
@@ -25,7 +28,7 @@ def choose_min_stake(given: int | None, state: OperatorSetState, required: int =
 def parse_table_age(text: str) -> int:
     """Return the age in seconds. Raises ConfigError if contracts would reject it."""
     age_s = span_of(text, "--max-table-age")
-    if not 0 < age_s <= MAX_TABLE_AGE_S:
+    if not MIN_TABLE_AGE_S <= age_s <= MAX_TABLE_AGE_S:
         raise invalid_config(
             f"--max-table-age {text}: choose 1m to 13d. Stake stops being slashable 14 days after an operator leaves."
         )

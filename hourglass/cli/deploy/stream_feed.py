@@ -21,6 +21,7 @@ from hourglass.cli.arguments import (
 from hourglass.cli.context import Context
 from hourglass.cli.deploy.limits import choose_min_stake, parse_table_age
 from hourglass.cli.deploy.other_chains import require_verifier, verifier_of
+from hourglass.cli.duration_options import duration_option
 from hourglass.cli.output import Format, Output, show_one
 from hourglass.cli.refusals import invalid_config
 from hourglass.cli.screen import note
@@ -47,7 +48,10 @@ async def stream_feed(
         typer.Option(help="The id by which readers of Pyth's contract ask for it. Default: 32 zero bytes."),
     ] = "",
     max_age: Annotated[
-        int, typer.Option(min=1, max=2**32 - 1, help="The oldest value that it takes, in seconds.")
+        int,
+        duration_option(
+            min=1, max=2**32 - 1, whole=True, help="The oldest value it takes, in seconds or as 5m."
+        ),
     ] = 60,
     min_stake: Annotated[
         int | None,

@@ -64,6 +64,10 @@ def release(project: ProjectSettings, version: str, registry: str) -> dict[str, 
     image = f"{registry}:performer-{version}"
     if not _docker_does("buildx", "inspect", BUILDER):
         _docker("buildx", "create", "--name", BUILDER, "--driver", "docker-container")
+    note(
+        "The image is also built for linux/arm64, where BN254 signatures are some 500 times slower. Operators with "
+        "BN254 keys should run agents and aggregators on linux/amd64."
+    )
     _docker("buildx", "build", "--builder", BUILDER, "--platform", PLATFORMS, "--tag", image, "--push", ".")
     digest = _docker("buildx", "imagetools", "inspect", "--format", "{{.Manifest.Digest}}", image)
     return {

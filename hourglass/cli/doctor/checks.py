@@ -7,6 +7,7 @@ from typing import Any
 
 from hourglass.cli.config.models import NodeType
 from hourglass.cli.doctor.account import account_can_pay
+from hourglass.cli.doctor.bls_backend import bls_backend_is_native
 from hourglass.cli.doctor.bus import bus_answers, bus_certificate_lasts, bus_permits
 from hourglass.cli.doctor.chain import (
     aggregator_is_listed,
@@ -61,6 +62,7 @@ class Check:
 CHECKS = (
     Check("keys", EVERY, keys_open, CheckStatus.STOPS),
     Check("key locks", OPERATORS, key_locks_have_a_folder, CheckStatus.STOPS),
+    Check("BLS library", EVERY, bls_backend_is_native, CheckStatus.WARNS),
     Check("secrets", EVERY, secrets_closed, CheckStatus.WARNS),
     Check("certificates", EVERY, certificates_last, CheckStatus.STOPS),
     Check("tokens", ON_NETWORK, tokens_are_usable, CheckStatus.STOPS),

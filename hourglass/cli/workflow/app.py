@@ -20,6 +20,7 @@ from hourglass.cli.arguments import (
     payload_of,
 )
 from hourglass.cli.context import AccountContext, Context
+from hourglass.cli.duration_options import duration_option
 from hourglass.cli.output import Format, Output, show_one
 from hourglass.cli.progress import during
 from hourglass.cli.refusals import invalid_config
@@ -113,7 +114,7 @@ async def execute(
     ] = None,
     wait: Annotated[bool, typer.Option(help="Wait until the execution ends.")] = True,
     patience_s: Annotated[
-        float, typer.Option("--timeout", help="The longest time to wait, in seconds.")
+        float, duration_option("--timeout", help="The longest time to wait, in seconds or as 10m.")
     ] = 600.0,
     output: Output = Format.table,
 ) -> None:

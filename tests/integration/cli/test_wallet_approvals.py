@@ -79,7 +79,9 @@ class Network:
 
     async def approve_on_chain(self, execution: ExecutionId) -> Digest:
         chain = evm(self.world)
-        (digest,) = await chain.view(chain.machine, chain.state_machine, "getApprovalDigest", execution, FIRST)
+        (digest,) = await chain.view(
+            chain.machine, chain.state_machine, "getApprovalDigest", execution, FIRST
+        )
         await self.anvil.mine()
         await self.anvil.rpc.request("anvil_setStorageAt", str(TEAM), "0x" + digest.hex(), "0x" + ACCEPTED)
         await self.anvil.mine()

@@ -37,7 +37,7 @@ def test_a_time_is_a_span_or_a_day(text: str, expected: int) -> None:
     assert since_of(text, NOW) == expected
 
 
-@pytest.mark.parametrize("text", ["", "7", "d", "-7d", "yesterday", "1.5h"])
+@pytest.mark.parametrize("text", ["", "7", "d", "-7d", "yesterday", "1.5s"])
 def test_what_is_no_time_is_refused(text: str) -> None:
     with pytest.raises(ConfigError) as caught:
         since_of(text, NOW)

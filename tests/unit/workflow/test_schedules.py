@@ -45,21 +45,48 @@ def test_names_of_cron_and_the_month_s_last_day(written: str, expression: str) -
 @pytest.mark.parametrize(
     ("written", "says"),
     [
-        ("5 minutes", "not a cron expression"),
-        ("5", "write a time"),
+        ("5 months", "not a cron expression"),
+        ("often", "write a time"),
         (0, "at least one second"),
         ("61 * * * *", "Bad minute"),
         ("0 0 L * 5", "five fields of crontab"),
         ("0 0 1,L * *", "L only for the month's last day"),
         ("0 0 LW * *", "five fields of crontab"),
-        ("@reboot", "write a time"),
+        ("@reboot", "write one of @hourly"),
         ("0 0 * * 5#2", "five fields of crontab"),
-        ("0 0 0 * * *", "five fields of crontab"),
+        ("CRON_TZ=America/New_York 30 9 * * 1-5", "run in UTC.*from America/New_York"),
+        ("TZ=Europe/London @daily", "run in UTC"),
+        ("0 */5 * * * *", r"'\*/5 \* \* \* \*' if .* seconds.*'0 \*/5 \* \* \*' if .* year"),
+        ("*/30 * * * * *", "Write '30s' if"),
+        ("*/30 * * * * * *", "Write the interval '30s'"),
+        ("15 30 9 * * 1-5", r"on the minute. Write '30 9 \* \* 1-5'"),
+        ("0 12 * * * 2027", r"no year. Write '0 12 \* \* \*' with `starts=`"),
+        ("@every 1h/5m", 'write "1h", and .* `starts=`'),
+        ("0 0 12 ? * 2", "weekdays by name"),
     ],
 )
 def test_what_is_no_schedule_is_refused_with_the_cause(written: str | int, says: str) -> None:
     with pytest.raises(DefinitionError, match=says):
         schedule(written)
+
+
+@pytest.mark.parametrize(
+    ("written", "standard"),
+    [
+        ("CRON_TZ=UTC 30 9 * * 1-5", "30 9 * * 1-5"),
+        ("TZ=Etc/UTC 0 30 9 * * MON-FRI", "30 9 * * 1-5"),
+        ("0 0 0 * * *", "0 0 * * *"),
+        ("0 */5 * * * * *", "*/5 * * * *"),
+        ("0 0 12 ? * MON", "0 12 * * 1"),
+        (" 0 8\t* * *  # report", "0 8 * * *"),
+        ("CRON_TZ=UTC @Daily", "0 0 * * *"),
+        ("@every 1h30m", "90m"),
+        ("every 5 minutes", "5m"),
+    ],
+)
+def test_notations_of_crontab_chainlink_and_temporal(written: str, standard: str) -> None:
+    made, expected = schedule(written), schedule(standard)
+    assert (made.interval_s, made.cron) == (expected.interval_s, expected.cron)
 
 
 def test_options_are_checked_where_they_are_written() -> None:

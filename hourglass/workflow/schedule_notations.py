@@ -1,0 +1,119 @@
+"""Rewrites schedules in the notations of crontab, Chainlink and Temporal as a duration or five cron fields. Pure."""
+
+import re
+from datetime import datetime
+
+from hourglass.errors import DefinitionError
+from hourglass.workflow.durations import has_unit
+
+NAMED = {
+    "@hourly": "0 * * * *",
+    "@daily": "0 0 * * *",
+    "@midnight": "0 0 * * *",
+    "@weekly": "0 0 * * 0",
+    "@monthly": "0 0 1 * *",
+    "@yearly": "0 0 1 1 *",
+    "@annually": "0 0 1 1 *",
+}
+ZONE = re.compile(r"(?:CRON_)?TZ=(\S*) ?(.*)", re.IGNORECASE)
+UTC_NAMES = frozenset({"UTC", "ETC/UTC", "GMT", "ETC/GMT"})
+EVERY = re.compile(r"@?every (.+)", re.IGNORECASE)
+YEAR = re.compile(r"[0-9]{4}.*")
+ANY = ("*", "?")
+FIELDS = 5
+SECONDS_PER_MINUTE = 60
+
+
+def standard_notation(written: str) -> str:
+    """Return a duration, or a cron expression of five fields.
+
+    Raises DefinitionError, with what to write instead, if the schedule is ambiguous or the contract cannot keep it.
+    """
+    text = " ".join(written.split()).partition(" #")[0]
+    try:
+        return _rewrite(_without_zone(text))
+    except ValueError as error:
+        raise DefinitionError(f"schedule {written!r}: {error}") from None
+
+
+def is_cron(notation: str) -> bool:
+    """Return True if a result of `standard_notation` is not meant as a duration."""
+    return " " in notation and not has_unit(notation)
+
+
+def _without_zone(text: str) -> str:
+    zoned = ZONE.fullmatch(text)
+    if zoned is None:
+        return text
+    if zoned[1].strip("\"'").upper() not in UTC_NAMES:
+        raise ValueError(
+            f"schedules run in UTC, since the chain knows no time zone or daylight saving. Convert {zoned[2]!r} "
+            f"from {zoned[1]} to UTC, and omit the zone."
+        )
+    return zoned[2]
+
+
+def _rewrite(text: str) -> str:
+    if text.lower() in NAMED:
+        return NAMED[text.lower()]
+    every = EVERY.fullmatch(text)
+    interval, _, offset = (every[1] if every else text).partition("/")
+    if has_unit(interval) and offset:
+        raise ValueError(f'write "{interval}", and give the first occurrence as `starts=`, not as an offset.')
+    if every:
+        return every[1]
+    if text.startswith("@"):
+        raise ValueError(f'write one of {", ".join(NAMED)}, "@every 5m", or a cron expression.')
+    if not is_cron(text):
+        return text
+    fields = _five_fields(text.split())
+    if "?" in fields and any(map(str.isdigit, fields[-1])):
+        raise ValueError(
+            "with `?`, Quartz and AWS count Sunday as 1, and crontab as 0. Write weekdays by name, such as MON-FRI."
+        )
+    return " ".join("*" if field == "?" else field for field in fields)
+
+
+def _five_fields(fields: list[str]) -> list[str]:
+    """Drop a leading field of seconds (Chainlink; Temporal with seven fields) and a trailing year (Temporal)."""
+    if len(fields) not in (FIELDS + 1, FIELDS + 2):
+        return fields
+    has_year = len(fields) == FIELDS + 2 or YEAR.fullmatch(fields[-1]) is not None
+    if has_year and fields[-1] not in ANY:
+        raise ValueError(
+            f"a schedule has no year. Write '{' '.join(fields[-FIELDS - 1 : -1])}' with `starts=` and `ends=`."
+        )
+    second, rest = fields[0], fields[1 : FIELDS + 1]
+    is_on_the_minute = set(second) == {"0"}
+    with_seconds = " ".join(rest) if is_on_the_minute else _interval(second, rest)
+    # Six fields that end in * may start with seconds or end with a year. The two readings differ up to sixtyfold.
+    if not has_year and fields[-1] == "*" and _could_be_cron(fields[:FIELDS]):
+        raise ValueError(
+            f"six fields are ambiguous. Write '{with_seconds or ' '.join(rest)}' if the first is seconds "
+            f"(Chainlink), or '{' '.join(fields[:FIELDS])}' if the last is the year (Temporal)."
+        )
+    if with_seconds is None:
+        raise ValueError(
+            f"cron schedules start on the minute. Write '{' '.join(rest)}', or an interval such as \"30s\"."
+        )
+    if not is_on_the_minute:
+        raise ValueError(f"cron schedules start on the minute. Write the interval '{with_seconds}'.")
+    return rest
+
+
+def _interval(second: str, rest: list[str]) -> str | None:
+    """Return the interval that "*/30 * * * * *" and the like stand for."""
+    step = re.fullmatch(r"\*|[*0]/([1-9][0-9]?)", second)
+    if step is None or any(field not in ANY for field in rest) or SECONDS_PER_MINUTE % int(step[1] or 1):
+        return None
+    return f"{step[1] or 1}s"
+
+
+def _could_be_cron(fields: list[str]) -> bool:
+    from cronsim import CronSim, CronSimError  # only needed to write schedules
+
+    try:
+        CronSim(" ".join(fields).replace("?", "*"), datetime.min)
+    except CronSimError:
+        return False
+    return True
