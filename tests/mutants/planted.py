@@ -376,9 +376,9 @@ MUTANTS = (
     Mutant(
         "hours are read as minutes",
         "`--since 24h` shows 24 minutes",
-        ARGUMENTS,
-        '"h": 3_600',
-        '"h": 60',
+        "hourglass/workflow/durations.py",
+        "Fraction(3_600)",
+        "Fraction(60)",
     ),
     Mutant(
         "a contract's refusal exits as unreachable",

@@ -103,14 +103,15 @@ async def approve_phase(
     context: Context, execution_id: ExecutionId, phase: str, send: bool, wallet: WalletSignature | None = None
 ) -> dict[str, Any]:
     """Sign the phase's latest attempt, or verify a wallet's signature. `send`: also submit it to an aggregator."""
+    approver = wallet or context.account
     chain = await context.chain()
     target = await _target(chain, execution_id, phase)
-    if wallet is None:
-        signer = context.account.address
-        _require_signer(target, signer)
-        approval = await asyncio.to_thread(context.account.sign, approval_digest(_slot(chain, target)))
+    if isinstance(approver, WalletSignature):
+        signer, approval = await _wallet_approval(chain, target, approver)
     else:
-        signer, approval = await _wallet_approval(chain, target, wallet)
+        signer = approver.address
+        _require_signer(target, signer)
+        approval = await asyncio.to_thread(approver.sign, approval_digest(_slot(chain, target)))
     if send:
         await asyncio.to_thread(_hand_in, context.network, target, approval)
     return {
@@ -209,7 +210,7 @@ async def _wallet_approval(
     if signer == recovered:
         return signer, approval
     if not await chain.has_code(signer):
-        raise ConfigError(Reason.UNAUTHORIZED, f"--signature was not made by {signer}. {advice}")
+        raise invalid_config(f"--signature was not made by {signer}. {advice}")
     if not await supports_contract_approvals(chain):
         raise invalid_config(f"{signer} is a contract, but {KEYS_ONLY}")
     try:
@@ -217,9 +218,8 @@ async def _wallet_approval(
     except ValueError as error:
         raise invalid_config(f"--signature: {error}.") from error
     if not await chain.accepts_approval(digest, signer, wallet.signature):
-        raise ConfigError(
-            Reason.UNAUTHORIZED,
-            f"Contract {signer} did not accept the signature (ERC-1271, within {APPROVAL_GAS:,} gas). {advice}",
+        raise invalid_config(
+            f"Contract {signer} did not accept --signature (ERC-1271, within {APPROVAL_GAS:,} gas). {advice}"
         )
     return signer, approval
 
