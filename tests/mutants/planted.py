@@ -24,7 +24,7 @@ NONCES, TRANSACTIONS = "hourglass/chain/transactions/nonces.py", "hourglass/chai
 SUBJECTS, PERMISSIONS = "messages/subjects.py", "hourglass/bus/permissions.py"
 ACCESS, RENDERING = "aggregator/console/access.py", "aggregator/console/rendering.py"
 EXECUTION_LIST = "aggregator/console/execution_list.py"
-ARGUMENTS, EXIT_CODES = "hourglass/cli/arguments.py", "hourglass/cli/exit_codes.py"
+EXIT_CODES = "hourglass/cli/exit_codes.py"
 
 
 @dataclass(frozen=True, slots=True)
