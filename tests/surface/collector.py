@@ -298,7 +298,9 @@ def abis() -> Entries:
             inputs = item.get("inputs", ())
             key = f"{path.stem} {item['type']} {item.get('name', '')}({_parameters(inputs, named=False)})"
             returns = f"returns ({_parameters(item['outputs'], named=True)})" if item.get("outputs") else ""
-            parts = f"({_parameters(inputs, named=True)})", item.get("stateMutability", ""), returns
+            # Callers use STATICCALL for both.
+            mutability = item.get("stateMutability", "").replace("pure", "view")
+            parts = f"({_parameters(inputs, named=True)})", mutability, returns
             yield key, " ".join(filter(None, parts))
 
 

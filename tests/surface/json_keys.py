@@ -36,7 +36,9 @@ def printed_keys(command: Any) -> Keys:
 def served_keys(code: Any) -> Keys:
     """Return the keys in the HTTP responses of a function, or of any method of a class."""
     functions = vars(code).values() if inspect.isclass(code) else (code,)
-    return _union(_output_keys(function, "served") for function in functions)
+    paths = _union(_output_keys(function, "served") for function in functions)
+    # Servers call their nodes through protocols, so the nesting can't be determined.
+    return frozenset(path.rpartition(".")[2] for path in paths)
 
 
 def _output_keys(code: Any, sink: str) -> Keys:
@@ -203,6 +205,10 @@ class _Flow:
         if name == "json_response" or (name in WRITERS and "dumps(" in ast.unparse(call)):
             self.printed |= _nested("served" if name == "json_response" else "printed", passed)
             return NO_KEYS
+        if name == "Response" and "application/json" in ast.unparse(
+            call
+        ):  # written in parts, from the arguments
+            self.printed |= _nested("served", _union(self.variables.values()))
         if isinstance(call.func, ast.Attribute):
             self.keys(call.func.value)
             if name in MUTATORS:
