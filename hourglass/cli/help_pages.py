@@ -2,6 +2,8 @@
 
 import inspect
 import re
+from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import Any
 
 from typer.core import TyperCommand, TyperGroup
@@ -15,8 +17,8 @@ class Command(TyperCommand):
 
     def format_help(self, ctx: Any, formatter: Any) -> None:
         """Print the help page."""
-        _tidy(self, ctx)
-        super().format_help(ctx, formatter)
+        with _corrected(self, ctx):
+            super().format_help(ctx, formatter)
 
 
 class Group(TyperGroup):
@@ -24,14 +26,20 @@ class Group(TyperGroup):
 
     def format_help(self, ctx: Any, formatter: Any) -> None:
         """Print the help page."""
-        _tidy(self, ctx)
-        super().format_help(ctx, formatter)
+        with _corrected(self, ctx):
+            super().format_help(ctx, formatter)
 
 
-def _tidy(command: Any, ctx: Any) -> None:
-    # Typer reflows only a docstring's first paragraph.
-    command.help = SOFT_BREAK.sub(" ", inspect.cleandoc(command.help or ""))
+@contextmanager
+def _corrected(command: Any, ctx: Any) -> Iterator[None]:
     for parameter in command.get_params(ctx):
         # Since 0.29, Typer shows `<bool>` after flags, as if they took a value.
         if getattr(parameter, "is_flag", False):
             parameter.metavar = ""
+    # Typer reflows only a docstring's first paragraph. The generated reference needs the original.
+    original = command.help
+    command.help = SOFT_BREAK.sub(" ", inspect.cleandoc(original or ""))
+    try:
+        yield
+    finally:
+        command.help = original
