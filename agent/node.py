@@ -21,6 +21,7 @@ import structlog
 from agent.checks import AggregatorMessage, Identity
 from agent.config import AgentConfig
 from agent.duty import Duty
+from agent.expired_requests import is_expired
 from agent.journal.trusted_time import stay_alive, vouch
 from agent.metrics import COMMON
 from agent.node_io import Connections, NodeIO
@@ -201,7 +202,9 @@ class AgentNode:
         except DecodeError as error:
             refusals.note(error.reason, error.detail, subject=delivery.subject)
         else:
-            if isinstance(message, AggregatorMessage):
+            if is_expired(message, delivery.backlog_age_s):
+                self.io.missed.heard(message.slot)
+            elif isinstance(message, AggregatorMessage):
                 self.io.metrics.heard(message)
                 self.io.spans.heard(message, delivery.traceparent)
                 self.io.missed.heard(message.slot)

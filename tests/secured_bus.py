@@ -42,8 +42,8 @@ def agent(operator: Address, public_key: str | None = None) -> BusMember:
     return BusMember(agent_consumer(operator), agent_access(operator, (SET,)), public_key)
 
 
-def aggregator() -> BusMember:
-    return BusMember(aggregator_consumer(AGGREGATOR), aggregator_access(AGGREGATOR, (SET,)))
+def aggregator(address: Address = AGGREGATOR) -> BusMember:
+    return BusMember(aggregator_consumer(address), aggregator_access(address, (SET,)))
 
 
 def observer() -> BusMember:
@@ -154,7 +154,17 @@ async def secured_bus(
 
 async def cluster(*behind_leaf: BusMember) -> Topology:
     """Three servers, and one more for a site with these nodes, if there are any."""
-    servers = [Server(HOSTS, await free_port(), name, await free_port(), await free_port()) for name in "abc"]
+    servers = [
+        Server(
+            HOSTS,
+            await free_port(),
+            name,
+            await free_port(),
+            await free_port(),
+            monitor_port=await free_port(),
+        )
+        for name in "abc"
+    ]
     return Topology(tuple(servers), (await site(*behind_leaf),) if behind_leaf else ())
 
 

@@ -9,6 +9,8 @@
 # http://localhost:3000 is Grafana with the dashboard, http://localhost:9090 Prometheus with the alerts. Without a registry to
 # pull from, see compose.local.yaml.
 #
+# After a new image, run ./restart-bus before `docker compose up`, which would replace all NATS servers at once.
+#
 # All that it writes is in ./network (or FOLDER), with a folder for each node as it would be on a host of its own: delete it to
 # begin anew.
 x-build: &build
@@ -31,7 +33,15 @@ x-hardened: &hardened
 
 x-nats: &nats
   <<: [*local, *hardened]
-  command: ["nats-server", "-c", "/etc/nats/nats.conf"]
+  command: ["nats-server", "-c", "/etc/nats-compose.conf"]
+  # Lame-duck mode: the server hands over its streams before it closes connections.
+  stop_signal: SIGUSR2
+  stop_grace_period: 130s
+  healthcheck:
+    test: ["CMD", "python3", "-IS", "/opt/hourglass/probe.py", "http://127.0.0.1:8222/healthz"]
+    interval: 5s
+    timeout: 6s
+    start_period: 30s
 
 x-agent: &agent
   <<: *hardened
@@ -70,13 +80,13 @@ services:
 
   nats-1:
     <<: *nats
-    volumes: ["${FOLDER:-./network}/bus/servers/nats-1:/etc/nats"]
+    volumes: ["${FOLDER:-./network}/bus/servers/nats-1:/etc/nats", "./nats.conf:/etc/nats-compose.conf:ro"]
   nats-2:
     <<: *nats
-    volumes: ["${FOLDER:-./network}/bus/servers/nats-2:/etc/nats"]
+    volumes: ["${FOLDER:-./network}/bus/servers/nats-2:/etc/nats", "./nats.conf:/etc/nats-compose.conf:ro"]
   nats-3:
     <<: *nats
-    volumes: ["${FOLDER:-./network}/bus/servers/nats-3:/etc/nats"]
+    volumes: ["${FOLDER:-./network}/bus/servers/nats-3:/etc/nats", "./nats.conf:/etc/nats-compose.conf:ro"]
 
   operator-1:
     <<: *agent

@@ -10,7 +10,7 @@ import yaml
 
 from hourglass.bus.permissions import Access
 from hourglass.bus.secured_bus import NODES, BusMember, write_bus
-from hourglass.bus.topology import Leaf, Server, Topology
+from hourglass.bus.topology import MONITOR_PORT, Leaf, Server, Topology
 from hourglass.workflow.identifiers import Address, OperatorSetId
 from messages.node_permissions import agent_access, aggregator_access
 from messages.subjects import agent_consumer, aggregator_consumer
@@ -43,10 +43,18 @@ def _page(kind: str, name: str) -> str:
 
 @cache
 def _written() -> dict[str, str]:
-    alone = Topology((Server(("nats.example.org",)),))
+    alone = Topology((Server(("nats.example.org",), monitor_port=MONITOR_PORT),))
     cluster = Topology(
-        tuple(Server((f"nats-{number}.example.org",), name=f"nats-{number}") for number in (1, 2, 3)),
-        (Leaf(Server(("nats.site.example.org",), name="site"), (agent_consumer(BOB),)),),
+        tuple(
+            Server((f"nats-{number}.example.org",), name=f"nats-{number}", monitor_port=MONITOR_PORT)
+            for number in (1, 2, 3)
+        ),
+        (
+            Leaf(
+                Server(("nats.site.example.org",), name="site", monitor_port=MONITOR_PORT),
+                (agent_consumer(BOB),),
+            ),
+        ),
         servers_in=THERE,
     )
     return (

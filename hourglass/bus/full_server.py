@@ -1,9 +1,9 @@
 """Notices that the server stores nothing, and tells other nodes.
 
 After a failed write to its disk a NATS server answers every question as before, but stores nothing until it is
-restarted, whatever room there is by then. Only a message that it does not confirm shows that. So the node sends such a
-message again until it is stored, and meanwhile keeps a note in the stream's metadata: nodes that only listen have no
-other sign.
+restarted, whatever room there is by then. Only a message that it drops shows that (`Publisher.is_discarded`). So the
+node sends such a message again until it is stored, and meanwhile keeps a note in the stream's metadata: nodes that only
+listen have no other sign.
 """
 
 import asyncio
@@ -15,7 +15,6 @@ from typing import TYPE_CHECKING, Any
 
 from hourglass.bus.nats_client import PASSING, Error, reason_of
 from hourglass.bus.permissions import look_at, update
-from hourglass.bus.port import matches_any
 from hourglass.errors import BusError
 from hourglass.logger import Logger
 from hourglass.reasons import Reason
@@ -42,7 +41,7 @@ class FullServer:
     _trying: asyncio.Task[None] | None = None
 
     def noticed(self, detail: str, subject: str, data: bytes) -> BusError:
-        """The server answers, but has not confirmed this message."""
+        """Record that the server has dropped this message or rejected it for lack of room."""
         error = BusError(Reason.BUS_FULL, detail)
         if self.error is None:
             self.error, reason = error, error.reason
@@ -51,9 +50,8 @@ class FullServer:
         return error
 
     async def _until_stored(self, subject: str, data: bytes) -> None:
-        wanted = self.bus.streams.wanted.values()
         # The stream that gets the note; None once it is known that this node may not change it.
-        stream = next((one.name for one in wanted if matches_any(one.subjects, subject)), None)
+        stream = self.bus.streams.name_for(subject)
         while True:
             if stream is not None and not await self._keep_note(stream, True):
                 stream = None

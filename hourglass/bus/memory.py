@@ -171,6 +171,7 @@ class MemoryDelivery:
     _durable: _Durable
     _place: int
     _link: Link
+    backlog_age_s: float = 0.0
 
     async def ack(self) -> None:
         """Acknowledge the message. The hub redelivers it if the link loses the acknowledgement."""
@@ -288,15 +289,21 @@ class MemoryBus:
     ) -> AsyncGenerator[MemoryDelivery, None]:
         loop = asyncio.get_running_loop()
         arriving: list[tuple[float, int, MemoryDelivery]] = []
+        connected_at: float | None = None
         while True:
-            if self.hub.up and self.link.hears:
+            if not (self.hub.up and self.link.hears):
+                connected_at = None
+            else:
+                connected_at = loop.time() if connected_at is None else connected_at
                 self._make_streams()
                 kept = self.hub.streams[stream]
                 consumer = kept.durables.setdefault(durable, _Durable(subjects, loop.time()))
                 waiting = len(kept.messages) - consumer.next
                 consumer.subjects, consumer.notes = only(waiting) or subjects, notes
                 consumer.listeners.add(me)
-                while len(arriving) < BATCH and (delivery := self._next(kept, durable, consumer)) is not None:
+                while len(arriving) < BATCH and (
+                    delivery := self._next(kept, durable, consumer, connected_at)
+                ):
                     due = loop.time() + self.hub.random.uniform(*self.link.delay_s)
                     arriving.append((due, len(arriving), delivery))
                 arriving.sort(key=lambda one: one[0])
@@ -306,7 +313,9 @@ class MemoryBus:
             due = min((one[0] for one in arriving), default=float("inf"))
             await self._wait(stream, durable, subjects, due)
 
-    def _next(self, stream: _Stream, durable: str, consumer: _Durable) -> MemoryDelivery | None:
+    def _next(
+        self, stream: _Stream, durable: str, consumer: _Durable, connected_at: float
+    ) -> MemoryDelivery | None:
         now = asyncio.get_running_loop().time()
         place = next((at for at, due in consumer.unacknowledged.items() if due <= now), None)
         while place is None and consumer.next < len(stream.messages):
@@ -320,8 +329,9 @@ class MemoryBus:
         message = stream.messages[place]
         again = durable in message.tried
         message.tried.add(durable)
+        age_s = max(0.0, connected_at - message.at)
         return MemoryDelivery(
-            message.subject, message.data, again, message.traceparent, consumer, place, self.link
+            message.subject, message.data, again, message.traceparent, consumer, place, self.link, age_s
         )
 
     async def _wait(self, stream: str, durable: str, subjects: tuple[str, ...], due: float) -> None:

@@ -59,6 +59,7 @@ from hourglass.bus.permissions import (
 from hourglass.bus.port import ConsumerState, Notes, StoredMessage, StreamSpec, Subjects
 from hourglass.bus.server_errors import Refusals
 from hourglass.bus.shown_certificate import certificate_end
+from hourglass.bus.stream_repair import keep_repaired
 from hourglass.errors import BusError, ConfigError
 from hourglass.logger import Logger
 from hourglass.reasons import Reason
@@ -156,22 +157,22 @@ class NatsBus:
         tries, stored = itertools.count(1), self._stored
 
         async def attempt() -> None:
-            if next(tries) == DOUBTFUL_TRY and self._stored == stored and await self._could_store():
+            if next(tries) == DOUBTFUL_TRY and self._stored == stored and await self._discards(subject, data):
                 self.full.noticed(unconfirmed, subject, data)
             try:
                 await self._publish(subject, data, headers, self.config.publish_timeout_s)
-            except nats.js.errors.APIError as error:
+            except Error as error:
                 if reason_of(error) is Reason.BUS_FULL:
                     self.full.noticed(describe(error), subject, data)
                 raise
 
-        unconfirmed = f"{mask(self.config.url)} answers, but did not confirm that it stored the message."
+        unconfirmed = f"{mask(self.config.url)} takes messages, but neither stores nor rejects them."
         try:
             await self.retry(attempt, began)
         except BusError as error:
             # A server that is only slow confirms other messages.
             is_silent = error.reason is Reason.BUS_UNREACHABLE and self._stored == stored
-            if is_silent and await self._could_store():
+            if is_silent and await self._discards(subject, data):
                 raise self.full.noticed(unconfirmed, subject, data) from error
             raise
 
@@ -192,12 +193,19 @@ class NatsBus:
             partial(self._publish, subject, data, None, FIRST_PATIENCE_S), limit_s=FIRST_PATIENCE_S
         )
 
-    async def _could_store(self) -> bool:
-        """Does the server answer, and have all streams? After a failed disk write it does both, but confirms no
-        publish."""
+    async def _discards(self, subject: str, data: bytes) -> bool:
+        """Return True if the server provably drops this message, as it does after a failed disk write.
+
+        A missing confirmation alone proves nothing: the server may be slow, cut off, or without a leader.
+        """
+        name = self.streams.name_for(subject)
         try:
             async with asyncio.timeout(PROBE_S):
-                return await self.streams.can_store(self.jetstream)
+                stream = None if name is None else await self.stream_seen(name)
+                # A replicated stream replies out of order, and a full server hands it over to the others.
+                if stream is None or stream["config"]["num_replicas"] > 1 or self.publisher is None:
+                    return False
+                return await self.publisher.is_discarded(subject, data, PROBE_S)
         except Error:
             return False
 
@@ -213,10 +221,16 @@ class NatsBus:
         """Deliveries of a durable pull consumer; leaving ends the subscription, not the durable."""
         name = consumer_of(durable, inbox_prefix(self.config))
         consumer = self.listening[name] = DurableConsumer(self, stream, durable, subjects, name, notes, only)
+        spec = self.streams.wanted.get(stream)
+        in_memory = spec is not None and spec.in_memory
+        repair = asyncio.create_task(keep_repaired(consumer), name="stream repair") if in_memory else None
         try:
             yield consumer.deliveries()
         finally:
             self.listening.pop(name, None)
+            if repair is not None:
+                repair.cancel()
+                await asyncio.wait((repair,))
             await consumer.close()
 
     async def listeners(

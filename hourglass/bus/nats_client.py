@@ -94,6 +94,8 @@ class NatsDelivery:
     reply: bytes
     """The subject for its acknowledgement, which also says where the message stands in the stream."""
     headers: bytes
+    backlog_age_s: float = 0.0
+    """See `port.Delivery`."""
 
     @property
     def metadata(self) -> Msg.Metadata:
@@ -126,10 +128,11 @@ ACKNOWLEDGE_S = 0.1
 """How long acknowledgements wait for others, to be sent together. The server redelivers after ten seconds."""
 OLDEST_SERVER = (2, 10)
 """The NATS release that introduced consumers with several subjects. Debian 12 has an older one."""
-NO_ROOM = frozenset({10023, 10028, 10047, 10077})
-"""JetStream's codes for a full store, a full account, and a message that it could not write."""
+NO_ROOM = frozenset({10028, 10047})
+"""JetStream's codes for a stream that would exceed the server's limit of memory or disk space."""
 NOT_WRITTEN = ("no space left on device", "file too large", "error creating store")
-"""What it says of streams and consumers that it could not write. Their codes also stand for other errors."""
+"""What it says of messages, streams and consumers that it could not write. Their codes also stand for other errors,
+such as a store that is closed because the server stops."""
 TOO_LARGE = 10054
 TOO_MANY_REQUESTS = 429
 """The HTTP code with which an overloaded server answers."""

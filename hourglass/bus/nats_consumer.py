@@ -9,6 +9,8 @@ import json
 from collections import deque
 from collections.abc import AsyncIterator, Callable
 from dataclasses import dataclass, field
+from datetime import datetime
+from math import inf
 from typing import TYPE_CHECKING
 
 import nats.js.errors
@@ -68,6 +70,8 @@ class Pulls:
     consumer: str
     subscription: Subscription = field(init=False)
     count: int = 0
+    served_at: float | None = None
+    """The loop time at which the latest pull that got a message or a heartbeat was sent."""
     _arrived: deque[NatsDelivery] = field(default_factory=deque)
     """Received messages, at most as many as one pull requests."""
     _news: asyncio.Future[None] | None = None
@@ -95,6 +99,7 @@ class Pulls:
         The final status of one pull may arrive after the next request, and must not end that one. The server's own
         status messages arrive on our inbox; headers prove nothing, since publishers can write any.
         """
+        asked_at = asyncio.get_running_loop().time()
         inbox = await self._ask(stands_s)
         ours = self.subscription.subject.removesuffix("*")
         for number in range(BATCH):
@@ -104,6 +109,7 @@ class Pulls:
                     await self.client.time_limits.wait(self._news, SILENCE_S)
                 message = self._arrived.popleft()
                 if not message.subject.startswith(ours):
+                    self.served_at = asked_at
                     yield message
                     break
                 status, description = status_of(message.headers)
@@ -111,10 +117,11 @@ class Pulls:
                     continue
                 if status in EXPIRED or (status == CUT_SHORT and number):
                     return
-                if status == HEARTBEAT and is_enough():
-                    return  # the next pull receives what this one still delivers
                 if status != HEARTBEAT:
                     raise nats.js.errors.ServiceUnavailableError(description=f"{status} {description}")
+                self.served_at = asked_at
+                if is_enough():
+                    return  # the next pull receives what this one still delivers
 
     async def _ask(self, stands_s: float) -> str:
         """Send the request, and return the subject on which the server reports its status."""
@@ -138,6 +145,20 @@ class Pulls:
             log.debug("already unsubscribed", consumer=self.consumer)
 
 
+@dataclass(frozen=True, slots=True)
+class Backlog:
+    """The messages that a stream held when a consumer connected."""
+
+    last_sequence: int
+    server_time: datetime
+    away_s: float
+    """The longest that the node can have been away, by its monotonic clock; infinite after a start."""
+
+    def age_s(self, stored_at: datetime) -> float:
+        """Return a message's age at that moment. `away_s` bounds it if the servers' clocks differ or jump."""
+        return max(0.0, min((self.server_time - stored_at).total_seconds(), self.away_s))
+
+
 @dataclass(slots=True)
 class DurableConsumer:
     """A durable pull consumer that is created again whenever it may be gone."""
@@ -159,6 +180,18 @@ class DurableConsumer:
     """Why it could not be created lately, as logged."""
     _good_until: float = 0.0
     """The time before which there is no other check, by the loop's clock."""
+    _failure: Reason | None = None
+    """Why the latest subscription ended."""
+    _backlog: Backlog | None = None
+    """Set until the first message that was stored after this subscription began."""
+    _caught_up_at: float = -inf
+    """The latest loop time at which an earlier subscription received without a backlog."""
+
+    @property
+    def is_unreachable(self) -> bool:
+        """True if the server has stopped serving this consumer, and has not resumed."""
+        is_served = self.pulls is not None and self.pulls.served_at is not None
+        return self._failure is Reason.BUS_UNREACHABLE and not is_served
 
     async def deliveries(self) -> AsyncIterator[NatsDelivery]:
         """Never ends, and never raises for a lost connection, stream or consumer, nor for a missing permission."""
@@ -168,6 +201,8 @@ class DurableConsumer:
                 latest = None
                 try:
                     async for latest in pulls.next(is_enough=self._has_news):
+                        if self._backlog is not None:
+                            self._set_age(latest, self._backlog)
                         yield latest
                 finally:
                     self._waiting = 0 if latest is None else latest.metadata.num_pending
@@ -189,7 +224,7 @@ class DurableConsumer:
                         error=describe(error),
                         advice=reason.advice,
                     )
-                self._trouble = reason
+                self._trouble = self._failure = reason
                 await self.close()
                 await self.bus.try_making_streams()
                 await asyncio.sleep(RETRY_S if reason in PASSING else REFUSED_RETRY_S)
@@ -197,9 +232,28 @@ class DurableConsumer:
     async def _make(self) -> Pulls:
         await self.bus.open_again()
         found = await self.add()
+        self._backlog = await self._read_backlog() if found.num_pending or found.num_ack_pending else None
         self.pulls = await Pulls.open(self.bus.client, self.stream, found.name)
         self._trouble = None
         return self.pulls
+
+    async def _read_backlog(self) -> Backlog | None:
+        """Return None if the server does not report the stream's state: all messages then count as new."""
+        try:
+            stream = await self.bus.stream_seen(self.stream)
+        except Error:
+            return None
+        if stream is None:
+            return None
+        away_s = asyncio.get_running_loop().time() - self._caught_up_at
+        return Backlog(stream["state"]["last_seq"], datetime.fromisoformat(stream["ts"]), away_s)
+
+    def _set_age(self, delivery: NatsDelivery, backlog: Backlog) -> None:
+        metadata = delivery.metadata
+        if metadata.sequence.stream <= backlog.last_sequence:
+            delivery.backlog_age_s = backlog.age_s(metadata.timestamp)
+        else:
+            self._backlog = None
 
     async def check(self, limit_s: float) -> None:
         """Raise BusError if the server refuses the consumer, or can't write its settings."""
@@ -244,4 +298,6 @@ class DurableConsumer:
         """Stop listening; the durable stays."""
         pulls, self.pulls = self.pulls, None
         if pulls is not None:
+            if pulls.served_at is not None and self._backlog is None:
+                self._caught_up_at = pulls.served_at
             await pulls.close()

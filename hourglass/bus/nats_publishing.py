@@ -14,9 +14,16 @@ import nats.js.errors
 from hourglass.bus.nats_client import NodeClient, status_of
 from hourglass.bus.server_errors import Refusals
 from hourglass.errors import BusError
+from hourglass.reasons import Reason
 
 NO_RESPONDERS = "503"
 """Status code of the server's answer if no stream has the subject."""
+FOR_NO_STREAM = {"Nats-Expected-Stream": "none"}
+"""JetStream stores a message with this header only in the named stream (ADR-22), so every stream rejects it."""
+WRONG_STREAM = 10060
+"""JetStream's code for that rejection."""
+NO_RESOURCES = 10023
+"""In reply to a message, the server has reached a storage limit. Other requests also get it if servers are down."""
 
 
 @dataclass(slots=True)
@@ -64,10 +71,43 @@ class Publisher:
         if status_of(status)[0] == NO_RESPONDERS:
             raise nats.js.errors.NoStreamResponseError
         if b'"error"' in answer:
+            if _error_code(answer) == NO_RESOURCES:
+                raise BusError(
+                    Reason.BUS_FULL, "The server has reached `max_file_store` or `max_memory_store`."
+                )
             raise nats.js.errors.APIError.from_error(json.loads(answer)["error"])
         self.stored += 1
+
+    async def is_discarded(self, subject: str, data: bytes, limit_s: float) -> bool:
+        """Publish the message between two that the stream must reject; return True if only these get a reply.
+
+        An unreplicated stream replies in order. So both rejections without a reply between them prove that it took the
+        message and dropped it. A slow server sends all three replies, and a broken link loses a rejection, too.
+
+        Raises an error of the client's if the last rejection does not arrive in time.
+        """
+        loop, reconnects = asyncio.get_running_loop(), self.client.stats["reconnects"]
+        replies: dict[bytes, asyncio.Future[tuple[bytes, bytes]]] = {}
+        try:
+            for payload, headers in ((b"", FOR_NO_STREAM), (data, None), (b"", FOR_NO_STREAM)):
+                self._count += 1
+                inbox = f"{self._inbox}.{self._count}"
+                replies[inbox.encode()] = self._waiting[inbox.encode()] = loop.create_future()
+                await self.client.publish(subject, payload, reply=inbox, headers=headers)
+            before, confirmed, after = replies.values()
+            await self.client.time_limits.wait(after, limit_s)
+        finally:
+            for key in replies:
+                del self._waiting[key]
+        if confirmed.done() or not before.done() or self.client.stats["reconnects"] != reconnects:
+            return False
+        return all(_error_code(reply.result()[0]) == WRONG_STREAM for reply in (before, after))
 
     def _confirm(self, subject: bytes, _: bytes, data: bytes, headers: bytes) -> None:
         confirmed = self._waiting.get(subject)
         if confirmed is not None and not confirmed.done():
             confirmed.set_result((data, headers))
+
+
+def _error_code(reply: bytes) -> int | None:
+    return json.loads(reply)["error"].get("err_code") if b'"error"' in reply else None

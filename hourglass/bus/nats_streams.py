@@ -15,7 +15,7 @@ from nats.js import JetStreamContext
 from nats.js.api import DiscardPolicy, RetentionPolicy, StorageType, StreamConfig, StreamInfo
 
 from hourglass.bus.permissions import create, delete, look_at, update
-from hourglass.bus.port import StreamSpec
+from hourglass.bus.port import StreamSpec, matches_any
 from hourglass.bus.server_errors import Refusals
 from hourglass.errors import BusError
 from hourglass.logger import Logger
@@ -40,8 +40,6 @@ COMPARED = (
 )
 """Settings of a stream that a node brings up to date."""
 UNLIMITED = -1
-SILENCE_NS = 2_000_000_000
-"""Servers that replicate a stream exchange heartbeats every second."""
 ONLY_LOOKS_S = 30.0
 """How long a node without permission to create streams waits before it tries again."""
 MOVES_AGAIN_S = 600.0
@@ -84,10 +82,9 @@ class NatsStreams:
                     raise BusError(Reason.INVALID_CONFIG, detail) from error
                 raise
 
-    async def can_store(self, jetstream: JetStreamContext) -> bool:
-        """Do the streams exist, each with a majority of its servers? Raises an error of the client's."""
-        infos = [await jetstream.stream_info(name) for name in self.wanted]
-        return bool(infos) and all(map(_has_quorum, infos))
+    def name_for(self, subject: str) -> str | None:
+        """Return the name of the stream that stores this subject."""
+        return next((spec.name for spec in self.wanted.values() if matches_any(spec.subjects, subject)), None)
 
     async def _make(self, jetstream: JetStreamContext, spec: StreamSpec) -> None:
         # Read the state first: nodes with read-only permissions, as agents should have, can use existing streams.
@@ -122,6 +119,8 @@ class NatsStreams:
         return True
 
     async def _create(self, jetstream: JetStreamContext, spec: StreamSpec) -> None:
+        majority = (self.replicas or REPLICAS) // 2 + 1
+
         async def add(config: StreamConfig) -> None:
             while True:
                 try:
@@ -135,6 +134,13 @@ class NatsStreams:
                         # Each further try would delete the messages.
                         self._moves_none_until = inf
                         _tell_of_little_memory(spec)
+                    elif (
+                        error.err_code == NO_PEERS
+                        and spec.in_memory
+                        and (config.num_replicas or 1) > majority
+                    ):
+                        # A restarted server cannot place a replica on one that it has not seen since.
+                        config = config.evolve(num_replicas=(config.num_replicas or 1) - 1)
                     elif error.err_code == NO_ROOM and (half := (config.max_bytes or 0) // 2) >= LEAST_BYTES:
                         config = config.evolve(max_bytes=half)
                     else:
@@ -238,9 +244,3 @@ def _differs(found: StreamConfig, wanted: StreamConfig) -> bool:
 def _is_in_cluster(info: StreamInfo) -> bool:
     """A single server also names a leader, but no cluster."""
     return info.cluster is not None and info.cluster.name is not None
-
-
-def _has_quorum(info: StreamInfo) -> bool:
-    """A leader that has lost the other servers still answers for a while, but stores nothing."""
-    others = (info.cluster.replicas if info.cluster is not None else None) or []
-    return 2 * sum((one.active or 0) < SILENCE_NS for one in others) >= len(others)

@@ -16,8 +16,10 @@ import nats.errors
 
 from hourglass.bus.full_server import is_noted
 from hourglass.bus.nats_client import Error, failure, inbox_prefix
+from hourglass.bus.nats_publishing import FOR_NO_STREAM
 from hourglass.bus.permissions import ACKS_NAME_ACCOUNT, Access, consumer_of, names_account, permissions_for
 from hourglass.bus.port import StreamSpec
+from hourglass.bus.stream_repair import is_leaderless
 from hourglass.errors import BusError
 from hourglass.reasons import Reason
 
@@ -54,6 +56,8 @@ class NodeHealth:
             self.clock_ahead_s = time.time() - datetime.fromisoformat(seen["ts"]).timestamp()
             if is_noted(seen):
                 raise BusError(Reason.BUS_FULL, f"By another node, {stream.name} stores nothing.")
+            if is_leaderless(seen):
+                raise BusError(Reason.BUS_UNREACHABLE, f"The stream {stream.name} has no leader.")
         if access is not None:
             await self._check_permissions(access)
 
@@ -89,6 +93,8 @@ class ServerSeen:
     """The streams that it does not keep in memory."""
     full: tuple[str, ...] = ()
     """The streams that store nothing, as a node has noted there."""
+    leaderless: tuple[str, ...] = ()
+    """The replicated streams that have no leader."""
 
 
 async def look_at_server(bus: "NatsBus", streams: tuple[str, ...]) -> ServerSeen:
@@ -104,12 +110,11 @@ async def look_at_server(bus: "NatsBus", streams: tuple[str, ...]) -> ServerSeen
         name for name, answer in answers.items() if answer.get("config", {}).get("storage") == "file"
     )
     full = tuple(name for name, answer in answers.items() if is_noted(answer))
-    return ServerSeen(latency_s, max(times, default=None), lacks, on_disk, full)
+    leaderless = tuple(name for name, answer in answers.items() if is_leaderless(answer))
+    return ServerSeen(latency_s, max(times, default=None), lacks, on_disk, full, leaderless)
 
 
 NO_JSON = b"{"
-FOR_NO_STREAM = {"Nats-Expected-Stream": "none"}
-"""JetStream stores a message with this header only in the named stream (ADR-22)."""
 ANSWER_S = 5.0
 """A refusal comes at once; the limit allows for a busy server."""
 REFUSALS_S = 0.5

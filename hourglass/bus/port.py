@@ -57,6 +57,14 @@ class Delivery(Protocol):
         """The publisher's position in a trace, unverified: any text, or None. Nothing may depend on it."""
         ...
 
+    @property
+    def backlog_age_s(self) -> float:
+        """How long the message had been stored when the subscriber connected or reconnected; 0 for later messages.
+
+        It is a difference of two readings of the server's clock, so a clock that is set wrong does not affect it.
+        """
+        ...
+
     async def ack(self) -> None:
         """Acknowledge the message. It may still be redelivered. Never raises for a lost connection."""
         ...

@@ -13,6 +13,7 @@ from hourglass.bus.server_settings import (
     KEY,
     LEAF_KEY,
     LINKS,
+    MONITORING_SETTING,
     USERS,
     key_setting,
     links_of_leaf,
@@ -73,7 +74,10 @@ class ServerFiles:
         there = self._there(server)
         self._certify(server, in_cluster=bool(server.name))
         return self._write(
-            server, own_settings(there, stores=True), links_of_server(server, self.place, there), users
+            server,
+            own_settings(server, there, stores=True),
+            links_of_server(server, self.place, there),
+            users,
         )
 
     def write_leaf(self, server: Server, users: str) -> bool:
@@ -85,7 +89,7 @@ class ServerFiles:
             write(folder / LEAF_KEY, key_setting(read_seed(folder / SEED)), secret=True)
             (folder / SEED).unlink()
         return self._write(
-            server, own_settings(there, stores=False), links_of_leaf(server, self.place, there), users
+            server, own_settings(server, there, stores=False), links_of_leaf(server, self.place, there), users
         )
 
     def renew(self) -> tuple[Path, ...]:
@@ -156,6 +160,12 @@ class ServerFiles:
 def _settings(text: str) -> list[str]:
     """A change of comments needs no restart."""
     return [line for line in text.splitlines() if line and not line.lstrip().startswith("#")]
+
+
+def has_monitoring_port(folder: Path, server: Server) -> bool:
+    """Return True if the server's own settings open one. Those that earlier releases wrote do not."""
+    own = (folder_of(folder, server.name) / OWN).read_text("utf-8", "replace")
+    return MONITORING_SETTING.search(own) is not None
 
 
 def folder_of(folder: Path, server: str) -> Path:

@@ -1,6 +1,7 @@
 """The settings of a secured NATS server, as text: pure. Users are in another file."""
 
 import json
+import re
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -14,7 +15,7 @@ OWN = """\
 # `hourglass bus init` wrote this file once and never changes it: edit it as you like.
 pid_file: {pid_file}
 max_payload: 1048576
-
+{monitoring}
 {store}
 
 tls {{
@@ -30,6 +31,15 @@ include "{links}"
 # The users and their permissions. Run `hourglass bus init` to rewrite that file when an operator set changes.
 include "{users}"
 """
+MONITORING = """
+# /healthz reports when a restarted server has caught up. Keep this port on loopback: it has no authentication, and
+# shows the nodes' public keys.
+http: "127.0.0.1:{port}"
+# After `--signal ldm` the server hands over its streams, and starts to close connections after this time.
+lame_duck_grace_period: "2s"
+"""
+"""Not in LINKS, which is rewritten: a running server rejects a whole reload if one of these settings has changed."""
+MONITORING_SETTING = re.compile(r"^\s*(https?(_port)?|monitor_port)\b", re.MULTILINE | re.IGNORECASE)
 STORE = """\
 jetstream {{
   store_dir: {store}
@@ -104,10 +114,11 @@ leafnodes {{
 """
 
 
-def own_settings(there: Path, *, stores: bool) -> str:
+def own_settings(server: Server, there: Path, *, stores: bool) -> str:
     """The file that belongs to the server's owner. `there`: the folder of the server's files."""
     return OWN.format(
         pid_file=quote(there / "nats.pid"),
+        monitoring="" if server.monitor_port is None else MONITORING.format(port=server.monitor_port),
         store=STORE.format(store=quote(there / "jetstream")) if stores else NO_STORE,
         links=LINKS,
         users=USERS,

@@ -8,7 +8,7 @@ a leaf              a site's own server: the site's nodes connect to it, and it 
 from dataclasses import dataclass
 from pathlib import Path
 
-PORT, CLUSTER_PORT, LEAF_PORT = 4222, 6222, 7422
+PORT, CLUSTER_PORT, LEAF_PORT, MONITOR_PORT = 4222, 6222, 7422, 8222
 EVERYWHERE = "0.0.0.0"
 
 
@@ -26,6 +26,8 @@ class Server:
     leaf_port: int = LEAF_PORT
     listens_on: str = EVERYWHERE
     """One of its own addresses, or all."""
+    monitor_port: int | None = None
+    """The port of `/healthz`, on loopback; None: the server has none."""
 
     def url(self, port: int) -> str:
         """The server's address on this port."""

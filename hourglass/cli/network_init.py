@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from hourglass.bus.topology import Server
+from hourglass.bus.topology import MONITOR_PORT, Server
 from hourglass.cli.arguments import assignments
 from hourglass.cli.bus.saved_options import HOSTS, LOOPBACK, BusOptions, save_options
 from hourglass.cli.local.dev import WEIGHTS, operator_sets_of
@@ -78,7 +78,7 @@ def init(
         workflows=tuple(workflows),
         operator_sets=operator_sets_of(workflows),
         rpc_url=chain_url,
-        bus=tuple(Server((host,), name=host) for host in servers or ())
+        bus=tuple(Server((host,), name=host, monitor_port=MONITOR_PORT) for host in servers or ())
         or (Server(HOSTS, listens_on=LOOPBACK),),
         environment=assignments(environment or ()),
         console_token=secrets.token_urlsafe() if servers else None,

@@ -17,7 +17,7 @@ from effort import PATIENCE
 from testcontainers.core.container import DockerContainer
 from testcontainers.core.network import Network
 
-from hourglass.bus.topology import Server
+from hourglass.bus.topology import MONITOR_PORT, Server
 from hourglass.testing.development_chain import DevelopmentChain
 from hourglass.testing.remote_network import WrittenNetwork, WrittenPlan, give_to, write_network
 
@@ -92,7 +92,7 @@ class Hosts:
             workflows=SERVED,
             operator_sets=(1, 2, 3),
             rpc_url=f"http://chain:{CHAIN_PORT}",
-            bus=tuple(Server((name,), name=name) for name in SERVERS),
+            bus=tuple(Server((name,), name=name, monitor_port=MONITOR_PORT) for name in SERVERS),
             environment={"PRICE_FEED_URL": f"http://feed:{FEED_PORT}/{{name}}"},
             leaves={Server((SITE,), name=SITE): AT_THE_SITE},
         )
@@ -197,6 +197,15 @@ class Hosts:
                 if time.monotonic() > until:
                     raise TimeoutError(f"{name} does not come up:\n{self._said(name)}")
                 time.sleep(0.5)
+
+    def wait_until_healthy(self, server: str) -> None:
+        """Wait until a bus server's /healthz returns 200. Raises TimeoutError with its latest log lines."""
+        until = time.monotonic() + READY_S
+        probe = ("python3", "-IS", "/opt/hourglass/probe.py", f"http://127.0.0.1:{MONITOR_PORT}/healthz")
+        while self.run_in(server, *probe)[0]:
+            if time.monotonic() > until:
+                raise TimeoutError(f"{server} is not healthy:\n{self._said(server)}")
+            time.sleep(0.2)
 
     def complaint(self, name: str) -> str | None:
         """What a node's own health check says is wrong; None if nothing is."""

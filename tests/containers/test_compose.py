@@ -5,7 +5,7 @@ import os
 import shutil
 import subprocess
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from urllib.request import urlopen
 
@@ -56,9 +56,9 @@ def compose(images: None, prometheus: int, api: int, tmp_path: Path) -> Iterator
         "API_PORT": str(api),
     }
 
-    def run(*arguments: str) -> str:
+    def run(*arguments: str, script: Sequence[str] = ()) -> str:
         done = subprocess.run(
-            [*program, *project, *arguments],
+            [*script, *program, *project, *arguments],
             cwd=FOLDER,
             env=settings,
             capture_output=True,
@@ -79,6 +79,35 @@ def test_one_command_brings_up_a_network_of_containers_that_works(compose: Compo
     compose("run", "--rm", "hourglass", "workflow", "register", ORACLE)
     execute = ("workflow", "execute", "price-oracle-quick", "--input", "ETH/USD", "-o", "json")
     assert json.loads(compose("run", "--rm", "hourglass", *execute))["status"] == "COMPLETED"
+
+
+@pytest.mark.soak
+def test_restart_bus_replaces_every_server_and_keeps_the_answers(compose: Compose) -> None:
+    servers = [name for name in NODES if name.startswith("nats-")]
+    execute = ("workflow", "execute", "price-oracle-quick", "--input", "ETH/USD", "-o", "json")
+    compose("up", "-d", *NODES)
+    compose("run", "--rm", "hourglass", "workflow", "register", ORACLE)
+    compose("run", "--rm", "hourglass", *execute)
+    containers, oldest = compose("ps", "-q", *servers).split(), _oldest_answer(compose)
+
+    printed = compose(script=("./restart-bus",))
+    assert [line for line in printed.splitlines() if "healthy" in line] == [
+        f"{name} is healthy" for name in servers
+    ]
+    assert not set(containers) & set(compose("ps", "-q", *servers).split())
+    assert _oldest_answer(compose) == oldest
+    assert json.loads(compose("run", "--rm", "hourglass", *execute))["status"] == "COMPLETED"
+
+
+def _oldest_answer(compose: Compose) -> str:
+    """Return the time of the oldest stored answer, as the first server's monitoring port reports it."""
+    fetch = (
+        "import urllib.request as r; print(r.urlopen('http://127.0.0.1:8222/jsz?streams=1').read().decode())"
+    )
+    accounts = json.loads(compose("exec", "-T", "nats-1", "python3", "-c", fetch))["account_details"]
+    streams = {stream["name"]: stream for account in accounts for stream in account.get("stream_detail", ())}
+    assert streams["RESPONSES"]["state"]["messages"] > 0
+    return str(streams["RESPONSES"]["state"]["first_ts"])
 
 
 @pytest.mark.soak

@@ -20,8 +20,6 @@ pytestmark = [pytest.mark.containers, pytest.mark.soak, pytest.mark.timeout(400)
 
 ORACLE = "examples/price_oracle/workflow.py:quick"
 BEAT = "tests/containers/workflows/beat.py:beat"
-CATCH_UP_S = 15
-"""A restarted server has lost the answers, which are in memory. Until it has copied them it counts as down."""
 INTRUDER = (Path(__file__).parent / "intruder.py").read_text("utf-8")
 
 
@@ -77,7 +75,7 @@ async def test_any_server_of_the_bus_may_be_killed(hosts: Hosts, driver: Network
             await completes(driver)
         finally:
             hosts.host(server).start()
-        await asyncio.sleep(CATCH_UP_S)
+        await asyncio.to_thread(hosts.wait_until_healthy, server)
     await everybody_signs(driver)
 
 

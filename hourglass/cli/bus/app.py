@@ -8,7 +8,8 @@ import typer
 
 from hourglass.bus.node_keys import new_seed, public_key
 from hourglass.bus.secured_bus import BusChanges, write_bus
-from hourglass.bus.topology import Topology
+from hourglass.bus.server_files import OWN, folder_of, has_monitoring_port
+from hourglass.bus.topology import MONITOR_PORT, Topology
 from hourglass.cli.bus.members import NamedMembers, find_members
 from hourglass.cli.bus.renewing import renew
 from hourglass.cli.bus.saved_options import load_options, save_options
@@ -196,6 +197,17 @@ def _next_steps(folder: Path, place: Topology, changes: BusChanges) -> str:
     ]
     if not alone or place.leaves:
         lines.append(f"Copy each folder in {folder}/servers to its server, as {place.servers_in}.")
+    if len(place.servers) > 1:
+        lines += [
+            f"Restart one server at a time: nats-server --signal ldm={there}/nats.pid, start it when it has exited,",
+            f"and go on when http://127.0.0.1:{MONITOR_PORT}/healthz returns 200 on its host.",
+        ]
+        lines += [
+            f'{folder_of(folder, server.name) / OWN} has no port for /healthz: add http: "127.0.0.1:{MONITOR_PORT}" '
+            "just before its next restart."
+            for server in place.servers
+            if not has_monitoring_port(folder, server)
+        ]
     if changes.relinked:
         lines.append("Restart running servers, one by one: a reload does not apply all changes.")
     lines += [

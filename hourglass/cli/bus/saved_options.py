@@ -10,7 +10,7 @@ import yaml
 from pydantic import ValidationError
 
 from hourglass.bus.server_files import write
-from hourglass.bus.topology import EVERYWHERE, PORT, Leaf, Server, Topology
+from hourglass.bus.topology import EVERYWHERE, MONITOR_PORT, PORT, Leaf, Server, Topology
 from hourglass.cli.refusals import invalid_config, unknown_name
 from hourglass.setting_types import StrictModel
 
@@ -39,10 +39,12 @@ class BusOptions(StrictModel):
         """Where servers and files are. Raises ConfigError for an invalid option."""
         is_local = self.listen == BY_HOST and all(map(_is_loopback, self.hosts))
         address = LOOPBACK if is_local else EVERYWHERE if self.listen == BY_HOST else self.listen
-        servers = _servers("--server", self.servers, self.port) or (
-            Server(self.hosts, self.port, listens_on=address),
+        # A server with a port of its own may share its host with another. Those of a cluster cannot.
+        monitor_port = MONITOR_PORT if self.port == PORT else None
+        servers = _servers("--server", self.servers, self.port, MONITOR_PORT) or (
+            Server(self.hosts, self.port, listens_on=address, monitor_port=monitor_port),
         )
-        sites = _servers("--leaf", self.leaves, self.port)
+        sites = _servers("--leaf", self.leaves, self.port, monitor_port)
         site_of = dict(_pair("--behind", one) for one in self.behind)
         names = [one.name for one in (*servers, *sites)]
         if twice := sorted(name for name in set(names) if names.count(name) > 1):
@@ -94,9 +96,10 @@ def _is_loopback(host: str) -> bool:
         return False
 
 
-def _servers(option: str, texts: Iterable[str], port: int) -> tuple[Server, ...]:
+def _servers(option: str, texts: Iterable[str], port: int, monitor_port: int | None) -> tuple[Server, ...]:
     return tuple(
-        Server(tuple(hosts.split(",")), port, name) for name, hosts in (_pair(option, one) for one in texts)
+        Server(tuple(hosts.split(",")), port, name, monitor_port=monitor_port)
+        for name, hosts in (_pair(option, one) for one in texts)
     )
 
 

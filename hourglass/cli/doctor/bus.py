@@ -24,6 +24,10 @@ async def bus_answers(examined: NodeResources) -> AsyncIterator[CheckResult]:
     told = f"The server answers in {seen.latency_s * 1_000:.1f} ms."
     if seen.full:
         yield stops(f"{' and '.join(seen.full)} stores nothing.", Reason.BUS_FULL)
+    elif seen.leaderless:
+        yield stops(
+            f"The servers have no leader for {' and '.join(seen.leaderless)}.", Reason.BUS_UNREACHABLE
+        )
     elif seen.latency_s > SLOW_S:
         advice = "Connect to a nearer server: a site may have its own (docs/operators/secure-the-bus.md)."
         yield warns(told, advice=advice)

@@ -102,6 +102,11 @@ class CrashableDelivery:
     _inner: MemoryDelivery
     _life: NodeRun
 
+    @property
+    def backlog_age_s(self) -> float:
+        """See `Delivery`."""
+        return self._inner.backlog_age_s
+
     async def ack(self) -> None:
         """Passed on unless the node has died."""
         await self._life.reach(CrashPoint.BEFORE_ACK)

@@ -3,9 +3,11 @@
 import asyncio
 import json
 import resource
+import signal
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field, replace
+from datetime import datetime, timedelta
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -181,6 +183,69 @@ async def test_a_server_whose_disk_is_full_is_said_to_be_and_nodes_go_on_after_i
             async with asyncio.timeout(PATIENCE_S):
                 while [await trouble(node) for node in (bus, reader)] != [None, None]:
                     await asyncio.sleep(0.1)
+
+
+@pytest.mark.parametrize("fault", ["stalled server", "replies held back"])
+async def test_late_confirmation_is_not_reported_as_full(fault: str, tmp_path: Path) -> None:
+    """The server responds again just when the node has given up on its message and looks for the cause."""
+    async with (
+        NatsServer.start(tmp_path) as server,
+        wire_to(server) as wire,
+        NatsBus.connect(BusConfig(url=f"nats://127.0.0.1:{wire.port}", publish_timeout_s=0.5)) as bus,
+    ):
+        await bus.ensure_streams((WORK,), PATIENCE_S)
+        assert server.process is not None
+        if fault == "stalled server":
+            server.process.send_signal(signal.SIGSTOP)
+            resume = partial(server.process.send_signal, signal.SIGCONT)
+        else:
+            wire.flows.clear()
+            resume = wire.flows.set
+        asyncio.get_running_loop().call_later(1.0, resume)
+        with pytest.raises(BusError) as caught:
+            await bus.publish("work.a", b"late")
+        assert caught.value.reason is Reason.BUS_UNREACHABLE
+        assert bus.full.error is None
+
+
+async def test_fast_server_clock_ages_no_live_message(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """After a reconnect, a server whose clock is an hour ahead reports the stream's state."""
+    stream_seen = NatsBus.stream_seen
+
+    async def an_hour_ahead(bus: NatsBus, stream: str) -> dict[str, Any]:
+        state = await stream_seen(bus, stream)
+        assert state is not None
+        return state | {"ts": (datetime.fromisoformat(state["ts"]) + timedelta(hours=1)).isoformat()}
+
+    async with (
+        NatsServer.start(tmp_path) as server,
+        wire_to(server) as wire,
+        NatsBus.connect(BusConfig(url=server.url)) as bus,
+        NatsBus.connect(BusConfig(url=f"nats://127.0.0.1:{wire.port}")) as reader,
+    ):
+        await bus.ensure_streams((WORK,))
+        clock = asyncio.get_running_loop().time
+        began = clock()
+        async with hearing(reader) as heard:
+            while (consumer := reader.listening.get("reader")) is None or consumer.pulls is None:
+                await asyncio.sleep(0.01)
+            await publish(bus, 1)
+            await until(heard, {1})
+            monkeypatch.setattr(NatsBus, "stream_seen", an_hour_ahead)
+            wire.flows.clear()
+            await reader.client.close()
+            while consumer.pulls is not None:
+                await asyncio.sleep(0.01)
+            await publish(bus, 2)
+            wire.flows.set()
+            await until(heard, {1, 2})
+            await publish(bus, 3)
+            await until(heard, {1, 2, 3})
+        ages = {delivery.data[0]: delivery.backlog_age_s for delivery in heard}
+        assert 0 < ages[2] <= clock() - began
+        assert ages[3] == 0
 
 
 async def test_a_full_disk_is_noticed_before_a_message_is_lost(

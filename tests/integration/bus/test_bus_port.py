@@ -331,6 +331,19 @@ async def test_consumers_heal_when_the_server_was_killed_and_restarted(server: S
         assert b"after" in (seen if seen[-1] == b"after" else await reader.until(3))
 
 
+async def test_only_messages_from_before_the_subscription_have_a_backlog_age(server: Server) -> None:
+    bus = await ready(server)
+    await bus.publish("work.a", b"old")
+    await asyncio.sleep(0.3)
+    async with reading(bus, "one") as reader:
+        await reader.until(1)
+        await bus.publish("work.a", b"new")
+        await reader.until(2)
+    old, new = reader.seen
+    assert old.backlog_age_s > 0.25
+    assert new.backlog_age_s == 0
+
+
 async def test_what_was_not_acknowledged_comes_again_to_the_memory_s_consumer(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:

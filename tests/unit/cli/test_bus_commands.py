@@ -52,6 +52,26 @@ def test_an_operator_hands_over_the_public_half_and_gets_its_settings(tmp_path: 
     assert {row["change"] for row in answer("init", str(folder), *NAMED)} == {"stays"}
 
 
+def test_cluster_gets_healthz_on_loopback_and_earlier_settings_stay_reloadable(tmp_path: Path) -> None:
+    servers = [word for name in "abc" for word in ("--server", f"{name}={name}.example.org")]
+
+    def init() -> str:
+        return CliRunner().invoke(app, ["bus", "init", str(tmp_path), *NAMED, *servers]).output
+
+    printed = init()
+    assert "--signal ldm=/etc/nats/nats.pid" in printed
+    assert "has no port" not in printed
+    own, line = tmp_path / "servers" / "b" / "nats.conf", 'http: "127.0.0.1:8222"\n'
+    assert line in own.read_text()
+
+    earlier = own.read_text().replace(line, "")
+    own.write_text(earlier)
+    assert [text.split()[0] for text in init().splitlines() if "has no port" in text] == [str(own)]
+    # A running server rejects a reload that adds the port.
+    assert own.read_text() == earlier
+    assert "8222" not in (own.parent / "links.conf").read_text()
+
+
 def settings_of(folder: Path, node: str = AGENT) -> Any:
     return yaml.safe_load((folder / "nodes" / node / "bus.yaml").read_text())["bus"]
 

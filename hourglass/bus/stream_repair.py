@@ -1,0 +1,159 @@
+"""Replaces an in-memory stream that cannot elect a leader after a cluster has lost its majority.
+
+Since NATS 2.12 a server with an empty Raft log does not count towards an election's majority, and a restarted server
+has an empty log for every in-memory stream and its consumers. If two of three servers are lost and one returns, streams
+on disk recover, but these groups stay leaderless until the third server is back. A new stream needs only two.
+
+The bus is no source of truth, so the node that consumes such a stream deletes it and creates it again. That drops the
+stored messages, so it waits until an election would have ended, and does nothing while all servers are up.
+"""
+
+import asyncio
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any
+
+from hourglass.bus.nats_client import Error, describe, reason_of
+from hourglass.bus.nats_streams import REPLICAS
+from hourglass.bus.permissions import delete
+from hourglass.logger import Logger
+from hourglass.reasons import Reason
+
+if TYPE_CHECKING:
+    from hourglass.bus.nats_consumer import DurableConsumer
+
+POLL_S = 1.0
+UNREPLICATED_POLL_S = 30.0
+STUCK_S = 15.0
+"""How long the stream must be unusable. After the loss of one server, an election takes 4 to 9 s."""
+MAX_STUCK_S = 600.0
+"""The wait doubles with each replacement that does not help, so that one node with a bad link cannot keep deleting."""
+MAJORITY_S = 7.0
+"""How long a majority must have been back. Servers that were only cut off have their logs, and need an election."""
+SILENCE_NS = 3_000_000_000
+"""A leader hears from its followers every second."""
+FIRST_AFFECTED = (2, 12)
+"""Earlier servers elect a leader by themselves."""
+
+StreamState = Mapping[str, Any]
+"""The server's response to a stream info request."""
+
+log = Logger()
+
+
+def is_leaderless(stream: StreamState) -> bool:
+    """Return True if the stream is replicated and has no leader."""
+    return "cluster" in stream and not stream["cluster"].get("leader")
+
+
+def _members(stream: StreamState) -> set[str]:
+    cluster = stream.get("cluster", {})
+    return {cluster.get("leader"), *(peer["name"] for peer in cluster.get("replicas", ()))} - {None, ""}
+
+
+def _live_members(stream: StreamState) -> set[str]:
+    """Return the leader and the followers that it has just heard from. `active` is 0 for one that it never has."""
+    cluster = stream.get("cluster", {})
+    if not cluster.get("leader"):
+        return set()
+    followers = (peer for peer in cluster.get("replicas", ()) if 0 < peer.get("active", 0) < SILENCE_NS)
+    return {cluster["leader"], *(peer["name"] for peer in followers)}
+
+
+@dataclass(slots=True)
+class RepairPolicy:
+    """Decides from successive observations when to replace the stream. Times are loop times, in seconds."""
+
+    _created: str | None = None
+    _stuck_since: float | None = None
+    _majority_since: float | None = None
+    _wait_s: float = STUCK_S
+
+    def note_working(self) -> None:
+        """Record that the stream has a leader and the consumer receives."""
+        self._stuck_since, self._majority_since, self._wait_s = None, None, STUCK_S
+
+    def should_replace(self, now: float, stream: StreamState | None, on_disk: Sequence[StreamState]) -> bool:
+        """Record that the stream is unusable, and return True if it is time to replace it.
+
+        Args:
+            now: The time of the observation.
+            stream: Its state; None if the servers did not report it.
+            on_disk: The states of the streams on disk, which show the servers that are up.
+        """
+        if stream is not None:
+            if self._created not in (None, stream["created"]):
+                # Another node has replaced it, and the new stream needs time for its own election.
+                self._stuck_since = self._majority_since = None
+            self._created = stream["created"]
+        if self._stuck_since is None:
+            self._stuck_since = now
+        if not on_disk or any(2 * len(_live_members(other)) <= len(_members(other)) for other in on_disk):
+            self._majority_since = None
+            return False
+        if self._majority_since is None:
+            self._majority_since = now
+        if stream is None or _members(stream) <= set().union(*map(_live_members, (stream, *on_disk))):
+            return False
+        if now - self._stuck_since < self._wait_s or now - self._majority_since < MAJORITY_S:
+            return False
+        self._stuck_since, self._majority_since = None, None
+        self._wait_s = min(2 * self._wait_s, MAX_STUCK_S)
+        return True
+
+
+async def keep_repaired(consumer: "DurableConsumer") -> None:
+    """Watch the consumer's in-memory stream until cancelled, and replace it when it is stuck."""
+    bus, policy = consumer.bus, RepairPolicy()
+
+    async def state_of(name: str) -> StreamState | None:
+        try:
+            return await bus.stream_seen(name, POLL_S)
+        except Error:
+            return None
+
+    async def states_on_disk() -> list[StreamState]:
+        states = [await state_of(spec.name) for spec in bus.streams.wanted.values() if not spec.in_memory]
+        return [state for state in states if state is not None]
+
+    while True:
+        await asyncio.sleep(POLL_S)
+        stream = await state_of(consumer.stream)
+        if stream is not None and not _can_get_stuck(stream):
+            policy.note_working()
+            await asyncio.sleep(UNREPLICATED_POLL_S)
+        # The consumer has a Raft group of its own, which may be leaderless while the stream is not.
+        elif stream is not None and not is_leaderless(stream) and not consumer.is_unreachable:
+            policy.note_working()
+            # A replacement may have been created without the missing server, which gets its replica once it is back.
+            replicas = stream["config"]["num_replicas"]
+            if replicas < (bus.streams.replicas or REPLICAS) and any(
+                len(_live_members(state)) > replicas for state in await states_on_disk()
+            ):
+                await bus.try_making_streams()
+        else:
+            on_disk = await states_on_disk()
+            if policy.should_replace(asyncio.get_running_loop().time(), stream, on_disk):
+                await _replace(consumer)
+
+
+def _can_get_stuck(stream: StreamState) -> bool:
+    return bool(stream["config"]["storage"] == "memory" and stream["config"]["num_replicas"] > 1)
+
+
+async def _replace(consumer: "DurableConsumer") -> None:
+    bus = consumer.bus
+    server = bus.client.connected_server_version
+    if (server.major, server.minor) < FIRST_AFFECTED:
+        return
+    log.warning(
+        "replacing a stream that cannot elect a leader",
+        stream=consumer.stream,
+        reason=Reason.BUS_UNREACHABLE.code,
+        advice="Its stored messages are dropped and requested again. Start the bus server that is still down.",
+    )
+    try:
+        await bus.ask(delete(consumer.stream))
+    except Error as error:
+        log.warning("the stream was not deleted", reason=reason_of(error).code, error=describe(error))
+    await bus.try_making_streams()
