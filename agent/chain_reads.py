@@ -11,7 +11,8 @@ from functools import partial
 from typing import TypeVar
 
 from agent.read_point import ReadPoint
-from hourglass.chain.endpoints.block_ranges import in_ranges
+from hourglass.chain.block_time import first_block_since, require_block
+from hourglass.chain.endpoints.block_ranges import in_ranges, wide_ranges
 from hourglass.chain.port import Block, ChainLog
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
@@ -21,8 +22,8 @@ from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber
 MAX_READS = 100
 MAX_BYTES = 1_048_576
 """What one handler call may read in all."""
-MAX_BLOCKS = 500_000
-"""How far back it may look for events: more than a week where blocks come every 2 s."""
+MAX_BLOCKS, MAX_LOOK_BACK_S = 500_000, 7 * 86_400
+"""A handler may read events within either limit. Block timestamps decide, so every operator gets the same answer."""
 AT_ONCE = 8
 """Endpoints limit rates: more reads of one handler wait for each other."""
 PAUSE_S = 0.5
@@ -65,19 +66,32 @@ class ChainReads:
         self, emitter: Address, topics: Sequence[bytes | None], blocks: int
     ) -> tuple[SeenEvent, ...]:
         """What the contract has logged."""
-        if blocks > MAX_BLOCKS:
-            raise ChainReadError(
-                Reason.TOO_MANY_READS, f"Events of {blocks} blocks; {MAX_BLOCKS} are the most."
-            )
         found = await self._read(partial(self._logs, emitter, tuple(topics), blocks))
         return tuple(map(seen, found))
+
+    async def blocks_within(self, seconds: int) -> int:
+        """Count the blocks up to the current one that are at most this much older."""
+        return await self._read(partial(self._blocks_within, seconds))
+
+    async def _blocks_within(self, seconds: int, last: Block) -> int:
+        first = await first_block_since(self.point.chain, last, last.timestamp - seconds)
+        await self._check(last)
+        return last.number - first + 1
 
     async def _logs(
         self, emitter: Address, topics: tuple[bytes | None, ...], blocks: int, last: Block
     ) -> list[ChainLog]:
+        first = BlockNumber(max(0, last.number - blocks + 1))
+        if blocks > MAX_BLOCKS:
+            age_s = last.timestamp - (await require_block(self.point.chain, first)).timestamp
+            if blocks > last.number + 1 or age_s > MAX_LOOK_BACK_S:
+                limits = f"{MAX_BLOCKS} blocks or {MAX_LOOK_BACK_S} s, whichever is more"
+                raise ChainReadError(
+                    Reason.TOO_MANY_READS, f"Events of {blocks} blocks; the limit is {limits}."
+                )
         read = partial(self.point.chain.logs_matching, emitter, topics)
         found: list[ChainLog] = []
-        async for _, logs in in_ranges(read, BlockNumber(max(0, last.number - blocks + 1)), last.number):
+        async for _, logs in in_ranges(read, first, last.number, size=wide_ranges()):
             self._count_bytes(sum(len(one.data) + WORD_BYTES * len(one.topics) for one in logs))
             found += logs
         # Blocks are asked for by their numbers here: only now is it known that they were this one's ancestors.

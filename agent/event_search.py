@@ -9,12 +9,13 @@ from agent.chain_reads import seen
 from agent.handlers import CodeRun, Handlers
 from agent.remote_deliveries import OtherChains, WatchedChains
 from hourglass.certificate.slots import ObservationSlot
+from hourglass.chain.block_time import SETTLED
 from hourglass.chain.endpoints.block_ranges import in_ranges
 from hourglass.chain.port import Chain, ChainLog
 from hourglass.errors import HandlerError
 from hourglass.reasons import Reason
 from hourglass.workflow.execution import PhaseStatus
-from hourglass.workflow.identifiers import SETTLED_DEPTH, WORD_BYTES, Address, BlockNumber, PhaseIndex
+from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber, PhaseIndex
 from hourglass.workflow.trigger_conditions import ChainEvent, Condition, FilteredEvent, ResultDelivered
 from hourglass.workflow.trigger_rules import awaited_deliveries, chain_events
 
@@ -135,7 +136,9 @@ class EventSearch:
         """The first log that matches, and that the author's code accepts if it filters them."""
         _, _, emitter, topics, _ = which
         read = partial(self.chain.logs_matching, emitter, topics)
-        settled = BlockNumber(last - SETTLED_DEPTH)
+        view = self.code.evidence.view
+        block_s = (view.as_of - view.started_at) / max(1, view.block - view.started_block)
+        settled = BlockNumber(last - SETTLED.blocks(block_s))
         async for start, logs in in_ranges(read, self.searched.first(which), last):
             # Noted on the way: an endpoint may give up before the end.
             self.searched.nothing_before(which, min(start, settled))

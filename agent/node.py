@@ -22,7 +22,7 @@ from agent.checks import AggregatorMessage, Identity
 from agent.config import AgentConfig
 from agent.duty import Duty
 from agent.expired_requests import is_expired
-from agent.journal.trusted_time import stay_alive, vouch
+from agent.journal.trusted_time import READ_EVERY_POLLS, stay_alive, vouch
 from agent.metrics import COMMON
 from agent.node_io import Connections, NodeIO
 from agent.reports import ReportSigner
@@ -106,7 +106,7 @@ async def run(
         met_another = await node.other_agents.until_alone(partial(node.listeners, config))
         # Only now: until it can be asked, another process may have signed, and in a journal of its own.
         await vouch(chain, signer, 0 if met_another else config.journal_trusted_s)
-        async with node.noting_time(), group:
+        async with node.noting_time(READ_EVERY_POLLS * config.chain.poll_interval_s), group:
             await node.take_requests(config, ready)
             log.info("agent stops", operator=str(me.operator), under_way=node.under_way)
 
@@ -180,17 +180,17 @@ class AgentNode:
             await self.receive(delivery)
 
     @asynccontextmanager
-    async def noting_time(self) -> AsyncIterator[None]:
+    async def noting_time(self, read_every_s: float) -> AsyncIterator[None]:
         """The journal is in use for as long as anything may be signed: also by an agent that was told to stop."""
         async with asyncio.TaskGroup() as group:
-            notes = group.create_task(self._stay_alive(), name="journal")
+            notes = group.create_task(self._stay_alive(read_every_s), name="journal")
             try:
                 yield
             finally:
                 notes.cancel()
 
-    async def _stay_alive(self) -> None:
-        async for failure in stay_alive(self.connections.chain, self.connections.signer):
+    async def _stay_alive(self, read_every_s: float) -> None:
+        async for failure in stay_alive(self.connections.chain, self.connections.signer, read_every_s):
             self.journal_failure = failure
 
     async def receive(self, delivery: Delivery) -> None:

@@ -82,7 +82,7 @@ BALANCE = _metric("balance_ether", GAUGE, "Balance of the account.")
 DELIVERIES = _metric(
     "deliveries",
     GAUGE,
-    "Certified results for consumer contracts, by state. Delivered ones count for 256 blocks.",
+    "Certified results for consumer contracts, by state. Delivered ones count for 256 blocks or 512 s.",
     "state",
 )
 GIVEN_UP = _metric("deliveries_given_up_total", COUNTER, "Deliveries given up because the consumer refused.")

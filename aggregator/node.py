@@ -58,7 +58,7 @@ from hourglass.chain.authorization import Authorization
 from hourglass.chain.calls import SigningAccount
 from hourglass.chain.deliveries.port import Deliveries
 from hourglass.chain.endpoints.shared_reads import RecentRead
-from hourglass.chain.past_events import AllEvents
+from hourglass.chain.past_events import AllEvents, EventContract
 from hourglass.chain.port import Block, Chain
 from hourglass.chain.reports.port import RemoteDeliveries, Reports
 from hourglass.chain.schedules.port import Schedules
@@ -74,6 +74,10 @@ from messages.subjects import STREAMS
 
 COSTS_LAST_S = 10.0
 """How long what gas costs serves where nothing depends on the very latest."""
+ACCOUNT_PASS_S = 300.0
+"""How long alerts rely on the account's balance and the gas price, unless the account pays for something."""
+LISTED_PASS_S = 3_600.0
+"""The same for the list of aggregators, unless `Turns` reads a different one."""
 
 log = structlog.get_logger(__name__)
 
@@ -101,6 +105,8 @@ class Contracts:
     other_chains: tuple[OtherChain, ...] = ()
     committed_at: CommittedAt | None = None
     """Reads commitments from the judge; None: no evidence across rounds is collected."""
+    schedule_creations: EventContract | None = None
+    """Followed so that `schedules` need not poll its lists."""
 
 
 async def run(
@@ -122,11 +128,19 @@ async def run(
     source, report = node.phases.source, node.report
     assert isinstance(source, PhaseSource)
     surroundings, balance = NodeDependencies(chain, bus), AccountBalance(chain, sender)
-    pays = ReadinessCheck("account", partial(balance.ask, costs), Reason.CHAIN_UNREACHABLE)
-    listed = ReadinessCheck("listed", balance.ask_listed, Reason.CHAIN_UNREACHABLE)
+    pays = ReadinessCheck(
+        "account",
+        partial(balance.ask, costs),
+        Reason.CHAIN_UNREACHABLE,
+        ACCOUNT_PASS_S,
+        lambda: sender.spending.spent_wei,
+    )
+    listed = ReadinessCheck(
+        "listed", balance.ask_listed, Reason.CHAIN_UNREACHABLE, LISTED_PASS_S, lambda: node.turns.listed
+    )
     readiness = Readiness(node.obstacle, (*surroundings.checks, pays, listed))
     own = partial(report.families, balance)
-    exposition = Exposition(COMMON, config, surroundings, readiness, own, balance.look)
+    exposition = Exposition(COMMON, config, surroundings, readiness, own)
     approvals = Approvals(source)
     data = ConsoleData(report, source, node.edges.changes, approvals)
     console = None if config.console is None else Console(data, config.console)
@@ -185,7 +199,8 @@ def _wired(
     answers = Answers(bus, account.address, metrics, {ContractKind.PHASE: phases})
     mailbox = None if config.tasks is None else contracts.mailbox
     reports = contracts.reports if contracts.other_chains else None
-    others = tuple(one for one in (contracts.deliveries, mailbox, reports) if one is not None)
+    followed = contracts.deliveries, mailbox, reports, contracts.schedule_creations
+    others = tuple(contract for contract in followed if contract is not None)
     feed = Feed(
         AllEvents(chain, others, source.new_block),
         partial(_first_block, chain, mailbox),

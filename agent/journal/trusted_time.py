@@ -8,6 +8,7 @@ import structlog
 from tenacity import AsyncRetrying, RetryCallState, retry_if_exception_type, wait_exponential
 
 from agent.signer.port import AHEAD_S, OperatorSigner
+from hourglass.chain.loop_time import loop_time
 from hourglass.chain.port import Chain
 from hourglass.errors import ChainError, HourglassError, SignerError
 from hourglass.reasons import Reason
@@ -16,6 +17,8 @@ from hourglass.workflow.identifiers import ChainTime
 NOTE_S = 10.0
 """Between two notes of the chain's time. An honest restart falls well within what is trusted; a copy does so only if it
 is about as young."""
+READ_EVERY_POLLS = 120
+"""Poll intervals between reads of the chain's time. Notes in between add the time that has passed since."""
 RETRY_S = 0.1
 RETRY_CEILING_S = 5.0
 
@@ -52,16 +55,25 @@ async def vouch(chain: Chain, signer: OperatorSigner, trusted_s: int) -> None:
                 )
 
 
-async def stay_alive(chain: Chain, signer: OperatorSigner) -> AsyncGenerator[SignerError | None, None]:
+async def stay_alive(
+    chain: Chain, signer: OperatorSigner, read_every_s: float = 0.0
+) -> AsyncGenerator[SignerError | None, None]:
     """Note the chain's time for ever, and say each time why the signer did not take it; None if it did.
 
     What cannot be noted now is noted next time. The log has each cause once, until it is over.
+
+    Between reads the time is extrapolated from a block's timestamp. That is never later than the real time, so a copy
+    of the journal does not seem younger than it is.
     """
     told: Reason | None = None
+    block_time, read_at = 0, float("-inf")
     while True:
         await asyncio.sleep(NOTE_S)
         try:
-            await asyncio.to_thread(signer.stay_alive, await _time_of(chain))
+            if loop_time() - read_at >= read_every_s:
+                block_time = await _time_of(chain)
+                read_at = loop_time()
+            await asyncio.to_thread(signer.stay_alive, ChainTime(block_time + int(loop_time() - read_at)))
         except (ChainError, SignerError) as error:
             reason = error.reason
             if reason is not told:

@@ -12,11 +12,15 @@ import structlog
 from agent.config import AgentConfig
 from agent.node import AgentNode, sets_of
 from hourglass.chain.client import EvmChain
+from hourglass.chain.loop_time import loop_time
 from hourglass.errors import BusError, ChainError
 from hourglass.logger import RepeatedLines
 from hourglass.reasons import HOLDS_UP_NODE
 
 LOOK_S = 60.0
+TABLES_EVERY_POLLS = 600
+"""Poll intervals between reads of tables in which the operator counts: they change daily at most, and each takes eight
+requests."""
 AGAIN = 6
 """Times in between that tables are read while the operator does not count in one: the next may be there."""
 
@@ -34,9 +38,18 @@ async def keep_looking(chain: EvmChain, config: AgentConfig, node: AgentNode) ->
 async def _look_for_ever(chain: EvmChain, config: AgentConfig, node: AgentNode) -> None:
     sets = sets_of(config)
 
+    tables_due_at = 0.0
+
     async def look_at_own_tables() -> None:
+        nonlocal tables_due_at
         await chain.check_id()
-        await node.membership.look(chain, await node.with_keys(), sets)
+        me, membership = await node.with_keys(), node.membership
+        counts_in_all = len(membership.sets) == len(sets) and not any(membership.sets.values())
+        if counts_in_all and loop_time() < tables_due_at:
+            membership.judge(me)
+            return
+        await membership.look(chain, me, sets)
+        tables_due_at = loop_time() + TABLES_EVERY_POLLS * config.chain.poll_interval_s
 
     looks: tuple[Callable[[], Awaitable[None]], ...] = (
         partial(node.other_agents.look, partial(node.listeners, config)),

@@ -10,6 +10,7 @@ from aggregator.sources.port import OpenWork
 from aggregator.turns import Turns
 from hourglass.certificate.digests import inputs_hash
 from hourglass.certificate.slots import ObservationSlot, phase_slot
+from hourglass.chain.block_time import REWIND
 from hourglass.chain.past_events import Earlier
 from hourglass.chain.phase_inputs import dependency_results, open_attempt
 from hourglass.chain.port import Block, Chain, LoggedEvent
@@ -94,6 +95,7 @@ class PhaseSource:
     def add(self, logged: Any) -> None:
         """Fold one event, if it is the state machine's."""
         if isinstance(logged, LoggedEvent):
+            self.history.rewind_blocks = REWIND.blocks(self.turns.pace.block_s)
             self.history.add(logged.block, logged.event)
 
     def add_earlier(self, earlier: Earlier[Any]) -> None:

@@ -10,6 +10,7 @@ from aggregator.sources.port import OpenWork
 from aggregator.turns import Turns
 from hourglass.certificate.certificates import Certificate
 from hourglass.certificate.slots import ObservationSlot
+from hourglass.chain.block_time import REWIND
 from hourglass.chain.calls import Call, Receipt, SubmitTaskResult
 from hourglass.chain.past_events import Earlier
 from hourglass.chain.port import Chain
@@ -51,6 +52,7 @@ class TaskSource:
     def add(self, logged: Any) -> None:
         """Fold one event, if it is about an AVS that is served: the mailbox is everybody's."""
         if self._is_served(logged):
+            self.book.rewind_blocks = REWIND.blocks(self.turns.pace.block_s)
             self.book.add(logged.block, logged.event)
 
     def add_earlier(self, earlier: Earlier[Any]) -> None:

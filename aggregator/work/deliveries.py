@@ -18,6 +18,7 @@ from aggregator.session_driver import SendCall
 from aggregator.turns import DELIVERY, MOST_PAID_FOR_STRANGERS, OVER, Waits, WorkState, insist
 from aggregator.work.kind import Work
 from aggregator.work.owed_results import OwedResult, OwedResults, Place
+from hourglass.chain.block_time import REWIND, Span
 from hourglass.chain.calls import SubmitPhaseResult
 from hourglass.chain.deliveries.port import (
     Delivered,
@@ -39,7 +40,7 @@ OWNERS_AGAIN_S = 60.0
 """After it could not be found out who has started executions. That decides the order of results only."""
 POOL_LOOKS, POOL_LOOK_S = 12, 0.25
 """How often, and how many seconds apart, an endpoint is asked for what a result in its pool leads to."""
-LATEST_BLOCKS = 1_000
+LATEST = Span(1_000, 1_000)
 """Earlier ones whose results are known before any is delivered: most that are owed at a start have just completed."""
 
 log = structlog.get_logger(__name__)
@@ -100,7 +101,7 @@ class DeliveryWork(Work[OwedResult]):
             if isinstance(one, LoggedEvent | LoggedDeliveryEvent)
         ]
         self.owed.add_earlier(events, self.now, earlier.is_last)
-        if earlier.is_last or self.owed.first - earlier.first >= LATEST_BLOCKS:
+        if earlier.is_last or self.owed.first - earlier.first >= LATEST.blocks(self.turns.pace.block_s):
             self._has_read_latest = True
         self._look()
 
@@ -111,6 +112,7 @@ class DeliveryWork(Work[OwedResult]):
     def on_block(self, head: HeadAdvanced) -> None:
         """Results may have become due."""
         self._is_following = True
+        self.owed.rewind_blocks = REWIND.blocks(head.block_s)
         self._look()
 
     def _look(self) -> None:

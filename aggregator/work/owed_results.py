@@ -133,6 +133,8 @@ class OwedResults:
     owners: ExecutionOwners = field(default_factory=ExecutionOwners)
     only_mined: set[Place] = field(default_factory=set)
     """The places whose consumers get no result before the chain has it."""
+    rewind_blocks: int = field(default=MAX_REWIND_BLOCKS, kw_only=True)
+    """The depth of reorgs that can be undone."""
     _latest_number: int = 0
     _earliest_number: int = 1
     _started: dict[ExecutionId, _Started] = field(default_factory=dict)
@@ -165,7 +167,7 @@ class OwedResults:
                         one.progress.begin_again(now)
             case _:
                 self._add_either(block, event, now)
-        if block >= self._pruned_at + MAX_REWIND_BLOCKS:
+        if block >= self._pruned_at + self.rewind_blocks:
             self._prune(block)
 
     def add_earlier(
@@ -296,7 +298,7 @@ class OwedResults:
     def rewind(self, first_removed: BlockNumber, now: float) -> None:
         """Everything from this block on never happened. Raises RewindError if that is further back than is kept."""
         if first_removed <= self._forgotten_through:
-            raise RewindError(f"block {first_removed} is more than {MAX_REWIND_BLOCKS} blocks back")
+            raise RewindError(f"block {first_removed} is more than {self.rewind_blocks} blocks back")
         kept = {which: one for which, one in self._started.items() if one.block < first_removed}
         self._latest_number -= len(self._started) - len(kept)
         self._started = kept
@@ -316,7 +318,7 @@ class OwedResults:
 
     def _prune(self, block: BlockNumber) -> None:
         """Forget what no reorg takes back, and the oldest of what was given up."""
-        self._pruned_at, settled = block, BlockNumber(block - MAX_REWIND_BLOCKS)
+        self._pruned_at, settled = block, BlockNumber(block - self.rewind_blocks)
         for which in [which for which, ended in self._ended.items() if ended < settled]:
             if self._started.pop(which, None) is not None or self.is_whole:
                 del self._ended[which]

@@ -8,10 +8,11 @@ from functools import partial
 
 from aggregator.turns import insist
 from aggregator.work.due_starts import DueStarts
-from hourglass.chain.schedules.port import LOOK_BACK_BLOCKS, Happened, Overview, Schedules
+from hourglass.chain.block_time import SETTLED, Span
+from hourglass.chain.schedules.port import Happened, Overview, Schedules
 from hourglass.workflow.identifiers import Address, BlockNumber
 
-REORG_BLOCKS = 256
+REPLACEABLE = Span(SETTLED.seconds, 256)
 """An event of an older block is in none that could still be replaced."""
 MANY = 100
 """Events that are read again at each look. Where there are more, fewer blocks are."""
@@ -33,6 +34,7 @@ class EventReader:
     next_look: NextLook
     news: asyncio.Event
     """Set when events have happened."""
+    block_s: Callable[[], float]
     _watched: dict[Address, Overview] = field(default_factory=dict)
     _followed: set[Address] = field(default_factory=set)
     _changed: asyncio.Event = field(default_factory=asyncio.Event)
@@ -63,10 +65,10 @@ class EventReader:
             if self.starts.waiting(schedule) < MOST_WAITING:
                 read = partial(self._read, one, since)
                 happened = await insist(read, what="events for schedules", schedule=str(schedule))
-                first = BlockNumber(happened.through - LOOK_BACK_BLOCKS) if since is None else since
+                first = happened.first if since is None else since
                 if self.starts.take_events(one.awaits, first, happened, asyncio.get_running_loop().time()):
                     self.news.set()
-                since = _read_again(happened)
+                since = _read_again(happened, self.block_s())
             look = await self.next_look(look)
         self._followed.discard(schedule)
 
@@ -76,9 +78,9 @@ class EventReader:
             return await self.schedules.happened((one.awaits,), since)
 
 
-def _read_again(happened: Happened) -> BlockNumber:
+def _read_again(happened: Happened, block_s: float) -> BlockNumber:
     """From this block on, since a reorg may have replaced it."""
-    first = max(0, happened.through - REORG_BLOCKS)
+    first = max(0, happened.through - REPLACEABLE.blocks(block_s))
     if len(happened.occurrences) > MANY:
         first = max(first, happened.occurrences[-MANY].at + 1)
     return BlockNumber(first)

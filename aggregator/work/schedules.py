@@ -25,11 +25,11 @@ from aggregator.work.kind import Work
 from aggregator.work.schedule_events import EventReader
 from aggregator.work.schedule_payments import MOST_UNPAID, PaymentWork
 from hourglass.chain.authorization import Authorization
+from hourglass.chain.block_time import Span
 from hourglass.chain.port import Block
 from hourglass.chain.schedules.errors import OVER, starts_unpaid
 from hourglass.chain.schedules.listing import claim
 from hourglass.chain.schedules.port import (
-    LOOK_BACK_BLOCKS,
     MAX_WATCHED,
     NotStarted,
     Occurrence,
@@ -61,6 +61,8 @@ MAX_MEASURED = 100
 """Schedules of which a metric tells: anybody can make any number."""
 MISSED_LAST_S = 30.0
 """How long it serves what a schedule has missed: for people alone."""
+MISSED_WITHIN = Span(4_000, 2_000)
+"""How far back missed occurrences are looked for."""
 PATIENCE_S = 0.5
 """They wait for a page."""
 MOST_KEPT = 1_000
@@ -79,13 +81,13 @@ class MissedRuns:
     _known: dict[Address, tuple[float, LeftOut | None]] = field(default_factory=dict)
     """The latest ones, and when they were read."""
 
-    async def latest(self, schedule: Address, head: Block | None) -> LeftOut | None:
+    async def latest(self, schedule: Address, head: Block | None, block_s: float) -> LeftOut | None:
         """Its latest occurrence, if that was skipped or missed and the endpoint says so at once."""
         now = asyncio.get_running_loop().time()
         read_at, known = self._known.get(schedule, (-MISSED_LAST_S, None))
         if head is None or now < read_at + MISSED_LAST_S:
             return known
-        since = BlockNumber(max(0, head.number - LOOK_BACK_BLOCKS))
+        since = BlockNumber(max(0, head.number - MISSED_WITHIN.blocks(block_s)))
         with suppress(ChainError, TimeoutError):
             async with asyncio.timeout(PATIENCE_S):
                 run = left_out(await self.schedules.runs(schedule, since))
@@ -147,7 +149,9 @@ class StartWork(Work[DueStart]):
 
     def __post_init__(self) -> None:
         self._missed = MissedRuns(self.schedules)
-        self._events = EventReader(self.schedules, self.starts, self._next_look, self.news)
+        self._events = EventReader(
+            self.schedules, self.starts, self._next_look, self.news, lambda: self.turns.pace.block_s
+        )
 
     # ── What is due ───────────────────────────────────────────────────────────────────────────────────
 
@@ -376,7 +380,7 @@ class StartWork(Work[DueStart]):
 
     async def left_out(self, schedule: Address) -> LeftOut | None:
         """Its latest occurrence, if that was skipped or missed and the endpoint says so at once. For people."""
-        return await self._missed.latest(schedule, self.head)
+        return await self._missed.latest(schedule, self.head, self.turns.pace.block_s)
 
 
 def _may_start(one: Overview) -> bool:

@@ -176,7 +176,8 @@ class ChainConfig(TransactionsConfig, ConnectionConfig):
     """EigenLayer's verifier stores only the roots of operator tables, so nodes rebuild the tables from its core
     contracts. On Ethereum and Sepolia they detect that verifier. On other chains, such as Base, set `rpc_url` here."""
     poll_interval_s: float = Field(default=1.0, gt=0)
-    """Between an aggregator's reads of the newest block, while the endpoint announces none."""
+    """Between an aggregator's reads of the newest block, while the endpoint announces none. At 1 s or more, polls
+    between the slots of a steady chain are skipped. Below 1 s, nodes also refresh lists and tables more often."""
     confirmations: int = Field(default=0, ge=0)
     """Blocks required on top of an event before a node acts on it. 0 costs an aggregator at most repeated work. An
     agent cannot take a signature back if a reorg changes an attempt's inputs, or removes the event that a condition

@@ -7,7 +7,7 @@ import asyncio
 from collections.abc import AsyncGenerator
 from dataclasses import dataclass, field
 from itertools import pairwise, takewhile
-from typing import Generic, Protocol, TypeVar
+from typing import Any, Generic, NamedTuple, Protocol, TypeVar
 
 from hourglass.chain.endpoints.block_ranges import in_ranges
 from hourglass.chain.endpoints.new_blocks import Heads
@@ -19,7 +19,10 @@ from hourglass.chain.followed_blocks import (
     Rest,
     TakeBlocks,
     TakeRange,
+    TakeRecent,
 )
+from hourglass.chain.loop_time import loop_time
+from hourglass.chain.poll_schedule import PollSchedule
 from hourglass.chain.port import Block, LoggedEvent
 from hourglass.errors import ChainError
 from hourglass.logger import Logger
@@ -31,9 +34,15 @@ RETRY_CEILING_S = 5.0
 
 READ_TWICE = 16
 """So many blocks at once are read a second time when as many stand on them: some endpoints show a new block before they
-know its events, and say that it has none."""
+know its events, and say that it has none. On a fast chain, a range of blocks counts as one."""
 MOST_READ_ONCE = 8 * READ_TWICE
 """Blocks that wait to be read a second time while the endpoint fails to. Older ones are given up."""
+UNCHECKED_S = 6
+"""On a fast chain, hashes are checked this often while there are no events."""
+BUSY_S = 60
+"""For this long after an event they are checked at every poll, so that a reorg that removes the event shows at once."""
+MIN_POLL_GAP_S = 0.4
+"""On a fast chain, announced blocks are read together at this interval."""
 
 log = Logger()
 
@@ -93,10 +102,12 @@ async def watch(
 ) -> AsyncGenerator[E | Reorged | HeadAdvanced, None]:
     """Everything from block `first` on, for ever; blocks count once `confirmations` more stand on them.
 
-    It looks for new blocks at this interval, and as soon as `heads` announces one. Never raises for a failing endpoint:
-    it asks again, ever more slowly. A reorg deeper than is remembered removes everything, from `first` on.
+    It polls at this interval, except between the slots of a steady chain, and as soon as `heads` announces a block.
+    Never raises for a failing endpoint: it retries with backoff. A reorg deeper than is remembered removes
+    everything, from `first` on.
     """
-    watcher = _Watcher(chain, FollowedBlocks(first), confirmations, heads)
+    followed = FollowedBlocks(first, poll_interval_s=poll_interval_s)
+    watcher = _Watcher(chain, followed, PollSchedule(poll_interval_s), confirmations, heads)
     pause = poll_interval_s
     while True:
         try:
@@ -115,10 +126,19 @@ async def watch(
             await watcher.rest(poll_interval_s)
 
 
+class _ReadOnce(NamedTuple):
+    """Recent blocks that were read in one request, and the number of their events."""
+
+    first: BlockNumber
+    last: Block
+    events: int
+
+
 @dataclass(slots=True)
 class _Watcher(Generic[E]):
     chain: Followed[E]
     followed: FollowedBlocks
+    polls: PollSchedule
     confirmations: int
     heads: Heads | None = None
     head: Block | None = None
@@ -131,8 +151,10 @@ class _Watcher(Generic[E]):
     together: int = MOST_TOGETHER
     """Blocks near the head that are read at the same moment: one after the endpoint has failed, which may limit
     requests."""
-    read_once: list[tuple[Block, int]] = field(default_factory=list)
-    """Blocks near the head, and how many events were delivered of each."""
+    polled_at: float = 0.0
+    busy_until: int = 0
+    """The block timestamp up to which hashes are checked at every poll."""
+    read_once: list[_ReadOnce] = field(default_factory=list)
     read_again_at: int = 2 * READ_TWICE
     """So many of them, and the oldest are read again; later if the endpoint has just failed to."""
 
@@ -147,16 +169,22 @@ class _Watcher(Generic[E]):
 
     async def rest(self, poll_interval_s: float) -> None:
         """Until there may be another head."""
+        now = loop_time()
+        poll_at = self.polls.next_poll(now)
         if self.heads is None:
-            await asyncio.sleep(poll_interval_s)
-        else:
-            await self.heads.wait(self.announced_before, self.seen, poll_interval_s)
+            await asyncio.sleep(poll_interval_s if poll_at is None else poll_at - now)
+            return
+        if self.followed.is_fast and self.heads.newest is not None:
+            await asyncio.sleep(self.polled_at + min(MIN_POLL_GAP_S, poll_interval_s) - now)
+        await self.heads.wait(self.announced_before, self.seen, poll_interval_s, poll_at)
 
     async def advance(self) -> tuple[E | Reorged | HeadAdvanced, ...]:
         """One step towards the head. Changes nothing if it raises ChainError."""
         if self.head is None:
             self.announced_before = 0 if self.heads is None else self.heads.count
+            self.polled_at = loop_time()
             self.head = await self.chain.head()
+            self.polls.observe(self.head, self.polled_at)
             self.seen = self.head.number
         target = BlockNumber(self.head.number - self.confirmations)
         match self.followed.step(self.head, target):
@@ -164,11 +192,13 @@ class _Watcher(Generic[E]):
                 return await self._take_range(first, last)
             case TakeBlocks(first, last):
                 return await self._take_blocks(first, last, self.head)
+            case TakeRecent(first, last):
+                return await self._take_recent(first, last, self.head)
             case LookBack():
                 return await self._look_back(self.head)
             case Rest():
                 if len(self.read_once) >= self.read_again_at and await self._has_left_out():
-                    return (self._cut_before(self.read_once[0][0]),)
+                    return (self._cut_before(self.read_once[0].first),)
                 now, self.head = self.head.timestamp, None
                 return self._announce(now)
 
@@ -199,38 +229,76 @@ class _Watcher(Generic[E]):
         found = await all_of([self.chain.events_of(block) for block in blocks])
         for block, events in zip(blocks, found, strict=True):
             self.followed.extend(block)
-            self.read_once.append((block, len(events)))
+            self._note_read(block.number, block, len(events))
         self.together = MOST_TOGETHER
         return tuple(one for events in found for one in events)
+
+    async def _take_recent(
+        self, first: BlockNumber, last: BlockNumber, head: Block
+    ) -> tuple[E | Reorged | HeadAdvanced, ...]:
+        followed, size, count = self.followed, self.followed.range_size, last - first + 1
+        tip, unchecked, is_full = followed.tip, followed.unchecked, count == size.blocks
+        assert tip is not None
+        # The header comes before the events: if a reorg falls between the two, a later check of this hash fails.
+        end = head if last == head.number else await self._block(last)
+        try:
+            events: tuple[Any, ...] = await self.chain.events(first, last)
+        except ChainError as error:
+            if error.reason is not Reason.ENDPOINT_REFUSED or count == 1:
+                raise
+            size.blocks = count
+            size.refused()
+            return ()
+        is_due = end.timestamp <= self.busy_until or not 0 <= end.timestamp - tip.timestamp < UNCHECKED_S
+        if not (events or is_full or is_due):
+            followed.unchecked = end
+            return ()
+        ends = (tip, end) if events else (tip,)
+        standing = await all_of([self._block(block.number) for block in ends])
+        if any(found.hash != block.hash for found, block in zip(standing, ends, strict=True)):
+            return await self._look_back(head)
+        if events and unchecked is not None and events[0].block <= unchecked.number:
+            return (self._cut(tip),)
+        followed.extend(end)
+        self._note_read(first, end, len(events))
+        if is_full:
+            size.answered()
+        return events
+
+    def _note_read(self, first: BlockNumber, last: Block, events: int) -> None:
+        self.read_once.append(_ReadOnce(first, last, events))
+        if events:
+            self.busy_until = last.timestamp + BUSY_S
 
     async def _has_left_out(self) -> bool:
         """Does the endpoint know of more events in the oldest blocks that were read once? If not, that will do."""
         again, rest = self.read_once[:-READ_TWICE], self.read_once[-READ_TWICE:]
-        first, last = again[0][0], again[-1][0]
+        first, last = again[0].first, again[-1].last
         try:
             # Some endpoints give the events of 5 or 10 blocks at once, and no more.
-            ranges = in_ranges(self.chain.events, first.number, last.number)
+            ranges = in_ranges(self.chain.events, first, last.number)
             known = sum([len(events) async for _, events in ranges])
-            stands = (await self._block(last.number)).hash == last.hash
+            has_more = known > sum(read.events for read in again)
+            has_left_out = has_more and (await self._block(last.number)).hash == last.hash
         except ChainError as error:
             log.info("blocks are not read twice yet", reason=error.reason.code, detail=error.detail)
             self.read_once = self.read_once[-MOST_READ_ONCE:]
             self.read_again_at = len(self.read_once) + READ_TWICE
             return False
         self.read_again_at = 2 * READ_TWICE
-        if stands and known > sum(delivered for _, delivered in again):
-            log.warning("an endpoint had left out events", first=first.number, last=last.number)
+        if has_left_out:
+            log.warning("an endpoint had left out events", first=first, last=last.number)
             return True
         self.read_once = rest
         return False
 
-    def _cut_before(self, block: Block) -> Reorged:
+    def _cut_before(self, number: BlockNumber) -> Reorged:
         """Deliver this block and all that follow once more."""
-        return self._cut(next(self.followed.kept_until(BlockNumber(block.number - 1)), None))
+        return self._cut(next(self.followed.kept_until(BlockNumber(number - 1)), None))
 
     def _cut(self, ancestor: Block | None) -> Reorged:
         first_removed = self.followed.cut(ancestor)
-        self.read_once = [one for one in self.read_once if one[0].number < first_removed]
+        self.read_once = [read for read in self.read_once if read.last.number < first_removed]
         return Reorged(first_removed)
 
     async def _look_back(self, head: Block) -> tuple[E | Reorged | HeadAdvanced, ...]:
@@ -253,7 +321,7 @@ class _Watcher(Generic[E]):
         return block
 
     def _announce(self, now: ChainTime) -> tuple[E | Reorged | HeadAdvanced, ...]:
-        tip = self.followed.tip
+        tip = self.followed.unchecked or self.followed.tip
         if tip is None or tip == self.announced:
             return ()
         self.announced = tip

@@ -98,7 +98,10 @@ async def _run(path: Path | None, stop: Stop) -> None:
         committed_at = (
             None if config.judge is None else Judge(chain, Address.parse(config.judge)).committed_at
         )
-        contracts = Contracts(mailbox, deliveries, schedules, initiators, reports, other_chains, committed_at)
+        creations = None if schedules is None else schedules.creations
+        contracts = Contracts(
+            mailbox, deliveries, schedules, initiators, reports, other_chains, committed_at, creations
+        )
         await run_aggregator(config, chain, bus, account, ready, contracts, stop.asked)
 
 

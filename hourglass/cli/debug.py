@@ -8,6 +8,7 @@ from typing import Annotated, Any
 import typer
 
 from hourglass.certificate.stake_tally import FULL
+from hourglass.chain.block_time import Span, span_start
 from hourglass.chain.execution_events import block_at
 from hourglass.chain.port import Chain, LoggedEvent
 from hourglass.cli.arguments import (
@@ -35,8 +36,8 @@ from hourglass.workflow.execution import PhaseStatus
 from hourglass.workflow.identifiers import Address, BlockNumber, ChainTime, ExecutionId
 
 LATEST = 10
-LOOK_BACK_BLOCKS = 1_000_000
-"""How far people's answers look back by themselves: 23 days on a chain with blocks of 2 s."""
+LOOK_BACK = Span(23 * 86_400, 1_000_000)
+"""How far people's answers look back by themselves."""
 
 
 async def debug(
@@ -94,7 +95,7 @@ class AttemptFilter:
     limit: int
     since: str | None
     is_short: bool
-    """Look back by `LOOK_BACK_BLOCKS` at most."""
+    """Look back by `LOOK_BACK` at most."""
 
 
 async def _analyse(
@@ -132,7 +133,7 @@ async def _latest(
         since = since_of(asked.since, head.timestamp)
         first = await block_at(chain, since)
     elif asked.is_short:
-        first = BlockNumber(max(0, head.number - LOOK_BACK_BLOCKS))
+        first = await span_start(chain, head, LOOK_BACK)
 
     def found() -> list[AttemptEvents[LoggedEvent]]:
         return timed_out(log, None if which is None else log.executions_of(which), since)

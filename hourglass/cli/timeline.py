@@ -7,6 +7,7 @@ from pathlib import Path
 
 import typer
 
+from hourglass.chain.block_time import SETTLED, measure_block_s
 from hourglass.chain.execution_events import block_at
 from hourglass.chain.port import Chain
 from hourglass.chain.watcher import HeadAdvanced, Reorged, watch
@@ -91,11 +92,12 @@ async def print_timeline(
             logs = [LogReader(path, frozenset(reader.executions())) for path in files]
             sources.logs = [line for each in logs for line in each.lines()]
             timeline = await reader.timeline()
+            depth = SETTLED.blocks(await measure_block_s(log.chain, await log.chain.head()))
         shown = timeline if asked.since is None else _since(asked.since, timeline, log.now)
         if not follow and output is Format.json:
-            show(output, "", with_cursor([one.row() for one in shown], all_read(timeline, head)))
+            show(output, "", with_cursor([one.row() for one in shown], all_read(timeline, head, depth)))
             return
-        _print_all(shown, output, all_read(timeline, head))
+        _print_all(shown, output, all_read(timeline, head, depth))
         if follow:
             await _follow(reader, logs, set(timeline), BlockNumber(head + 1), output)
 
@@ -152,7 +154,7 @@ async def _follow(
             case Reorged(first_removed):
                 log.forget(first_removed)
                 note(f"Blocks from {first_removed} on were replaced: what they held no longer counts.")
-            case HeadAdvanced(block):
+            case HeadAdvanced(block, _, block_s):
                 reader.sources.logs = [line for one in logs for line in one.lines()]
                 try:
                     if reader.execution is None:
@@ -163,7 +165,7 @@ async def _follow(
                 fresh = [one for one in timeline if one not in seen]
                 seen.update(fresh)
                 if fresh:
-                    _print_all(fresh, output, all_read(timeline, block.number))
+                    _print_all(fresh, output, all_read(timeline, block.number, SETTLED.blocks(block_s)))
             case event:
                 log.events.append(event)
 

@@ -33,6 +33,8 @@ class Cursor:
     """Follows what was told. `first`: every result before this block was."""
 
     first: BlockNumber
+    settled_depth: int = field(default=SETTLED_DEPTH, compare=False)
+    """The depth that no reorg reaches, by the chain's block time."""
     _told: dict[bytes, KnownResult] = field(default_factory=dict)
     """The results that were told, by the beginning of their execution's id."""
 
@@ -53,7 +55,7 @@ class Cursor:
 
     def advance(self, block: BlockNumber) -> None:
         """Everything before this block was read. Forget what no reorg reaches any more."""
-        self.first = max(self.first, BlockNumber(block - SETTLED_DEPTH))
+        self.first = max(self.first, BlockNumber(block - self.settled_depth))
         self._told = {
             key: told for key, told in self._told.items() if told.block is None or told.block >= self.first
         }

@@ -7,6 +7,7 @@ from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from typing import Any, Generic, TypeVar
 
+from hourglass.chain.block_time import SETTLED, measure_block_s
 from hourglass.chain.endpoints.block_ranges import in_ranges
 from hourglass.chain.port import Block, ExecutionView, LoggedEvent
 from hourglass.chain.watcher import HeadAdvanced, Reorged, watch
@@ -21,7 +22,7 @@ from hourglass.workflow.authored_phase import Phase
 from hourglass.workflow.authoring import Workflow
 from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
 from hourglass.workflow.events import PhaseCompleted
-from hourglass.workflow.identifiers import SETTLED_DEPTH, Address, BlockNumber, ExecutionId, PhaseIndex
+from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId, PhaseIndex
 
 T = TypeVar("T")
 MOST_CONTRADICTIONS = 30
@@ -62,13 +63,19 @@ class Result(Generic[T]):
 async def newest(connection: Connection, workflow: Workflow, phase: Phase[Any]) -> Cursor:
     """The place behind every result that the phase has now."""
     indices = workflow.compile().stand_ins(index_of(workflow, phase))
-    head = (await connection.confirmed.head()).number
-    cursor = Cursor(BlockNumber(max(0, head - SETTLED_DEPTH)))
+    head, depth = await _head_and_depth(connection)
+    cursor = Cursor(BlockNumber(max(0, head - depth)), depth)
     async for _, events in in_ranges(connection.confirmed.events, cursor.first, head):
         for one in events:
             if isinstance(one.event, PhaseCompleted) and one.event.phase_index in indices:
                 cursor.add(one.event.execution_id, one.event.result, one.block)
     return cursor
+
+
+async def _head_and_depth(connection: Connection) -> tuple[BlockNumber, int]:
+    """Return the confirmed head, and the depth that no reorg reaches."""
+    head = await connection.confirmed.head()
+    return head.number, SETTLED.blocks(await measure_block_s(connection.confirmed, head))
 
 
 async def follow(
@@ -84,6 +91,7 @@ async def follow(
     Raises ConfigError(INVALID_CONFIG) for a cursor that is beyond the newest block.
     """
     await _reach(connection, cursor)
+    _, cursor.settled_depth = await connection.until(lambda: _head_and_depth(connection))
     versions = Versions(workflow.compile(), index_of(workflow, phase), creator)
     chain, known = connection.confirmed, dict[ExecutionId, tuple[PhaseIndex, ...]]()
     async with aclosing(watch(chain, cursor.first, connection.poll_interval_s, heads=chain.heads)) as events:

@@ -6,7 +6,7 @@ process.
 
 import platform
 from bisect import bisect_left
-from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, fields
 from enum import Enum
 from itertools import accumulate, chain
@@ -18,6 +18,7 @@ from prometheus_client.samples import Sample
 from pydantic import BaseModel
 
 from hourglass import __version__
+from hourglass.errors import HourglassError
 from hourglass.monitoring.event_loop import EventLoopLag, LoopShare
 from hourglass.monitoring.readiness import NodeDependencies, Readiness
 from hourglass.reasons import Reason
@@ -165,19 +166,14 @@ class Exposition:
     readiness: Readiness
     own: Callable[[], Iterable[Family | None]]
     """The node's own metrics. None stands between two steps of one that takes long."""
-    look: Callable[[], Awaitable[None]] | None = None
-    """Requests data that the metrics need, if any."""
     lag: EventLoopLag = field(default_factory=EventLoopLag)
 
     async def text(self) -> bytes:
         """The present metrics as text."""
-        return text_of(await self.families())
+        return text_of(await self.families(await self.readiness.failures()))
 
-    async def families(self) -> list[Family]:
-        """The present metrics. Asks the chain for its head unless that was done a moment ago."""
-        failures = await self.readiness.failures()
-        if self.look is not None:
-            await self.look()
+    async def families(self, failures: Mapping[str, HourglassError | None]) -> list[Family]:
+        """The present metrics, with these results of the readiness checks, which also read the chain's values."""
         if failures.get("bus") is None:
             await self.surroundings.look_at_certificate()
         checks: dict[tuple[str, ...], float] = {

@@ -22,6 +22,8 @@ CERTIFICATE_S = 3_600.0
 """The time between looks at the bus's certificates, each of which takes a connection."""
 KEPT_S = 1.0
 """How long an answer is reused, so that frequent requests burden neither the node nor the chain."""
+CHAIN_PASS_S = 60.0
+"""How long alerts rely on a passed check of the chain: half of the time for which it must fail before one fires."""
 
 T = TypeVar("T")
 
@@ -55,6 +57,10 @@ class ReadinessCheck:
     """Raises the HourglassError with the reason if the check fails."""
     silence: Reason
     """The reason if there is no answer in time."""
+    pass_lasts_s: float = 0.0
+    """How long alerts may rely on a pass. For checks that cost requests to the chain's endpoint."""
+    depends_on: Callable[[], object] = lambda: None
+    """Returns a value whose change ends that time early."""
 
     async def failure(self) -> HourglassError | None:
         """The error; None if the check passes."""
@@ -86,7 +92,7 @@ class NodeDependencies:
     def checks(self) -> tuple[ReadinessCheck, ...]:
         """Whether both answer."""
         return (
-            ReadinessCheck("chain", self._look, Reason.CHAIN_UNREACHABLE),
+            ReadinessCheck("chain", self._look, Reason.CHAIN_UNREACHABLE, CHAIN_PASS_S),
             ReadinessCheck("bus", partial(self.bus.check, STREAMS, self.access), Reason.BUS_UNREACHABLE),
         )
 
@@ -116,16 +122,34 @@ class Readiness:
         self._obstacle = obstacle
         self._checks = checks
         self._found = Cached(self._ask)
+        self._passed: dict[str, tuple[float, object]] = {}
+        """For each check that passed at its last run: when, and the value that it depended on."""
 
-    async def failures(self) -> dict[str, HourglassError | None]:
-        """Each check's error, or None."""
-        found = await self._found.get()
+    async def failures(self, reuse: float = 0.0) -> dict[str, HourglassError | None]:
+        """Return each check's error, or None.
+
+        A check that passed is not repeated for this share of its `pass_lasts_s`. Probes use 0.
+        """
+        found = await (self._ask(reuse) if reuse else self._found.get())
         reason = self._obstacle()
         return {"work": None if reason is None else HourglassError(reason), **found}
 
-    async def _ask(self) -> dict[str, HourglassError | None]:
-        found = await asyncio.gather(*(check.failure() for check in self._checks))
-        return {check.name: one for check, one in zip(self._checks, found, strict=True)}
+    async def _ask(self, reuse: float = 0.0) -> dict[str, HourglassError | None]:
+        found = await asyncio.gather(*(self._run(check, reuse) for check in self._checks))
+        return {check.name: failure for check, failure in zip(self._checks, found, strict=True)}
+
+    async def _run(self, check: ReadinessCheck, reuse: float) -> HourglassError | None:
+        now, value = asyncio.get_running_loop().time(), check.depends_on()
+        if check.name in self._passed:
+            passed_at, passed_with = self._passed[check.name]
+            if now < passed_at + reuse * check.pass_lasts_s and value == passed_with:
+                return None
+        failure = await check.failure()
+        if failure is None:
+            self._passed[check.name] = now, value
+        else:
+            self._passed.pop(check.name, None)
+        return failure
 
 
 def report(failures: dict[str, HourglassError | None]) -> dict[str, Any]:

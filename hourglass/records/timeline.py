@@ -350,10 +350,12 @@ def not_before(timeline: Sequence[TimelineEntry], moment: float) -> list[Timelin
     return [one.entry for one in _placed(timeline) if one.at is None or one.at >= moment]
 
 
-def all_read(timeline: Sequence[TimelineEntry], head: BlockNumber) -> ReadPosition:
-    """The position behind the whole timeline, as of this block."""
+def all_read(
+    timeline: Sequence[TimelineEntry], head: BlockNumber, depth: int = SETTLED_DEPTH
+) -> ReadPosition:
+    """The position behind the whole timeline, as of this block. No reorg reaches `depth`."""
     said = [one.at for one in timeline if one.at is not None and one.source is not Source.CHAIN]
-    settled = ReadPosition(max(0, head - SETTLED_DEPTH), max(0, int(max(said, default=0.0) - CLOCKS_S)))
+    settled = ReadPosition(max(0, head - depth), max(0, int(max(said, default=0.0) - CLOCKS_S)))
     keys = frozenset(one.key for one in _placed(timeline) if not one.is_before(settled))
     return replace(settled, keys=keys)
 

@@ -104,6 +104,10 @@ class StubChain:
         """The played balance; 0 by default."""
         return self.contracts[account].balance if account in self.contracts else 0
 
+    async def blocks_within(self, _seconds: int) -> int:
+        """All played events are in the current block."""
+        return 1
+
     async def logs(
         self, emitter: Address, topics: Sequence[bytes | None], _blocks: int
     ) -> tuple[SeenEvent, ...]:

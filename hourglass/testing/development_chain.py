@@ -34,7 +34,7 @@ class DevelopmentChain:
     chain_id: int
     accounts: tuple[Account, ...]
     rpc: Rpc
-    block_s: int = field(default=0, init=False)
+    block_s: float = field(default=0, init=False)
     """Seconds between blocks; 0: each transaction has one at once."""
 
     @classmethod
@@ -94,6 +94,29 @@ class DevelopmentChain:
         await self.set_automine(False)
         await self.request("evm_setIntervalMining", seconds)
         self.block_s = seconds
+
+    @asynccontextmanager
+    async def mining_every(self, seconds: float) -> AsyncIterator[None]:
+        """Like `mine_every`, for any interval. anvil's timer takes whole seconds only, so a task mines the others."""
+        if seconds == int(seconds):
+            await self.mine_every(int(seconds))
+            yield
+            return
+        await self.mine_every(0)
+        self.block_s = seconds
+        mining = asyncio.create_task(self._mine_for_ever(seconds))
+        try:
+            yield
+        finally:
+            mining.cancel()
+            await asyncio.gather(mining, return_exceptions=True)
+
+    async def _mine_for_ever(self, interval_s: float) -> None:
+        clock = asyncio.get_running_loop().time
+        while True:
+            await asyncio.sleep(interval_s - clock() % interval_s)
+            with suppress(ChainError):  # a test may have stopped the chain for a while
+                await self.request("evm_mine")
 
     async def reorg(self, depth: int) -> None:
         """Replace the newest `depth` blocks by empty ones. Their transactions are lost.

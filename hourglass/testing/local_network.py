@@ -66,7 +66,7 @@ class NetworkPlan:
     chains: int = 1
     """2: results also take effect on a second chain, whose id is the next one."""
     chain_port: int | None = None
-    block_s: int | None = None
+    block_s: float | None = None
     """How long a block takes once all is ready; None: each transaction has its own at once."""
     bus_port: int | None = None
     secured: bool = False
@@ -202,7 +202,7 @@ async def start_local(
         await anvil.increase_time(1)
         if plan.block_s is not None:
             mining.cancel()
-            await anvil.mine_every(plan.block_s)
+            await stack.enter_async_context(anvil.mining_every(plan.block_s))
         own = NodeFolder(folder, folder)
         own.write_settings(network.network_file.name, _network_settings(network, own))
         yield network

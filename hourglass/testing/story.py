@@ -11,6 +11,7 @@ It may have `prepare`, too, which is called before the service starts.
 import asyncio
 from collections.abc import Callable
 from dataclasses import dataclass
+from math import ceil
 from typing import Any
 
 from hourglass.chain.deliveries.consumer_errors import error_text
@@ -34,12 +35,12 @@ class LocalChain:
     say: Callable[[str], None]
     """Prints a message for the user."""
     block_s: int = 0
-    """Seconds between blocks; 0: each transaction has one at once."""
+    """Seconds between blocks, rounded up, since stories pass it to contracts; 0: each transaction has one at once."""
 
     @classmethod
     def from_anvil(cls, anvil: Anvil, say: Callable[[str], None]) -> "LocalChain":
         """The chain of a local network."""
-        return cls(anvil.rpc, tuple(one.address for one in anvil.accounts), say, anvil.block_s)
+        return cls(anvil.rpc, tuple(one.address for one in anvil.accounts), say, ceil(anvil.block_s))
 
     async def send(
         self, to: Address, function: str = "", *arguments: Any, sender: int = 0, wei: int = 0

@@ -5,6 +5,7 @@ A handler's process sends them to its agent, which has the endpoint (`RemoteChai
 
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field, replace
+from datetime import timedelta
 from typing import Any, Protocol, TypeVar
 
 from hourglass.errors import HandlerError
@@ -88,6 +89,10 @@ class ChainSource(Protocol):
         """The contract's logs in this many blocks up to the current one; a None topic matches any."""
         ...
 
+    async def blocks_within(self, seconds: int) -> int:
+        """The number of blocks up to the current one that are at most this much older."""
+        ...
+
 
 @dataclass(frozen=True, slots=True)
 class ChainReader:
@@ -127,14 +132,29 @@ class ChainReader:
         return await self._noting(self.source.balance(address_in(account)))
 
     async def events(
-        self, contract: Address | bytes | str, event: str, *filters: Any, since: int
+        self,
+        contract: Address | bytes | str,
+        event: str,
+        *filters: Any,
+        since: int | None = None,
+        within: int | timedelta | None = None,
     ) -> tuple[SeenEvent, ...]:
-        """A contract's events in the last `since` blocks up to the current one, in the chain's order.
+        """A contract's recent events up to the current block, in the chain's order.
+
+        Give either `within`, a duration in seconds or as a `timedelta`, or `since`, a number of blocks. A duration
+        means the same on every chain, and block timestamps decide it, so all operators read the same blocks.
 
         `filters`: values of the event's indexed arguments in order, None for any. The first arguments count as indexed
         unless some are marked: "Paid(uint256,address indexed)". Raises ValueError as `call` does.
         """
         emitter, asked = address_in(contract), abi_signatures.event(event)
+        if (since is None) == (within is None):
+            raise ValueError("give either `within`, a duration, or `since`, a number of blocks")
+        if within is not None:
+            seconds = int(within.total_seconds()) if isinstance(within, timedelta) else within
+            if type(seconds) is not int or seconds < 1:
+                raise ValueError(f"`within` must be at least 1 second, not {within!r}")
+            since = await self._noting(self.source.blocks_within(seconds))
         if type(since) is not int or since < 1:
             raise ValueError(f"`since` must be a number of blocks from 1, not {since!r}")
         found = await self._noting(self.source.logs(emitter, asked.topics(filters), since))
@@ -171,6 +191,10 @@ class RemoteChainSource:
         """See `ChainSource`."""
         return tuple(map(unpack_event, await self._asked("logs", bytes(emitter), list(topics), blocks)))
 
+    async def blocks_within(self, seconds: int) -> int:
+        """See `ChainSource`."""
+        return int(await self._asked("blocks_within", seconds))
+
     async def _asked(self, *question: Any) -> Any:
         match await self.ask(list(question)):
             case {"value": value}:
@@ -202,5 +226,7 @@ async def _value(source: ChainSource, question: Sequence[Any]) -> Any:
             return (await source.balance(Address(account))).to_bytes(WORD_BYTES, "big")
         case ["logs", bytes(emitter), list(topics), int(blocks)]:
             return list(map(pack_event, await source.logs(Address(emitter), topics, blocks)))
+        case ["blocks_within", int(seconds)]:
+            return await source.blocks_within(seconds)
         case other:
             raise ChainReadError(Reason.HANDLER_FAILED, f"{str(other)[:100]} is not a chain read.")

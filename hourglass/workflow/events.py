@@ -19,7 +19,7 @@ from hourglass.workflow.identifiers import (
 )
 
 MAX_REWIND_BLOCKS = 256
-"""How many blocks of events a reorg may take back. After a deeper one, followers must begin again."""
+"""The least depth of reorgs that followers can undo. `block_time.REWIND` gives more on fast chains."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -148,7 +148,7 @@ class RewindError(ValueError):
 
 @dataclass(slots=True)
 class History:
-    """The fold over every execution, and which of them changed in the latest `MAX_REWIND_BLOCKS`."""
+    """The fold over every execution, and which of them changed in the latest `rewind_blocks`."""
 
     executions: dict[ExecutionId, ExecutionState] = field(default_factory=dict)
     """The executions, in the order of their starts."""
@@ -166,6 +166,8 @@ class History:
     """Is all that came before known? Otherwise there may be events of executions whose start has not been read."""
     unread: dict[ExecutionId, dict[PhaseIndex, PhaseStarted]] = field(default_factory=dict)
     """Executions whose start has not been read, with their open attempts."""
+    rewind_blocks: int = field(default=MAX_REWIND_BLOCKS, kw_only=True)
+    """The depth of reorgs that can be undone."""
     _seen: dict[PhaseStarted, BlockNumber] = field(default_factory=dict)
     """Attempts that the contract said are open, and where they started."""
     _changed: deque[tuple[BlockNumber, ExecutionId]] = field(default_factory=deque)
@@ -195,7 +197,7 @@ class History:
             self._append(which, (block, event))
             self._store(which, after, block)
         self._changed.append((block, which))
-        while self._changed[0][0] < block - MAX_REWIND_BLOCKS:
+        while self._changed[0][0] < block - self.rewind_blocks:
             self._forgotten_through = self._changed.popleft()[0]
         self._forget_oldest(block)
 
@@ -225,7 +227,7 @@ class History:
     def rewind(self, first_removed: BlockNumber) -> None:
         """Forget everything from this block on. Raises RewindError if that is further back than is kept."""
         if first_removed <= self._forgotten_through:
-            raise RewindError(f"block {first_removed} is more than {MAX_REWIND_BLOCKS} blocks back")
+            raise RewindError(f"block {first_removed} is more than {self.rewind_blocks} blocks back")
         self._ended = [one for one in self._ended if one[0] < first_removed]
         # A dictionary, since sets have an order of their own in every process.
         changed = {one.execution_id: None for one, block in self._seen.items() if block >= first_removed}
@@ -319,7 +321,7 @@ class History:
         return open_attempts((event for _, event in self.events.get(which, ())), seen)
 
     def _forget_oldest(self, newest: BlockNumber) -> None:
-        while self._ended and self._ended[0][0] < newest - MAX_REWIND_BLOCKS:
+        while self._ended and self._ended[0][0] < newest - self.rewind_blocks:
             if len(self._ended) <= self.most_ended and self._packed_bytes <= self.most_bytes:
                 return
             _, ended = self._ended.pop(0)

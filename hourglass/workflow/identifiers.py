@@ -28,7 +28,7 @@ ChainTime = NewType("ChainTime", int)
 """Unix seconds by block timestamp: the only clock for deadlines."""
 BlockNumber = NewType("BlockNumber", int)
 SETTLED_DEPTH = 64
-"""Blocks this deep are read by number: two epochs of Ethereum, after which a block is final."""
+"""The least depth from which blocks are read by number. `block_time.SETTLED` gives more on fast chains."""
 BasisPoints = NewType("BasisPoints", int)
 """Hundredths of a per cent of stake, 0 to 10,000."""
 StakeWeight = NewType("StakeWeight", int)

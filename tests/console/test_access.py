@@ -13,8 +13,9 @@ from console.scene import Scene, served
 from aggregator.config import ConsoleConfig
 from aggregator.console.access import ConsoleAccess
 from aggregator.sources.phases import PhaseSource
+from hourglass.chain.block_time import REWIND
+from hourglass.chain.memory.ledger import BLOCK_TIME_S
 from hourglass.monitoring.status_client import ask_phases
-from hourglass.workflow.events import MAX_REWIND_BLOCKS
 from hourglass.workflow.identifiers import ExecutionId
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
@@ -155,7 +156,7 @@ async def test_an_execution_of_long_ago_is_not_said_never_to_have_been(
     assert isinstance(source, PhaseSource)
     source.history.most_ended = 0
     old = await shown.completed(b"ETH/USD")
-    for _ in range(MAX_REWIND_BLOCKS + 1):
+    for _ in range(REWIND.blocks(BLOCK_TIME_S) + 1):
         shown.network.ledger.mine()
     await shown.completed(b"BTC/USD")
     async with visitor.get(shown.page_of(old)) as answer:

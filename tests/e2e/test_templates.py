@@ -24,14 +24,21 @@ ONE_OF_THEM = "price-oracle"
 
 @pytest.mark.timeout(3 * PATIENCE_S)
 @pytest.mark.parametrize(
+    "options",
+    [(), pytest.param(("--block-time", "0.2"), marks=pytest.mark.soak)],
+    ids=["on demand", "200 ms"],
+)
+@pytest.mark.parametrize(
     "template", [one if one == ONE_OF_THEM else pytest.param(one, marks=pytest.mark.soak) for one in EFFECTS]
 )
-def test_a_new_project_does_on_the_chain_what_it_is_for(template: str, tmp_path: Path) -> None:
+def test_a_new_project_does_on_the_chain_what_it_is_for(
+    template: str, options: tuple[str, ...], tmp_path: Path
+) -> None:
     made = run("new", "my-service", "--template", template, cwd=tmp_path)
     assert made.returncode == 0, made.stderr
     missing, said = set(EFFECTS[template]), ""
     with subprocess.Popen(
-        [sys.executable, "-m", "hourglass.cli", "dev"],
+        [sys.executable, "-m", "hourglass.cli", "dev", *options],
         cwd=tmp_path / "my-service",
         stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,

@@ -48,8 +48,13 @@ class Heads:
     _listening: asyncio.Task[None] | None = None
     _limit: asyncio.Timeout | None = None
 
-    async def wait(self, count: int, seen: BlockNumber, poll_interval_s: float) -> None:
-        """Return when a block newer than `seen` is likely. `count`: its value before `seen` was read."""
+    async def wait(
+        self, count: int, seen: BlockNumber, poll_interval_s: float, poll_at: float | None = None
+    ) -> None:
+        """Return when a block newer than `seen` is likely.
+
+        `count` is its value before `seen` was read. Without announcements, `poll_at` replaces the next regular poll.
+        """
         if self.subscriptions and self._listening is None:
             self._listening = asyncio.create_task(self._listen())
         now = loop_time()
@@ -58,7 +63,7 @@ class Heads:
             return
         if self.newest is None or self.newest < seen:
             # Align polls to the same moments, so that followers share one request.
-            until = (now // poll_interval_s + 1) * poll_interval_s
+            until = poll_at or (now // poll_interval_s + 1) * poll_interval_s
         elif self.newest == seen:
             until = now + max(SELDOM_S, poll_interval_s)
         else:

@@ -18,6 +18,7 @@ from hourglass.chain.endpoints.urls import masked
 from hourglass.chain.port import ChainLog
 from hourglass.chain.results import described
 from hourglass.chain.schedules.calls import creation, creation_for_events, schedule_of
+from hourglass.chain.schedules.creations import ScheduleCreations
 from hourglass.chain.schedules.errors import not_started, too_dear
 from hourglass.chain.schedules.events import LoggedSchedules, runs_in
 from hourglass.chain.schedules.listing import MOST_KEPT, PAGE, ScheduleList, drop_oldest, is_too_much
@@ -88,6 +89,11 @@ class EvmSchedules(LoggedSchedules):
             for_events: ScheduleList(read, partial(self._stand, for_events=for_events), self._is_registered)
             for for_events, read in ((False, self._lists.timed), (True, self._lists.for_events))
         }
+
+    @property
+    def creations(self) -> ScheduleCreations:
+        """Follow this with the chain's events, and the lists are read only when they change."""
+        return self._lists.creations
 
     # ── What is due ───────────────────────────────────────────────────────────────────────────────────
 

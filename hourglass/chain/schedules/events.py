@@ -5,14 +5,15 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from functools import partial
 
+from hourglass.chain.block_time import Span, first_block_since, span_start
 from hourglass.chain.codec import Contract, load_contract
-from hourglass.chain.endpoints.block_ranges import in_ranges, wide_ranges
-from hourglass.chain.port import Chain, ChainLog
+from hourglass.chain.endpoints.block_ranges import MAX_RANGE, in_ranges, wide_ranges
+from hourglass.chain.port import Block, Chain, ChainLog
 from hourglass.chain.results import with_origin
 from hourglass.chain.schedules.calls import start
 from hourglass.chain.schedules.listing import drop_oldest
 from hourglass.chain.schedules.port import (
-    LOOK_BACK_BLOCKS,
+    CATCH_UP_S,
     Begun,
     EventSchedule,
     Happened,
@@ -114,8 +115,9 @@ class LoggedSchedules(ABC):
 
     async def happened(self, waiting: Iterable[EventSchedule], since: BlockNumber | None) -> Happened:
         """See `Schedules.happened`."""
-        head, found = (await self.chain.head()).number, []
-        earliest, through = head - LOOK_BACK_BLOCKS if since is None else since, head
+        newest, waiting, found = await self.chain.head(), tuple(waiting), []
+        through = head = newest.number
+        earliest = await self._catch_up_from(newest, waiting) if since is None else since
         for one in waiting:
             logs, last = await self._awaited(one, BlockNumber(max(earliest, one.since)), head)
             through = min(through, last)
@@ -130,15 +132,19 @@ class LoggedSchedules(ABC):
                     if log in wanted:
                         event = StartingEvent(log.emitter, tx_hash, index, logs[log], log.data)
                         found.append(Occurrence(one.address, log.block, event))
-        return Happened(through, tuple(found))
+        return Happened(through, tuple(found), earliest)
+
+    async def _catch_up_from(self, head: Block, waiting: Iterable[EventSchedule]) -> BlockNumber:
+        oldest = min((schedule.since for schedule in waiting), default=head.number)
+        return await first_block_since(self.chain, head, head.timestamp - CATCH_UP_S, oldest)
 
     async def begun(self, waiting: Iterable[EventSchedule], starter: Address) -> tuple[Begun, ...]:
         """See `Schedules.begun`."""
-        contract, head = load_contract("EventSchedule"), (await self.chain.head()).number
-        first, found = BlockNumber(max(0, head - LOOK_BACK_BLOCKS)), []
+        contract, head = load_contract("EventSchedule"), await self.chain.head()
+        first, found = await span_start(self.chain, head, Span(CATCH_UP_S, 2_000)), []
         for one in waiting:
             started, paid = [], set()
-            for log in await self.logs(one.address, (None,), first, head):
+            for log in await self.logs(one.address, (None,), first, head.number):
                 match contract.event(list(log.topics), log.data):
                     case "Started", {"executionId": execution_id, "starter": who} if who == starter:
                         started.append(ExecutionId(execution_id))
@@ -164,7 +170,7 @@ class LoggedSchedules(ABC):
             last = BlockNumber(min(head, first + self._blocks.get(one.address, FIRST_BLOCKS) - 1))
             logs = await self.logs(one.emitter, one.topics[:1] if tells else one.topics, first, last)
             blocks = (last - first + 1) * 2 if len(logs) < MANY // 4 else (last - first + 1) // 2
-            self._blocks[one.address] = min(max(1, blocks), LOOK_BACK_BLOCKS)
+            self._blocks[one.address] = min(max(1, blocks), MAX_RANGE)
             first = BlockNumber(last + 1)
             for log in logs:
                 if not _reaches(one.at_least, log):

@@ -4,9 +4,11 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 
+from hourglass.chain.block_time import SETTLED, span_start
 from hourglass.chain.codec import Contract, load_contract
 from hourglass.chain.deployed_contract import DeployedContract
 from hourglass.chain.endpoints.block_ranges import RangeSize, in_ranges, wide_ranges
+from hourglass.chain.schedules.creations import ScheduleCreations
 from hourglass.chain.schedules.listing import MOST_PAGES, PAGE, Pages, is_too_much
 from hourglass.errors import ChainError, RevertedError
 from hourglass.workflow.identifiers import ADDRESS_BYTES, SETTLED_DEPTH, ZERO_ADDRESS, Address, BlockNumber
@@ -22,6 +24,7 @@ class ContractLists(DeployedContract):
     """The lists of one contract: schedules with fixed times, and those for events."""
 
     contract: Contract = field(default_factory=partial(load_contract, "Schedules"), init=False)
+    creations: ScheduleCreations = field(init=False)
     _has_pages: bool | None = None
     _timed: Pages = field(default_factory=Pages)
     _for_events: Pages = field(default_factory=Pages)
@@ -31,6 +34,9 @@ class ContractLists(DeployedContract):
     _read_to: BlockNumber | None = None
     _range: RangeSize = field(default_factory=wide_ranges)
     _with_times: dict[Address, None] = field(default_factory=dict)
+
+    def __post_init__(self) -> None:
+        self.creations = ScheduleCreations(self.chain, self.address)
 
     async def has_pages(self) -> bool:
         """Is the contract of this release? The first one tells all schedules for events at once, or none."""
@@ -44,9 +50,12 @@ class ContractLists(DeployedContract):
 
     async def timed(self) -> Sequence[Address]:
         """Schedules with fixed times that are worth a look."""
+        if (cached := self.creations.cached(for_events=False)) is not None:
+            return cached
         count = await self.read_one("count")
         if count <= SHORT:
-            return _addresses(await self.read_one("list", 1, SHORT))
+            listed = _addresses(await self.read_one("list", 1, SHORT)) if count else []
+            return self.creations.cache(False, listed)
         if await self.has_pages():
             return await self._funded(self._timed.next(count, LONG_PAGE), for_events=False)
         pages = [await self.read("list", first, PAGE) for first in self._timed.next(count, PAGE)]
@@ -54,16 +63,22 @@ class ContractLists(DeployedContract):
 
     async def for_events(self) -> Sequence[Address]:
         """Schedules for events that are worth a look."""
+        if (cached := self.creations.cached(for_events=True)) is not None:
+            return cached
         if await self.has_pages():
             count = await self.read_one("eventCount")
+            if not count:
+                return self.creations.cache(True, [])
             if count > SHORT:
                 return await self._funded(self._for_events.next(count, LONG_PAGE), for_events=True)
         found = await self._whole()
         if found is None:
             await self._read_created()
             made = self._created_for_events()
+        elif len(found) <= SHORT:
+            return self.creations.cache(True, list(found))
         else:
-            made = [one for one, wei in found.items() if wei or len(found) <= SHORT]
+            made = [schedule for schedule, wei in found.items() if wei]
         turns = self._for_events.next(len(made), PAGE)
         return [one for first in turns for one in made[first - 1 : first - 1 + PAGE]]
 
@@ -104,7 +119,8 @@ class ContractLists(DeployedContract):
 
     async def _read_created(self) -> bool:
         """Read on in what the contract has logged. Is it all now?"""
-        head = (await self.chain.head()).number
+        newest = await self.chain.head()
+        head = newest.number
         first = await self.chain.start_block() if self._read_to is None else self._read_to
         created = (self.contract.topic("ScheduleCreated"),)
         read, pages = partial(self.chain.logs_matching, self.address, created), 0
@@ -116,7 +132,7 @@ class ContractLists(DeployedContract):
             self._read_to, pages = start, pages + 1
             if pages == MOST_PAGES:
                 return False
-        self._read_to = BlockNumber(max(0, head - SETTLED_DEPTH))
+        self._read_to = await span_start(self.chain, newest, SETTLED)
         return True
 
     async def _read_timed(self) -> None:

@@ -10,8 +10,9 @@ from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId
 from hourglass.workflow.schedules import ALL_RUNS
 from hourglass.workflow.starting_event import StartingEvent
 
-LOOK_BACK_BLOCKS = 2_000
-"""Events older than this start nothing any more, if all aggregators were down in the meantime."""
+CATCH_UP_S = 24_000
+"""After an outage of all aggregators, older events start nothing. Far below `MAX_EVENT_AGE_S`, since each start of an
+aggregator checks every event of this time again."""
 MAX_WATCHED = 100
 """Most schedules for events that an aggregator serves. Each costs a request per new block, at the endpoint that phases
 need."""
@@ -145,6 +146,8 @@ class Happened:
     through: BlockNumber
     occurrences: tuple[Occurrence, ...]
     """In the chain's order, by schedule."""
+    first: BlockNumber = field(default=BlockNumber(0), compare=False)
+    """The first block that was read."""
 
 
 class Schedules(Protocol):
@@ -176,14 +179,14 @@ class Schedules(Protocol):
         ...
 
     async def happened(self, waiting: tuple[EventSchedule, ...], since: BlockNumber | None) -> Happened:
-        """The events since this block that these schedules wait for; None: those of the last LOOK_BACK_BLOCKS.
+        """The events since this block that these schedules wait for; None: those of the last CATCH_UP_S.
 
         Of a schedule with very many events it returns the first ones, and says how far it has read.
         """
         ...
 
     async def begun(self, waiting: tuple[EventSchedule, ...], starter: Address) -> tuple[Begun, ...]:
-        """Executions that this account started for events in the last LOOK_BACK_BLOCKS, paid for or not."""
+        """Executions that this account started for events in the last CATCH_UP_S, paid for or not."""
         ...
 
     async def prepare_payment(self, begun: Begun, sender: Address) -> StartOccurrence | NotStarted:

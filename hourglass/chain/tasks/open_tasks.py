@@ -13,6 +13,8 @@ from hourglass.workflow.identifiers import BlockNumber, ChainTime
 class TaskBook:
     """Collects a mailbox's events. Finished tasks are dropped once no reorg can bring them back."""
 
+    rewind_blocks: int = field(default=MAX_REWIND_BLOCKS, kw_only=True)
+    """The depth of reorgs that can be undone."""
     _created: dict[TaskHash, tuple[BlockNumber, TaskCreated]] = field(default_factory=dict)
     _verified: dict[TaskHash, BlockNumber] = field(default_factory=dict)
     _expired: dict[TaskHash, BlockNumber] = field(default_factory=dict)
@@ -49,7 +51,7 @@ class TaskBook:
     def rewind(self, first_removed: BlockNumber) -> None:
         """Undo everything from this block on. Raises RewindError if that is further back than the history reaches."""
         if first_removed <= self._forgotten_through:
-            raise RewindError(f"block {first_removed} is more than {MAX_REWIND_BLOCKS} blocks back")
+            raise RewindError(f"block {first_removed} is more than {self.rewind_blocks} blocks back")
         for task_hash in [one for one, block in self._verified.items() if block >= first_removed]:
             del self._verified[task_hash]
         for task_hash in [one for one, (block, _) in self._created.items() if block >= first_removed]:
@@ -70,7 +72,7 @@ class TaskBook:
         return task_hash in self._created
 
     def _forget(self, chain_time: ChainTime) -> None:
-        settled_by = self._newest - MAX_REWIND_BLOCKS
+        settled_by = self._newest - self.rewind_blocks
         # Not at once: an endpoint may have reported a wrong time, and the next block may show that the task is still
         # open.
         self._expired = {

@@ -244,6 +244,20 @@ def endpoints(
 
 
 @app.command()
+def rpc(
+    hours: Annotated[int, typer.Option(min=1, max=24, help="Simulated hours per row.")] = 1,
+    output: Output = Format.table,
+) -> None:
+    """Count the RPC requests of idle nodes, and measure how soon an aggregator has a new block's events.
+
+    Real nodes run on virtual time. A local chain answers their contract calls; blocks are simulated.
+    """
+    bench = _measurement("rpc")
+    rows = _measured("Running idle nodes on virtual time", bench.measure(hours))
+    show(output, "RPC requests", rows)
+
+
+@app.command()
 def start(
     blocks: Annotated[int, typer.Option(min=10_000, help="How long the chain is, in blocks.")] = 16_000_000,
     output: Output = Format.table,

@@ -7,6 +7,7 @@ from typing import Any
 from hourglass.bls.curve import G1Point
 from hourglass.bls.signatures import LocalBlsSigner, SecretKey, default_backend
 from hourglass.certificate.key_registration import bn254_registration
+from hourglass.chain.block_time import measure_block_s
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
 from hourglass.chain.operator_keys import KeyChangeStep, OperatorKeys, OperatorKeyState, open_operator_keys
@@ -18,11 +19,8 @@ from hourglass.cli.output import Format, clock, show_one
 from hourglass.cli.progress import during
 from hourglass.cli.refusals import unusable_key
 from hourglass.cli.sending import sender_of
-from hourglass.workflow.identifiers import BlockNumber
 
 DAY_S = 86_400
-BLOCKS = 1_000
-"""How many of the latest blocks tell the time between blocks."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,9 +50,7 @@ class KeyChange:
     async def explained(self, step: KeyChangeStep) -> str:
         """The step in words, with what to do with the node."""
         newest = await self.keys.chain.head()
-        earlier = await self.keys.chain.block(BlockNumber(max(0, newest.number - BLOCKS)))
-        past = newest if earlier is None else earlier
-        block_s = (newest.timestamp - past.timestamp) / max(1, newest.number - past.number)
+        block_s = await measure_block_s(self.keys.chain, newest)
         match step:
             case KeyChangeStep.LEAVE:
                 days = await self.keys.delay_blocks() * block_s / DAY_S

@@ -52,11 +52,12 @@ def dev(
     chain_port: Annotated[int | None, typer.Option(help="anvil's port. Default: a free one.")] = None,
     bus_port: Annotated[int | None, typer.Option(help="NATS's port. Default: a free one.")] = None,
     block_time: Annotated[
-        int | None,
+        float | None,
         typer.Option(
-            min=1,
+            min=0.1,
             max=60,
-            help="Seconds between two blocks, such as 12 on Ethereum. Default: a block for each transaction, at once.",
+            help="Seconds between two blocks, such as 12 on Ethereum or 0.2 on Base. Default: a block for each "
+            "transaction, at once.",
         ),
     ] = None,
     environment: Annotated[

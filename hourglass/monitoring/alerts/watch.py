@@ -27,6 +27,8 @@ from hourglass.reasons import Reason, reason_by_code
 LOOK_S = 5.0
 RETRY_S = 1.0
 RETRY_CEILING_S = 60.0
+READ_FROM_CHAIN = ("HourglassNodeNotReady", "HourglassBalanceLow", "HourglassChainLags", "HourglassEventsLag")
+"""Alerts on values that cost requests to the chain's endpoint."""
 
 log = structlog.get_logger(__name__)
 
@@ -47,7 +49,7 @@ async def telling_alerts(
         yield
         return
     groups = [AlertGroup(rule, node) for rule in rules_of(config)]
-    watch = AlertWatch(exposition, Webhook.from_config(config), groups, cause_of)
+    watch = AlertWatch(exposition, Webhook.from_config(config), groups, cause_of, reuse_of(config))
     async with asyncio.TaskGroup() as group:
         tasks = (
             group.create_task(watch.look(), name="alerts"),
@@ -69,6 +71,13 @@ def rules_of(config: AlertsConfig) -> Iterable[Rule]:
             yield replace(rule, after_s=after_s)
 
 
+def reuse_of(config: AlertsConfig) -> float:
+    """Return the `reuse` for `Readiness.failures`: an alert that is set to fire sooner gets fresher values."""
+    configured = {rule.name: rule.after_s for rule in rules_of(config)}
+    costly = (rule for rule in RULES if rule.name in READ_FROM_CHAIN and rule.name in configured)
+    return min([1.0, *(configured[rule.name] / rule.after_s for rule in costly if rule.after_s)])
+
+
 @dataclass(slots=True)
 class AlertWatch:
     """The alerts of one node."""
@@ -77,6 +86,7 @@ class AlertWatch:
     webhook: Webhook
     groups: list[AlertGroup]
     cause_of: CauseOf
+    reuse: float = 0.0
     _numbers: MetricHistory = field(default_factory=MetricHistory)
     _looked: asyncio.Event = field(default_factory=asyncio.Event)
     _trouble: Reason | None = None
@@ -93,8 +103,8 @@ class AlertWatch:
             await asyncio.sleep(LOOK_S)
 
     async def _look(self) -> None:
-        failures = await self.exposition.readiness.failures()
-        families = await self.exposition.families()
+        failures = await self.exposition.readiness.failures(self.reuse)
+        families = await self.exposition.families(failures)
         # A clock that is ahead has an alert of its own, and must not make blocks look old.
         self._numbers.update(families, time.time() - max(0.0, self.exposition.surroundings.bus.clock_ahead_s))
 

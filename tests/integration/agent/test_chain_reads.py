@@ -126,9 +126,9 @@ async def test_nothing_is_read_as_of_a_block_that_a_reorg_has_replaced(reading) 
 async def test_reads_have_limits(reading) -> None:
     async with reading() as (world, endpoint, at):
         chain = at(await now(world))
-        with pytest.raises(ChainReadError, match="500000 are the most"):
+        with pytest.raises(ChainReadError, match="the limit is 500000 blocks"):
             await chain.events(world.chain.state_machine, PAID, since=500_001)
-        for _ in range(MAX_READS):
+        for _ in range(MAX_READS - 1):
             await chain.balance(world.admin.address)
         asked = endpoint.asked.total()
         with pytest.raises(ChainReadError) as error:

@@ -133,6 +133,23 @@ async def test_an_occurrence_is_started_once_and_seen_afterwards(shared_chain: S
         assert view.balance_wei + view.spent_today_wei == ETHER
 
 
+async def test_followed_lists_are_read_again_only_after_a_creation(shared_chain: SharedChain) -> None:
+    async with schedules_on(shared_chain) as (_, deployed, schedules, sender):
+        workflow, me, chain = service(), deployed.admin.address, schedules.chain
+        await register(sender, workflow.compile())
+        head = await chain.head()
+        await schedules.creations.events_of(head)
+        assert await schedules.served(for_events=False) == ()
+        for count in (1, 2):
+            await sender.send(
+                schedules.create(me, "service", schedule("0 8 * * *"), LIMITS, head.timestamp, ETHER)
+            )
+            if count == 1:
+                assert await schedules.served(for_events=False) == (), "the list is cached"
+                await schedules.creations.events_of(await chain.head())
+            assert len(await schedules.served(for_events=False)) == count
+
+
 @dataclass
 class WatchedChain:
     """Notes from which blocks on it is asked for events."""

@@ -217,17 +217,21 @@ async def test_an_event_that_a_reorg_may_take_back_opens_no_gate_where_confirmat
     assert [(first, last) for _, _, first, last in logs.asked] == [(10, 17)]
 
 
-async def test_an_event_that_takes_weeks_is_not_looked_for_from_the_first_block_on_each_time() -> None:
+@pytest.mark.parametrize(("block_s", "depth"), [(12, 64), (0.2, 640)])
+async def test_an_event_that_takes_weeks_is_not_looked_for_from_the_first_block_on_each_time(
+    block_s: float, depth: int
+) -> None:
     condition, searched, logs = chain_event(EMITTER, "Moved(uint256)"), Searched(), Logs()
 
     async def look(block: int, started: int = 1_000) -> list[tuple[int, int]]:
         logs.asked.clear()
         view: dict[str, Any] = {"started_block": BlockNumber(started), "block": BlockNumber(block)}
+        view["as_of"] = samples.view().started_at + round((block - started) * block_s)
         assert await verdict(condition, logs=logs, searched=searched, **view) is Reason.CONDITION_UNMET
         return [(first, last) for _, _, first, last in logs.asked]
 
     assert len(await look(51_000)) == 6
-    assert await look(51_001) == [(50_936, 51_001)], "and those again that a reorg may replace"
+    assert await look(51_001) == [(51_000 - depth, 51_001)], "and those again that a reorg may replace"
     assert await look(51_010, started=51_005) == [(51_005, 51_010)], "a reorg started the attempt anew"
 
 
@@ -253,7 +257,8 @@ async def test_a_delivery_that_takes_weeks_is_looked_for_in_new_blocks_alone() -
     logs, searched = Logs((), {FIRST: replace(GIVEN, started_block=BlockNumber(1_000))}), Searched()
     for block, first in ((6_000, 1_000), (6_001, 5_936)):
         logs.asked.clear()
-        view = {"started_block": BlockNumber(1_100), "block": BlockNumber(block)}
+        view: dict[str, Any] = {"started_block": BlockNumber(1_100), "block": BlockNumber(block)}
+        view["as_of"] = samples.view().started_at + 12 * (block - 1_100)
         assert await verdict(delivered(FIRST), logs=logs, searched=searched, **view) is Reason.CONDITION_UNMET
         assert [(first, last) for _, _, first, last in logs.asked] == [(first, block)]
 

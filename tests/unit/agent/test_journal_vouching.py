@@ -23,6 +23,7 @@ from hourglass.bus.memory import MemoryBus, MemoryHub
 from hourglass.chain.port import Block, Chain
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
+from hourglass.testing.paced_chain import PacedChain
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.identifiers import BlockNumber, ChainTime
 
@@ -156,3 +157,18 @@ async def test_twenty_questions_to_a_slow_key_hold_up_no_other() -> None:
 
     await live(MemoryHub(), MemoryJournal(), lambda node: cast("Any", node.group.create_task(sign(node))))
     assert recalled
+
+
+def test_notes_between_reads_of_the_chain_keep_up_with_its_time_and_never_pass_it() -> None:
+    chain, journal = PacedChain(12, start_time=1_000), MemoryJournal()
+
+    async def main() -> None:
+        clock = asyncio.get_running_loop().time
+        async for _ in stay_alive(cast("Chain", chain), Signer(journal, samples.operator_keys(0)), 120):
+            assert journal.alive is not None
+            assert 0 <= 1_000 + clock() - journal.alive <= 13
+            if clock() > 1_190:
+                return
+
+    run_simulated(main, seed=0)
+    assert chain.requests["head"] == 10

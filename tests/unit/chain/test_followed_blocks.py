@@ -18,7 +18,6 @@ from hourglass.chain.endpoints.block_ranges import MAX_RANGE, RangeSize
 from hourglass.chain.endpoints.new_blocks import Heads
 from hourglass.chain.followed_blocks import (
     MOST_TOGETHER,
-    SETTLED_DEPTH,
     FollowedBlocks,
     LookBack,
     Rest,
@@ -36,6 +35,7 @@ from hourglass.reasons import Reason
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.definition import PhaseDefinition, WorkflowDefinition
 from hourglass.workflow.identifiers import (
+    SETTLED_DEPTH,
     Address,
     BasisPoints,
     BlockNumber,

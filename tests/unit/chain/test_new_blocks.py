@@ -116,7 +116,7 @@ def test_without_announcements_it_polls_as_usual_and_subscribes_again() -> None:
     assert len(delays) == HOUR_S / BLOCK_S - 1, "every block is known"
     assert max(delays) <= POLL_S + 0.01
     while_down = [one for one in chain.asked_at if 1_300 < one < 2_400]
-    assert 1_000 < len(while_down) < 1_300
+    assert 1_100 / BLOCK_S < len(while_down) < 1.5 * 1_100 / BLOCK_S
     afterwards = [one for one in chain.asked_at if one > 2_500]
     assert len(afterwards) < 1.1 * 1_100 / BLOCK_S
 

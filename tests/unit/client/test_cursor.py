@@ -4,10 +4,9 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from hourglass.chain.followed_blocks import SETTLED_DEPTH
 from hourglass.client.cursor import Cursor
 from hourglass.errors import ConfigError
-from hourglass.workflow.identifiers import BlockNumber, ExecutionId
+from hourglass.workflow.identifiers import SETTLED_DEPTH, BlockNumber, ExecutionId
 
 ONE, OTHER = ExecutionId(b"\x01" * 32), ExecutionId(b"\x02" * 32)
 

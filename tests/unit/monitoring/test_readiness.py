@@ -6,6 +6,8 @@ import pytest
 
 from hourglass.errors import BusError
 from hourglass.monitoring import readiness
+from hourglass.monitoring.alerts.watch import reuse_of
+from hourglass.monitoring.config import AlertsConfig
 from hourglass.monitoring.readiness import Readiness, ReadinessCheck, report
 from hourglass.reasons import Reason
 
@@ -57,3 +59,43 @@ async def test_many_who_ask_at_once_burden_the_chain_once() -> None:
     made = checked(ReadinessCheck("chain", count, Reason.CHAIN_UNREACHABLE))
     await asyncio.gather(*(made.failures() for _ in range(50)))
     assert len(asked) == 1
+
+
+async def test_alerts_reuse_a_pass_until_its_value_changes_and_never_a_failure(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(readiness, "KEPT_S", 0.0)
+    runs, spent, is_down = 0, 0, False
+
+    async def ask() -> None:
+        nonlocal runs
+        runs += 1
+        await (cut_off() if is_down else well())
+
+    made = checked(ReadinessCheck("account", ask, Reason.CHAIN_UNREACHABLE, 300, lambda: spent))
+    for _ in range(3):
+        await made.failures(reuse=1)
+    assert runs == 1
+    spent = 1
+    await made.failures(reuse=1)
+    assert runs == 2
+    is_down = True
+    assert (await made.failures())["account"], "a probe gets the present state"
+    assert (await made.failures(reuse=1))["account"]
+    is_down = False
+    assert not (await made.failures(reuse=1))["account"]
+
+
+@pytest.mark.parametrize(
+    ("after_s", "reuse"),
+    [
+        ({}, 1),
+        ({"HourglassNodeNotReady": 12}, 0.1),
+        ({"HourglassBalanceLow": 0}, 0),
+        ({"HourglassBusFull": 1}, 1),
+    ],
+)
+def test_alert_that_fires_sooner_gets_fresher_values(after_s: dict[str, float], reuse: float) -> None:
+    assert (
+        reuse_of(AlertsConfig.model_validate({"url": "http://127.0.0.1:9093", "after_s": after_s})) == reuse
+    )

@@ -1,0 +1,123 @@
+"""Converts durations to blocks.
+
+A limit that means a duration is a `Span`, converted with the measured block time. That is an estimate, which differs
+from node to node. Whatever operators must agree on uses `first_block_since`, which depends on block timestamps alone.
+"""
+
+from collections.abc import Reversible
+from dataclasses import dataclass
+from itertools import islice, pairwise, takewhile
+from math import ceil
+from statistics import median
+from typing import Protocol
+
+from hourglass.chain.port import Block
+from hourglass.errors import ChainError
+from hourglass.reasons import Reason
+from hourglass.workflow.events import MAX_REWIND_BLOCKS
+from hourglass.workflow.identifiers import SETTLED_DEPTH, BlockNumber
+
+MIN_BLOCK_S = 0.1
+"""Lower bound for conversions: a development chain can mine thousands of blocks in one second."""
+SAMPLE_BLOCKS = 1_000
+"""Distance between the two headers that `measure_block_s` compares."""
+MEDIAN_BLOCKS = 6
+MEAN_WINDOW_S, MIN_MEAN_WINDOW_S = 30, 4
+"""Timestamps are whole seconds, so a block time below a second shows only as a mean over several seconds."""
+INTERPOLATIONS = 8
+"""Guesses by the mean block time, after which a search bisects."""
+
+
+class Headers(Protocol):
+    """A source of block headers."""
+
+    async def block(self, number: BlockNumber) -> Block | None:
+        """Return the header, or None if the endpoint does not have it. Raises ChainError."""
+        ...
+
+
+@dataclass(frozen=True, slots=True)
+class Span:
+    """A duration that covers at least `min_blocks`, however slow the chain is."""
+
+    seconds: float
+    min_blocks: int
+
+    def blocks(self, block_s: float) -> int:
+        """Convert to blocks. A `block_s` of 0 means unknown, and gives `min_blocks`."""
+        if block_s <= 0:
+            return self.min_blocks
+        return max(self.min_blocks, ceil(self.seconds / max(block_s, MIN_BLOCK_S)))
+
+
+SETTLED = Span(128, SETTLED_DEPTH)
+"""The deepest reorg that is tolerated: two epochs of Ethereum, or the two minutes until Base posts a block there."""
+REWIND = Span(512, MAX_REWIND_BLOCKS)
+"""How far followers can undo events. After a deeper reorg they read the chain again."""
+
+
+def recent_block_s(blocks: Reversible[Block]) -> float:
+    """Estimate the block time from headers in chain order, which need not be adjacent. Returns 0 if unknown."""
+    latest = list(islice(reversed(blocks), MEDIAN_BLOCKS))
+    if len(latest) < 2:
+        return 0.0
+    # The median ignores a halt of the chain.
+    typical_s = median(_mean_s(older, newer) for newer, older in pairwise(latest))
+    if typical_s > 1:
+        return typical_s
+    newest = latest[0]
+    *_, oldest = takewhile(
+        lambda block: newest.timestamp - block.timestamp <= MEAN_WINDOW_S, reversed(blocks)
+    )
+    if newest.timestamp - oldest.timestamp < MIN_MEAN_WINDOW_S:
+        return 0.0 if typical_s < 1 else typical_s
+    return min(1.0, _mean_s(oldest, newest))
+
+
+async def measure_block_s(chain: Headers, head: Block) -> float:
+    """Return the mean block time up to `head`, or 0 if unknown. Takes one request. Raises ChainError."""
+    earlier = await chain.block(BlockNumber(max(1, head.number - SAMPLE_BLOCKS))) if head.number > 1 else None
+    return 0.0 if earlier is None else max(0.0, _mean_s(earlier, head))
+
+
+async def span_start(chain: Headers, head: Block, span: Span) -> BlockNumber:
+    """Estimate the block that lies `span` before `head`. Raises ChainError."""
+    if head.number <= span.min_blocks:
+        return BlockNumber(0)
+    return BlockNumber(max(0, head.number - span.blocks(await measure_block_s(chain, head))))
+
+
+async def first_block_since(chain: Headers, last: Block, timestamp: int, floor: int = 0) -> BlockNumber:
+    """Return the first block from `floor` to `last` with at least this timestamp; `last` if there is none.
+
+    The result is exact, so every node gets the same. Raises ChainError if the endpoint lacks a header.
+    """
+    early, late, step = last, last, SAMPLE_BLOCKS
+    while early.timestamp >= timestamp:
+        if early.number <= floor:
+            return early.number
+        late, early = early, await require_block(chain, max(floor, early.number - step))
+        # At most eight times as deep: endpoints discard old headers, and blocks may have been slower in the past.
+        needed = (early.timestamp - timestamp + 1) / max(MIN_BLOCK_S, _mean_s(early, last))
+        step = min(8 * (last.number - early.number), max(1, ceil(needed)) + SAMPLE_BLOCKS // 10)
+    guesses = 0
+    while (blocks := late.number - early.number) > 1:
+        step = blocks // 2
+        if guesses < INTERPOLATIONS:
+            step = (timestamp - early.timestamp) * blocks // (late.timestamp - early.timestamp + 1)
+        guesses += 1
+        middle = await require_block(chain, early.number + min(max(step, 1), blocks - 1))
+        early, late = (middle, late) if middle.timestamp < timestamp else (early, middle)
+    return late.number
+
+
+async def require_block(chain: Headers, number: int) -> Block:
+    """Return a header. Raises ChainError(ENDPOINT_LAGS) if the endpoint does not have it."""
+    block = await chain.block(BlockNumber(number))
+    if block is None:
+        raise ChainError(Reason.ENDPOINT_LAGS, f"The endpoint does not have block {number}.")
+    return block
+
+
+def _mean_s(older: Block, newer: Block) -> float:
+    return (newer.timestamp - older.timestamp) / (newer.number - older.number)

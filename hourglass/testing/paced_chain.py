@@ -1,0 +1,104 @@
+"""Blocks at a fixed pace on the event loop's clock, for tests and benchmarks of followers on virtual time."""
+
+import asyncio
+from collections import Counter
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from random import Random
+from typing import NamedTuple, TypeVar
+
+from hourglass.chain.loop_time import loop_time
+from hourglass.chain.port import Block
+from hourglass.errors import ChainError
+from hourglass.reasons import Reason
+from hourglass.workflow.identifiers import WORD_BYTES, BlockNumber, ChainTime
+
+T = TypeVar("T")
+
+
+class PacedEvent(NamedTuple):
+    """The only event of a block."""
+
+    block: BlockNumber
+    block_hash: bytes
+
+
+@dataclass(slots=True)
+class PacedChain:
+    """A `watcher.Followed` that counts its requests. Block `start` is made at loop time 0."""
+
+    block_s: float
+    start: int = 0
+    start_time: int = 0
+    """The timestamp of block `start`."""
+    late_s: tuple[float, float] = (0.0, 0.0)
+    """The range of delays until a block appears. The longest must be shorter than a block."""
+    round_trip_s: float = 0.0
+    has_event: Callable[[int, int], bool] = lambda _number, _fork: False
+    max_range: float = float("inf")
+    requests: Counter[str] = field(default_factory=Counter)
+    _forks: list[int] = field(default_factory=list)
+    """The first block that each reorg replaced."""
+
+    def appears_at(self, number: int) -> float:
+        """Return the loop time from which the endpoint has this block."""
+        return (number - self.start) * self.block_s + Random(number).uniform(*self.late_s)
+
+    @property
+    def newest(self) -> int:
+        """The number of the endpoint's head."""
+        number = self.start + int(loop_time() / self.block_s + 1e-9)
+        return number if self.appears_at(number) <= loop_time() + 1e-9 else number - 1
+
+    def reorg(self, depth: int) -> None:
+        """Replace the latest blocks."""
+        self._forks.append(self.newest - depth + 1)
+
+    def header(self, number: int) -> Block:
+        """Return a canonical header, without a request."""
+        timestamp = self.start_time + int((number - self.start) * self.block_s // 1)
+        return Block(BlockNumber(number), self._hash(number), self._hash(number - 1), ChainTime(timestamp))
+
+    def events_in(self, first: int, last: int) -> tuple[PacedEvent, ...]:
+        """Return the canonical events, without a request."""
+        numbers = range(first, min(last, self.newest) + 1)
+        found = (number for number in numbers if self.has_event(number, self._fork(number)))
+        return tuple(PacedEvent(BlockNumber(number), self._hash(number)) for number in found)
+
+    async def head(self) -> Block:
+        """See `Followed`."""
+        return await self._answer("head", lambda: self.header(self.newest))
+
+    async def block(self, number: BlockNumber) -> Block | None:
+        """See `Followed`."""
+        return await self._answer("block", lambda: self.header(number) if number <= self.newest else None)
+
+    async def events(self, first: BlockNumber, last: BlockNumber) -> tuple[PacedEvent, ...]:
+        """See `Followed`."""
+        events = await self._answer("events", lambda: self.events_in(first, last))
+        if last - first + 1 > self.max_range:
+            raise ChainError(Reason.ENDPOINT_REFUSED, f"The limit is {self.max_range} blocks.")
+        return events
+
+    async def events_of(self, block: Block) -> tuple[PacedEvent, ...]:
+        """See `Followed`."""
+        number = block.number
+        header, events = await self._answer(
+            "events", lambda: (self.header(number), self.events_in(number, number))
+        )
+        if header != block:
+            raise ChainError(Reason.ENDPOINT_REFUSED, f"Block {number} was replaced.")
+        return events
+
+    async def _answer(self, method: str, read: Callable[[], T]) -> T:
+        self.requests[method] += 1
+        await asyncio.sleep(self.round_trip_s / 2)
+        answer = read()
+        await asyncio.sleep(self.round_trip_s / 2)
+        return answer
+
+    def _fork(self, number: int) -> int:
+        return max((fork for fork, first in enumerate(self._forks, 1) if first <= number), default=0)
+
+    def _hash(self, number: int) -> bytes:
+        return (self._fork(number) << 64 | number + 1).to_bytes(WORD_BYTES, "big")

@@ -1,0 +1,59 @@
+"""How far back a handler reads events: the same blocks for every operator, and the same time on every chain."""
+
+import asyncio
+from datetime import timedelta
+from functools import partial
+from typing import Any, cast
+
+import pytest
+
+from agent.chain_reads import ChainReads
+from agent.read_point import ReadBlock, ReadPoint
+from hourglass.chain.loop_time import loop_time
+from hourglass.testing.paced_chain import PacedChain
+from hourglass.testing.virtual_time import run_simulated
+from hourglass.workflow.chain_reads import ChainReader, ChainReadError, RemoteChainSource, answered
+
+HEAD = 50_000_004
+
+
+class Logs(PacedChain):
+    first: int = HEAD
+
+    async def logs_matching(self, _emitter: Any, _topics: Any, first: int, _last: int) -> tuple[()]:
+        self.first = min(self.first, first)
+        return ()
+
+
+def blocks_read(block_s: float, ahead: int = 0, **limit: Any) -> int:
+    """`ahead`: how far the operator's endpoint is past the block of the read."""
+    chain = Logs(block_s, HEAD - 4)
+    header = chain.header(HEAD)
+
+    async def main() -> None:
+        await asyncio.sleep((5 + ahead) * block_s)
+        point = ReadPoint(cast("Any", chain), ReadBlock(header.number, header.timestamp))
+        source = RemoteChainSource(partial(answered, ChainReads(point, loop_time() + 60)))
+        await ChainReader(header.number, header.timestamp, source).events(bytes(20), "Paid(uint256)", **limit)
+
+    run_simulated(main, 0)
+    return HEAD - chain.first + 1
+
+
+@pytest.mark.parametrize(("block_s", "blocks"), [(12, 301), (2, 1_801), (0.2, 18_005)])
+def test_within_reads_the_same_blocks_whenever_an_operator_works(block_s: float, blocks: int) -> None:
+    assert blocks_read(block_s, within=3_600) == blocks
+    assert blocks_read(block_s, ahead=777, within=timedelta(hours=1)) == blocks
+
+
+@pytest.mark.parametrize(("block_s", "most"), [(12, 500_000), (2, 500_000), (0.2, 3_024_005)])
+def test_limit_is_a_week_or_500_000_blocks(block_s: float, most: int) -> None:
+    assert blocks_read(block_s, since=most) == most
+    with pytest.raises(ChainReadError, match="the limit is"):
+        blocks_read(block_s, since=most + 1)
+
+
+@pytest.mark.parametrize("limit", [{}, {"since": 1, "within": 1}, {"within": 0}])
+def test_events_need_exactly_one_valid_limit(limit: dict[str, int]) -> None:
+    with pytest.raises(ValueError, match="`within`"):
+        blocks_read(12, **limit)
