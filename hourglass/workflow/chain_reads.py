@@ -11,6 +11,7 @@ from typing import Any, Protocol, TypeVar
 from hourglass.errors import HandlerError
 from hourglass.reasons import Reason, reason_by_code
 from hourglass.workflow import abi_signatures
+from hourglass.workflow.durations import whole_seconds
 from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber, ChainTime, address_in
 
 
@@ -137,11 +138,11 @@ class ChainReader:
         event: str,
         *filters: Any,
         since: int | None = None,
-        within: int | timedelta | None = None,
+        within: int | str | timedelta | None = None,
     ) -> tuple[SeenEvent, ...]:
         """A contract's recent events up to the current block, in the chain's order.
 
-        Give either `within`, a duration in seconds or as a `timedelta`, or `since`, a number of blocks. A duration
+        Give either `within`, a duration such as 3600 or "1h", or `since`, a number of blocks. A duration
         means the same on every chain, and block timestamps decide it, so all operators read the same blocks.
 
         `filters`: values of the event's indexed arguments in order, None for any. The first arguments count as indexed
@@ -151,8 +152,8 @@ class ChainReader:
         if (since is None) == (within is None):
             raise ValueError("give either `within`, a duration, or `since`, a number of blocks")
         if within is not None:
-            seconds = int(within.total_seconds()) if isinstance(within, timedelta) else within
-            if type(seconds) is not int or seconds < 1:
+            seconds = whole_seconds(within)
+            if seconds < 1:
                 raise ValueError(f"`within` must be at least 1 second, not {within!r}")
             since = await self._noting(self.source.blocks_within(seconds))
         if type(since) is not int or since < 1:

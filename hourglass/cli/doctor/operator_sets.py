@@ -7,6 +7,8 @@ from dataclasses import replace
 from hourglass.certificate.certification import AnyTable, key_in
 from hourglass.certificate.operator_set_checks import OperatorSetState
 from hourglass.certificate.operator_table import CurveType
+from hourglass.chain.block_time import Span, span_start
+from hourglass.chain.endpoints.block_ranges import in_ranges
 from hourglass.chain.port import Block
 from hourglass.chain.tables.operator_sets import operator_set_state
 from hourglass.cli.doctor.resources import NodeResources
@@ -14,10 +16,10 @@ from hourglass.cli.doctor.results import CheckResult, CheckStatus, fails, passes
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.workflow.events import PhaseStarted
-from hourglass.workflow.identifiers import Address, BlockNumber, OperatorSetId
+from hourglass.workflow.identifiers import Address, OperatorSetId
 
-LATELY_BLOCKS = 1_000
-"""Every endpoint answers for this range at once; about three hours of Ethereum."""
+LATELY = Span(2_000, 1_000)
+"""How far back phases are looked for. Most endpoints answer for this range at once."""
 STALE_SOON_S = 6 * 3_600
 """The same limit as the alert's; for tables that last less than a day, a quarter of their life."""
 ALLOCATE = "Allocate stake to the operator set, and wait for its next table."
@@ -31,9 +33,9 @@ async def sets_at_work(examined: NodeResources) -> tuple[OperatorSetId, ...]:
     if examined.operator_sets:
         return examined.operator_sets
     chain = examined.chain.get()
-    head = (await chain.head()).number
-    logged = await chain.events(BlockNumber(max(0, head - LATELY_BLOCKS)), head)
-    started = (one.event for one in logged)
+    head = await chain.head()
+    pages = in_ranges(chain.events, await span_start(chain, head, LATELY), head.number)
+    started = [logged.event async for _, page in pages for logged in page]
     return tuple(dict.fromkeys(one.operator_set for one in started if isinstance(one, PhaseStarted)))
 
 

@@ -16,7 +16,7 @@ TOKEN, FREEZER = contract_address("Token"), contract_address("Freezer")
 TRANSFER = "Transfer(address,address,uint256)"
 MIXER = "0x5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAed"  # where stolen money goes
 LEAST = 50  # coins that are worth an investigation, and a freeze: on a real network some thousand dollars
-LOOK_BACK_S = 3_600  # how far operators look back
+LOOK_BACK = "1h"  # how far operators look back
 SOURCES = 2  # most people get their money from one or two accounts,
 MOST_PERCENT = 20  # and at most a fifth of what they pass on from others
 
@@ -32,7 +32,7 @@ async def investigate(ctx: Context) -> int:
     if await ctx.chain.call(TOKEN, "balanceOf(address)(uint256)", sender) < LEAST:
         return 0  # too little is left to use up one of the day's freezes
     given = Counter[str]()
-    for one in await ctx.chain.events(TOKEN, TRANSFER, None, sender, within=LOOK_BACK_S):
+    for one in await ctx.chain.events(TOKEN, TRANSFER, None, sender, within=LOOK_BACK):
         giver, _, received = one.args()
         given[giver] += received
     return sum(sorted(given.values())[:-SOURCES]) * 100 // int(amount)

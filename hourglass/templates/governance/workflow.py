@@ -60,7 +60,7 @@ async def execute(ctx: Context) -> int:
 )
 async def check(ctx: Context) -> bool:
     """Has the governor really executed it?"""
-    return bool(await ctx.chain.events(GOVERNOR, "Executed(uint256)", ctx.result(execute), within=1_200))
+    return bool(await ctx.chain.events(GOVERNOR, "Executed(uint256)", ctx.result(execute), within="20m"))
 
 
 governance.on_event(GOVERNOR, PROPOSED)

@@ -85,7 +85,7 @@ async def move(ctx: Context) -> list[int]:
 )
 async def verify(ctx: Context) -> int:
     """How much has been moved?"""
-    moves = await ctx.chain.events(TREASURY, "Moved(address indexed,uint256)", within=1_200)
+    moves = await ctx.chain.events(TREASURY, "Moved(address indexed,uint256)", within="20m")
     return int(moves[-1].args()[1])
 
 

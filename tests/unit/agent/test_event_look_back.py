@@ -42,7 +42,7 @@ def blocks_read(block_s: float, ahead: int = 0, **limit: Any) -> int:
 
 @pytest.mark.parametrize(("block_s", "blocks"), [(12, 301), (2, 1_801), (0.2, 18_005)])
 def test_within_reads_the_same_blocks_whenever_an_operator_works(block_s: float, blocks: int) -> None:
-    assert blocks_read(block_s, within=3_600) == blocks
+    assert blocks_read(block_s, within="1h") == blocks
     assert blocks_read(block_s, ahead=777, within=timedelta(hours=1)) == blocks
 
 
