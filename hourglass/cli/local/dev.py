@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from hourglass.cli.arguments import assignments
+from hourglass.cli.duration_options import duration_option
 from hourglass.cli.local.code_changes import CodeChanges
 from hourglass.cli.local.project import LocalProject
 from hourglass.cli.network import NEAR_BY, load_network
@@ -53,7 +54,7 @@ def dev(
     bus_port: Annotated[int | None, typer.Option(help="NATS's port. Default: a free one.")] = None,
     block_time: Annotated[
         float | None,
-        typer.Option(
+        duration_option(
             min=0.1,
             max=60,
             help="Seconds between two blocks, such as 12 on Ethereum or 0.2 on Base. Default: a block for each "
