@@ -90,7 +90,8 @@ def test_late_unfounded_and_conflicting_signatures_are_rejected(monkeypatch: pyt
 
         other = replace(speculative, result=falsified(speculative.result))
         oracle.judge(other, 0)
-        oracle.judge(replace(other, slot=other.slot._replace(round=Round(0))), 0)
+        oracle.committed.add(other.operator)
+        oracle.judge(replace(other, slot=other.slot._replace(round=Round(0))), journal_losses=1)
 
     monkeypatch.setattr(Oracle, "judge", record)
     same_round, across_rounds = play(Plan(3, 1, 1, NONE), AGREE_THEN_ACT, script).violations

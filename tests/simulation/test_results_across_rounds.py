@@ -58,8 +58,7 @@ def first_attempt(execution: ExecutionId, phase: int) -> ObservationSlot:
 def test_committed_operator_skips_round_0_after_losing_its_speculative_signature(
     monkeypatch: pytest.MonkeyPatch, is_committed: bool, rounds_signed: list[int]
 ) -> None:
-    config = world._agent_config(False).model_copy(update={"committed_to_judge": is_committed})
-    monkeypatch.setattr(world, "_agent_config", lambda _reports: config)
+    monkeypatch.setattr(world, "_is_committed", lambda *_: is_committed)
     weights = stakes(PLAN, AGREE_THEN_ACT)
 
     async def script(network: SimulatedNetwork) -> None:

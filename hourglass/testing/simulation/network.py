@@ -288,7 +288,9 @@ class SimulatedNetwork:
     # ── Nodes ─────────────────────────────────────────────────────────────────────────────────────────
 
     def _agent(self, index: int, keys: OperatorKeys, disk: Disk, lies: bool) -> SimulatedNode:
-        name = f"agent {index}"
+        name, is_committed = f"agent {index}", _is_committed(self.seed, index)
+        if is_committed:
+            self.witness.oracle.committed.add(keys.account.address)
         liar = None
         if lies:
             random = draw(self.seed, f"lies of {name}")
@@ -303,7 +305,7 @@ class SimulatedNetwork:
             )
             signer = Signer(journal, keys)
             performer = SlowPerformer({one.definition_hash: one.workflow for one in every_work()}, node)
-            config = _agent_config(self.second is not None)
+            config = _agent_config(self.second is not None, is_committed)
             handlers = Handlers(performer, config.handler_timeout_s)
             connections = Connections(
                 chain, bus, signer, handlers, MemoryMailbox(chain), initiators=MemoryInitiators(chain)
@@ -417,6 +419,11 @@ def _keys(index: int) -> OperatorKeys:
     )
 
 
+def _is_committed(seed: int, index: int) -> bool:
+    """Two of three operators have the setting `committed_to_judge`."""
+    return (seed + index) % 3 != 0
+
+
 def _register(ledger: Ledger) -> tuple[WorkflowId, ...]:
     home = ledger.home
     for work in works():
@@ -457,9 +464,10 @@ def _opposed(services: Services, seed: int) -> Opponents:
 
 
 @cache
-def _agent_config(reports: bool) -> AgentConfig:
+def _agent_config(reports: bool, is_committed: bool) -> AgentConfig:
     chain = memory_chain(CHAIN_ID, STATE_MACHINE, POLL_S)
-    return agent_settings(chain | ({"reports": str(REPORTS)} if reports else {}), operator_sets())
+    settings = agent_settings(chain | ({"reports": str(REPORTS)} if reports else {}), operator_sets())
+    return settings.model_copy(update={"committed_to_judge": is_committed})
 
 
 @cache

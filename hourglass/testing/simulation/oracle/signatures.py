@@ -94,10 +94,12 @@ class Oracle:
     judged: Counter[str] = field(default_factory=Counter)
     """The number of signatures of each kind."""
     excuses: dict[Address, Excuses] = field(default_factory=lambda: defaultdict(Excuses))
+    committed: set[Address] = field(default_factory=set)
+    """Operators with `committed_to_judge`: not even a lost journal may make their rounds conflict."""
     _known: set[Signed] = field(default_factory=set)
     _observations: dict[ObservationSlot, list[Observation]] = field(default_factory=lambda: defaultdict(list))
     _attestations: dict[ObservationSlot, list[Attestation]] = field(default_factory=lambda: defaultdict(list))
-    _journals: dict[Observation, int] = field(default_factory=dict)
+    _journals: dict[Signed, int] = field(default_factory=dict)
 
     def clock(self) -> float:
         """Return the true time."""
@@ -111,8 +113,8 @@ class Oracle:
         self.history.update(self.clock())
         kind = kind_of(signed)
         self.judged[kind] += 1
+        self._journals[signed] = journal_losses
         if isinstance(signed, Observation):
-            self._journals[signed] = journal_losses
             problem = self._check_repeated(signed)
             self._observations[signed.slot].append(signed)
         else:
@@ -165,7 +167,18 @@ class Oracle:
                 continue
             if earlier.slot == slot:
                 return "it has signed another digest there"
-            if has_one_value and _pinned(earlier) == _pinned(signed) and earlier.result != signed.result:
+            # Other operators can't be slashed across rounds. After the loss of a journal they sign round 0 anew.
+            is_bound = (
+                slot.tick
+                or signed.operator in self.committed
+                or self._journals[earlier] == self._journals[signed]
+            )
+            if (
+                is_bound
+                and has_one_value
+                and _pinned(earlier) == _pinned(signed)
+                and earlier.result != signed.result
+            ):
                 return f"it has signed another value under the same terms in round {earlier.slot.round}"
         return None
 
