@@ -27,11 +27,11 @@ class Logger:
     def _structlog(self) -> Any:
         import structlog
 
-        while _set_ups:
-            _set_ups.pop()()
         return structlog.get_logger()
 
     def __getattr__(self, method: str) -> Any:
+        while _set_ups:
+            _set_ups.pop()()
         return getattr(self._structlog, method)
 
 
