@@ -5,7 +5,7 @@ as far as its observations carry their operators' own signatures. An `Objection`
 refusing is ordinary work.
 """
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 
 from hourglass.certificate.certification import AnyTable, key_in
@@ -188,7 +188,7 @@ def check_request(request: PhaseRequest, evidence: Evidence, me: Identity) -> Ob
     return (
         check_phase(request, view)
         or check_depth(request.slot, evidence, me)
-        or check_ahead(request, evidence)
+        or check_ahead(evidence, request.dependency_results)
         or unless(request.reference_timestamp == view.reference_timestamp, Reason.WRONG_REFERENCE_TIMESTAMP)
         or unless(
             inputs_hash(request.payload, request.dependency_results, request.trigger_data)
@@ -216,9 +216,11 @@ def check_depth(slot: ObservationSlot | Slot, evidence: Evidence, me: Identity) 
     return Objection(Reason.PHASE_NOT_OPEN, detail)
 
 
-def check_ahead(request: PhaseRequest, evidence: Evidence) -> Objection | None:
+def check_ahead(
+    evidence: Evidence, results: Iterable[tuple[PhaseIndex, bytes | None]] = ()
+) -> Objection | None:
     """May it be worked before the chain has started it?"""
-    if not evidence.is_ahead or can_go_ahead(evidence.phase, request.dependency_results):
+    if not evidence.is_ahead or can_go_ahead(evidence.phase, results):
         return None
     return Objection(Reason.NOT_AHEAD, "More than the results before it decides what is signed.")
 
@@ -277,6 +279,7 @@ def check_proposal(proposal: Proposal, evidence: Evidence, me: Identity) -> Obje
     return (
         check_phase(proposal, view)
         or check_depth(slot, evidence, me)
+        or check_ahead(evidence)
         or check_membership(evidence.table, me)
         or unless(
             PLANS[view.phase_type].observes and PLANS[view.phase_type].ticks == (slot.tick != 0),

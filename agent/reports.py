@@ -7,7 +7,7 @@ aggregator that kept a phase's certificate back gets no report, since the home c
 """
 
 import asyncio
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Protocol
 
 import structlog
@@ -16,6 +16,7 @@ from agent.checks import Identity, Objection, check_address
 from agent.signer.port import SignedBefore
 from agent.verification.pipeline import PipelineIO, verify
 from hourglass.certificate.slots import ObservationSlot
+from hourglass.workflow.identifiers import ZERO_ADDRESS
 from messages.types import Attestation, Refusal, ReportRequest
 
 MAX_UNDER_WAY = 64
@@ -46,13 +47,15 @@ class ReportSigner:
 
     me: Identity
     io: ReportIO
-    _under_way: set[ObservationSlot] = field(default_factory=set)
+    _under_way: set[ReportRequest] = field(default_factory=set)
+    """Whole requests without their senders, so that a forged one cannot hide the real one for its slot."""
 
     def answer(self, request: ReportRequest, group: asyncio.TaskGroup) -> None:
         """Answer it in a task of the group. Whoever asks again meanwhile gets the same answer."""
         is_wanted = not request.wanted or self.me.operator in request.wanted
-        if is_wanted and request.slot not in self._under_way and len(self._under_way) < MAX_UNDER_WAY:
-            self._under_way.add(request.slot)
+        request = replace(request, wanted=(), aggregator=ZERO_ADDRESS)
+        if is_wanted and request not in self._under_way and len(self._under_way) < MAX_UNDER_WAY:
+            self._under_way.add(request)
             group.create_task(self._answer(request))
 
     async def _answer(self, request: ReportRequest) -> None:
@@ -72,7 +75,7 @@ class ReportSigner:
             # One report must not take all phases along.
             log.exception("a report failed", report=request.slot.execution_id.hex())
         finally:
-            self._under_way.discard(request.slot)
+            self._under_way.discard(request)
 
     async def _signed(self, request: ReportRequest) -> Attestation | Objection:
         """Return the journaled signature, or verify the report and sign it."""

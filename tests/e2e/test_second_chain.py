@@ -82,6 +82,9 @@ class TwoChains:
         trusted = str(self.remote.address), str(admin.address), definition.name
         code = load_contract("PriceFeed").creation(*trusted, 2, "ETH / USD")
         await deploy_once(self.remote.chain, TransactionSender(self.remote.chain, admin), code)
+        # The feed rejects executions that started before its deployment, by the second chain's clock.
+        if (lead_s := (await self.remote.chain.head()).timestamp - (await chain.head()).timestamp) > 0:
+            await self.play.network.anvil.request("evm_increaseTime", lead_s)
         there = Consumer(address_of_creation(code), chain_id=self.remote.chain_id)
         first, *rest = definition.phases
         made = await register(

@@ -1,7 +1,7 @@
 """Several endpoints of one chain that answer as one.
 
     transactions       go to all healthy endpoints; it suffices that one accepts
-    contract reads     with a quorum: all get the same request about the same block, and a quorum must answer alike
+    state reads        with a quorum: all get the same request about the same block, and a quorum must answer alike
     simulations        the same
     logs, receipts     with a quorum: a quorum of those that have the block must answer alike
     blocks by number   the same
@@ -29,7 +29,7 @@ from hourglass.chain.endpoints.agreement import (
     voted_receipt,
     voted_simulation,
 )
-from hourglass.chain.endpoints.provider_errors import holds_it_already
+from hourglass.chain.endpoints.provider_errors import OUT_OF_GAS, holds_it_already
 from hourglass.chain.endpoints.rpc import Requests, RpcRefusedError
 from hourglass.chain.endpoints.urls import masked
 from hourglass.chain.loop_time import loop_time
@@ -46,6 +46,8 @@ COMPARE_S = 15.0
 """Between two looks at how far every endpoint is."""
 MAX_HEAD_AGE_S = 60
 """An endpoint does not support a block as the latest if its own head is more than this newer."""
+STATE_READS = {"eth_call": 2, "eth_getBalance": 2, "eth_getCode": 2, "eth_getStorageAt": 3}
+"""Methods that read state, with their number of parameters. The last one names the block."""
 HASH_DIGITS = len("0x") + 64
 
 T = TypeVar("T")
@@ -124,16 +126,18 @@ class Endpoints:
         match method, parameters:
             case "eth_sendRawTransaction", _:
                 return await self._to_all(method, parameters)
-            case "eth_call", (question, "latest") if self.quorum > 1:
-                return await self._agreed_at_head(partial(_call_at, question), str)
+            case _, (*_, block) if self.quorum > 1 and STATE_READS.get(method) == len(parameters):
+                if block == "latest":
+                    return await self._agreed_at_head(partial(_read_at, method, parameters[:-1]), str)
+                if block == "pending":
+                    return await self._in_turn(method, parameters)
+                return await self._agreed_state(method, parameters)
             case "eth_simulateV1", (question, "latest") if self.quorum > 1:
                 return await self._agreed_at_head(partial(_simulation_at, question), voted_simulation)
             case "eth_getTransactionReceipt", _ if self.quorum > 1:
                 return await self._agreed_if_known((method, *parameters), voted_receipt)
             case "eth_getBlockByNumber", (str(number), _) if self.quorum > 1 and number.startswith("0x"):
                 return await self._agreed_if_known((method, *parameters), voted_header)
-            case (("eth_call" | "eth_getBalance"), (_, {"blockHash": _})) if self.quorum > 1:
-                return await self._agreed_state(method, parameters)
             case "eth_getLogs", ({"topics": _, "toBlock": last},) if self.quorum > 1:
                 return await self._agreed_logs(parameters[0], last)
             case (("eth_maxPriorityFeePerGas" | "eth_gasPrice"), _) if self.quorum > 1:
@@ -316,7 +320,7 @@ class Endpoints:
     async def _agreed_state(self, method: str, parameters: Sequence[Any]) -> Any:
         """A quorum's answer as of the block that the request names. An endpoint that lacks it has no vote."""
         votes = await self._at_least(self.quorum, partial(self._vote, (method, *parameters)))
-        return self._counted(votes, f"{method} at block {parameters[1]['blockHash']}")
+        return self._counted(votes, f"{method} at block {parameters[-1]}")
 
     async def _agreed_logs(self, query: Any, last: str) -> Any:
         async def ask(endpoint: Endpoint) -> Vote[Endpoint]:
@@ -370,6 +374,8 @@ class Endpoints:
         except RpcRefusedError as error:
             if error.is_revert:
                 return Vote(endpoint, endpoint.name, f"revert {error.data.hex()}", None, error)
+            if any(words in str(error).lower() for words in OUT_OF_GAS):
+                return Vote(endpoint, endpoint.name, "out of gas", None, error)
             raise
         return Vote(endpoint, endpoint.name, *ballot_for(answer, voted))
 
@@ -488,8 +494,10 @@ class Endpoints:
         log.info("chain endpoint is back", endpoint=endpoint.name)
 
 
-def _call_at(question: Any, head: Head) -> tuple[Any, ...]:
-    return "eth_call", question, {"blockHash": head.hash}
+def _read_at(method: str, parameters: Sequence[Any], head: Head) -> tuple[Any, ...]:
+    """Name the block by its hash where all endpoints accept one (EIP-1898)."""
+    by_hash = method in ("eth_call", "eth_getBalance")
+    return method, *parameters, {"blockHash": head.hash} if by_hash else hex(head.number)
 
 
 def _simulation_at(question: Any, head: Head) -> tuple[Any, ...]:

@@ -93,3 +93,10 @@ def test_only_the_pipeline_creates_unsigned_values():
         and ast.unparse(node.func).endswith(("UnsignedAttestation", "UnsignedObservation"))
     }
     assert creating == {"agent/verification/pipeline.py"}
+
+
+async def test_no_tick_is_signed_speculatively():
+    proposal, _ = CASES["proposal"]
+    of_a_tick = replace(proposal, slot=proposal.slot._replace(tick=1, round=2**31))
+    speculative = replace(state(PhaseType.CONTINUOUS), execution_start=samples.STARTED_AT)
+    assert (await verify(of_a_tick, IDENTITY, Operator(speculative))).reason is Reason.NOT_AHEAD

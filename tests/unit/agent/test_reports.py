@@ -321,3 +321,9 @@ async def test_no_report_is_signed_for_an_execution_whose_cause_is_rejected() ->
     await scene.hears(REQUEST)
     assert not scene.signed
     assert [objection.reason for objection in scene.reported] == [Reason.EVENT_UNSEEN]
+
+
+async def test_a_forged_request_does_not_hide_the_real_one_for_its_slot() -> None:
+    scene = Scene()
+    await scene.hears(replace(REQUEST, result=b"forged"), REQUEST)
+    assert QUESTION in [asked[1] for asked in scene.asked]

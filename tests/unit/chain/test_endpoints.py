@@ -94,6 +94,8 @@ class Node:
                 return self.logs
             case "eth_getTransactionReceipt", _:
                 return self.receipt
+            case "eth_call", _ if self.answer == "out of gas":
+                raise RpcRefusedError({"code": -32000, "message": "out of gas"})
             case "eth_call", (_, {"blockHash": block}):
                 fork, number = block[0], int(block[1:])
                 if block not in self.held and (fork != self.fork or number > self.head):
@@ -101,6 +103,8 @@ class Node:
                 if self.answer == "revert":
                     raise RpcRefusedError({"code": 3, "message": "execution reverted", "data": "0x1234"})
                 return f"{self.answer} at {block}"
+            case (("eth_call" | "eth_getBalance" | "eth_getCode" | "eth_getStorageAt"), _):
+                return self.answer
             case "eth_maxPriorityFeePerGas", _ if not self.tip:
                 raise RpcRefusedError({"code": -32601, "message": "unsupported method"})
             case "eth_gasPrice", _ if self.price:
@@ -238,6 +242,34 @@ def test_the_first_endpoint_chooses_no_field_of_a_log(answer: Any) -> None:
         assert await endpoints.request("eth_getLogs", {"topics": [], "toBlock": "0x9"}) == [LOG]
 
     among(three, 2, scenario)
+
+
+@pytest.mark.parametrize("block", ["latest", "0x9", "finalized", {"blockHash": "a9"}])
+@pytest.mark.parametrize(
+    "read",
+    [("eth_call", {}), ("eth_getBalance", "0x1"), ("eth_getCode", "0x1"), ("eth_getStorageAt", "0x1", "0x0")],
+)
+def test_every_state_read_is_voted_on_however_its_block_is_named(read: tuple[Any, ...], block: Any) -> None:
+    """EigenLayer's stake tables are read by block number, and their root does not cover operators' addresses."""
+    three = nodes(3)
+    three[0].answer = "lie"
+
+    async def scenario(endpoints: Endpoints) -> None:
+        assert (await endpoints.request(*read, block)).startswith("truth")
+
+    among(three, 2, scenario)
+
+
+def test_one_endpoint_cannot_claim_that_a_call_ran_out_of_gas() -> None:
+    two = nodes(2)
+    two[0].answer = "out of gas"
+
+    async def scenario(endpoints: Endpoints) -> None:
+        with pytest.raises(ChainError) as split:
+            await endpoints.request("eth_call", {}, {"blockHash": "a9"})
+        assert (split.value.reason, "gas" in split.value.detail) == (Reason.ENDPOINTS_DISAGREE, False)
+
+    among(two, 2, scenario)
 
 
 def test_a_receipt_counts_once_a_quorum_has_the_same() -> None:
