@@ -4,7 +4,7 @@ from dataclasses import dataclass
 from itertools import zip_longest
 from typing import Self
 
-from pydantic import Field, field_validator, model_validator
+from pydantic import Field, ValidationError, field_validator, model_validator
 
 from hourglass.chain.endpoints.lag_limit import LagLimit
 from hourglass.chain.endpoints.urls import is_endpoint, socket_path
@@ -43,6 +43,13 @@ class EigenLayerConfig(StrictModel):
     `chain.rpc_url`."""
     rpc_headers: HeadersConfig | None = None
     """HTTP headers that this endpoint requires."""
+    fallback_rpc_urls: tuple[str, ...] = ()
+    """Other archive endpoints of that chain, used when the current one fails, and for `quorum`."""
+    fallback_rpc_headers: tuple[HeadersConfig | None, ...] = ()
+    """Headers for the fallback endpoints, in the same order; null for an endpoint without any."""
+    quorum: int = Field(default=1, ge=1)
+    """How many of these endpoints must agree. They name the operators in a stake table, which its root does not
+    cover, so use the same number as for `chain.quorum`."""
     key_registrar: WrittenAddress | None = None
     """Needed only on chains other than Ethereum's main network and Sepolia."""
     cross_chain_registry: WrittenAddress | None = None
@@ -54,9 +61,23 @@ class EigenLayerConfig(StrictModel):
         return None if value is None else _checked(value)
 
     @model_validator(mode="after")
-    def _has_an_endpoint_for_its_headers(self) -> "EigenLayerConfig":
+    def _has_valid_endpoints(self) -> Self:
         _check_headers(self.rpc_url, self.rpc_headers)
+        if self.rpc_url is None and (self.fallback_rpc_urls or self.fallback_rpc_headers or self.quorum > 1):
+            raise ValueError("set rpc_url here too, or leave out the fallback endpoints and the quorum")
+        try:
+            self.connection(chain_id=1, timeout_s=1.0)
+        except ValidationError as error:
+            raise ValueError(error.errors()[0]["msg"].removeprefix("Value error, ")) from None
         return self
+
+    def connection(self, chain_id: int, timeout_s: float) -> "ConnectionConfig | None":
+        """Return these endpoints as the settings of any other chain; None if the state machine's are used."""
+        if self.rpc_url is None:
+            return None
+        shared = "rpc_url", "rpc_headers", "fallback_rpc_urls", "fallback_rpc_headers", "quorum"
+        given = {name: getattr(self, name) for name in shared}
+        return ConnectionConfig(**given, chain_id=chain_id, request_timeout_s=timeout_s)
 
 
 class ConnectionConfig(StrictModel):

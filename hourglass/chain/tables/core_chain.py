@@ -4,17 +4,19 @@ from contextlib import AsyncExitStack
 from dataclasses import replace
 from functools import partial
 
-from hourglass.chain.config import EigenLayerConfig, EndpointConfig
+from hourglass.chain.config import ConnectionConfig, EigenLayerConfig
 from hourglass.chain.endpoints.advice import AdvisedRequests
-from hourglass.chain.endpoints.opening import chain_id_of, open_endpoint
+from hourglass.chain.endpoints.opening import chain_id_of, open_endpoint, open_endpoints
 from hourglass.chain.endpoints.rpc import Requests
 from hourglass.chain.tables.eigenlayer import CORE_CONTRACTS, EigenLayerTables, open_tables
 from hourglass.chain.tables.operator_sets import root_validity
 from hourglass.chain.view_calls import ContractCalls
 from hourglass.errors import ChainError, ConfigError, RevertedError
 from hourglass.reasons import Reason
-from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, BlockNumber, ReferenceTimestamp
+from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, BlockNumber, ChainId, ReferenceTimestamp
 
+UNKNOWN_CHAIN = 1
+"""The settings name no chain ID for the core contracts, and a single endpoint needs none."""
 SETTING_ADVICE = (
     "Set `chain.eigenlayer.rpc_url` to an archive endpoint of Ethereum, or of Sepolia for a test network. "
     "For a private deployment of EigenLayer, set `key_registrar` and `cross_chain_registry` in `chain.eigenlayer`."
@@ -73,11 +75,25 @@ async def require_table_source(calls: ContractCalls) -> None:
 async def open_core_endpoint(
     config: EigenLayerConfig, timeout_s: float, stack: AsyncExitStack
 ) -> Requests | None:
-    """Open `chain.eigenlayer.rpc_url`; return None if it is not set. Raises ConfigError."""
-    if config.rpc_url is None:
+    """Open the endpoints in `chain.eigenlayer`; return None if there are none. Raises ConfigError, ChainError."""
+    connection = config.connection(UNKNOWN_CHAIN, timeout_s)
+    if connection is None:
         return None
-    endpoint = open_endpoint(EndpointConfig(config.rpc_url, config.rpc_headers), timeout_s)
-    return AdvisedRequests(await stack.enter_async_context(endpoint), _core_advice)
+    if connection.fallback_rpc_urls:
+        connection = connection.model_copy(update={"chain_id": await _first_chain_id(connection)})
+    return AdvisedRequests(await open_endpoints(connection, stack), _core_advice)
+
+
+async def _first_chain_id(connection: ConnectionConfig) -> ChainId:
+    """Return the chain ID of the first endpoint that responds. Opening them all then checks that they agree."""
+    failures = []
+    for endpoint in connection.endpoints:
+        async with open_endpoint(endpoint, connection.request_timeout_s) as rpc:
+            try:
+                return await chain_id_of(AdvisedRequests(rpc, _core_advice))
+            except ChainError as error:
+                failures.append(error)
+    raise failures[0]
 
 
 async def configured_tables(

@@ -14,6 +14,7 @@ from transported_tables import SET, Member, Transported, keys, operator
 
 from agent.checks import Identity
 from agent.self_check.membership import SetMembership
+from hourglass.chain.config import EigenLayerConfig
 from hourglass.chain.tables.eigenlayer import CORE_CONTRACTS, CoreContracts
 from hourglass.cli.config.models import NodeType, model_of
 from hourglass.cli.doctor.checks import examine
@@ -99,3 +100,31 @@ async def test_nodes_do_not_start_and_doctor_names_the_setting(tmp_path: Path) -
             (contract,) = (result for result in results if result.check == "contract")
             assert contract.verdict is CheckStatus.STOPS
             assert SETTING in contract.remedy
+
+
+async def test_the_core_chain_has_fallback_endpoints_and_a_quorum(world: Transported) -> None:
+    contracts = {"key_registrar": str(world.core), "cross_chain_registry": str(world.core)}
+    async with faulty_endpoint(world.anvil.rpc_url) as first, faulty_endpoint(world.anvil.rpc_url) as second:
+
+        async def table_with(quorum: int, *others: str):
+            core = EigenLayerConfig(rpc_url=first.url, fallback_rpc_urls=others, quorum=quorum, **contracts)
+            async with world.chain(eigenlayer=core) as chain:
+                return await chain.operator_table(SET, await world.newest(chain))
+
+        first.forgets = True
+        assert len((await table_with(2, second.url, world.anvil.rpc_url)).operators) == 2
+        with pytest.raises(ChainError):
+            await table_with(2, second.url)
+
+
+@pytest.mark.parametrize(
+    ("settings", "message"),
+    [
+        ({"quorum": 2}, "set rpc_url here too"),
+        ({"rpc_url": "https://a.example", "quorum": 2}, "a quorum of 2 needs as many endpoints"),
+        ({"rpc_url": "https://a.example", "fallback_rpc_urls": ["a.example"]}, "write a URL like"),
+    ],
+)
+def test_the_core_chains_endpoints_are_validated_like_any_others(settings: dict, message: str) -> None:
+    with pytest.raises(ValueError, match=message):
+        EigenLayerConfig(**settings)
