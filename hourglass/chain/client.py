@@ -79,16 +79,19 @@ class EvmChain:
 
     @classmethod
     @asynccontextmanager
-    async def connect(cls, config: ChainConfig, monotonic: bool = False) -> AsyncIterator["EvmChain"]:
+    async def connect(
+        cls, config: ChainConfig, monotonic: bool = False, votes_on_head: bool = False
+    ) -> AsyncIterator["EvmChain"]:
         """Connect and check: the chain is the configured one, and the contract is there.
 
         `monotonic`: for commands. Nodes name the block of what they read, and choose by themselves when to ask again.
+        `votes_on_head`: for agents, so that no single endpoint decides what time it is on the chain.
 
         Raises ChainError(CHAIN_UNREACHABLE | WRONG_CHAIN | CONTRACT_MISSING).
         """
         address, machine = Address.parse(config.state_machine), load_contract("WorkflowStateMachine")
         async with AsyncExitStack() as stack:
-            rpc = await open_endpoints(config, stack, monotonic=monotonic)
+            rpc = await open_endpoints(config, stack, monotonic=monotonic, votes_on_head=votes_on_head)
             calls = ContractCalls(rpc, ChainId(config.chain_id), address, machine)
             await calls.check_id()
             await _check_machine(calls)

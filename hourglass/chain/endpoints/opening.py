@@ -34,7 +34,12 @@ async def open_endpoint(endpoint: EndpointConfig, timeout_s: float) -> AsyncIter
 
 
 async def open_endpoints(
-    config: ConnectionConfig, stack: AsyncExitStack, *, monotonic: bool = False, lazy: bool = False
+    config: ConnectionConfig,
+    stack: AsyncExitStack,
+    *,
+    monotonic: bool = False,
+    lazy: bool = False,
+    votes_on_head: bool = False,
 ) -> Requests:
     """Open the connection to a source or destination chain: one endpoint, or several with failover and a quorum.
 
@@ -43,6 +48,7 @@ async def open_endpoints(
         stack: Closes them.
         monotonic: For commands: read nothing older than what was seen before, and retry after rate limits.
         lazy: Send no request yet, because the chain may be down. Each endpoint of several is checked on first use.
+        votes_on_head: For agents: with a quorum, the latest block is voted on, too.
 
     Raises:
         ChainError: Too few endpoints respond, or one serves another chain.
@@ -56,7 +62,9 @@ async def open_endpoints(
     if len(opened) > 1:
         from hourglass.chain.endpoints.pool import Endpoint, Endpoints
 
-        rpc = pool = Endpoints(tuple(map(Endpoint, opened)), config.chain_id, config.quorum, config.max_lag)
+        rpc = pool = Endpoints(
+            tuple(map(Endpoint, opened)), config.chain_id, config.quorum, config.max_lag, votes_on_head
+        )
         if not lazy:
             await pool.check()
     return MonotonicReads(rpc, bridges_outages=True) if monotonic else rpc

@@ -101,6 +101,8 @@ class Endpoints:
     chain_id: int
     quorum: int = 1
     max_lag: LagLimit = field(default_factory=LagLimit)
+    votes_on_head: bool = False
+    """True for agents, whose journal relies on the latest block's time. A watcher follows one endpoint's history."""
     _current: Endpoint | None = None
     _compare_at: float = 0.0
 
@@ -147,6 +149,8 @@ class Endpoints:
                 return await self._agreed_finalized(parameters)
             case "eth_getBlockByNumber", ("latest", *_):
                 await self._compare()
+                if self.votes_on_head and self.quorum > 1:
+                    return await self._agreed_head(parameters[1:])
                 return await self._in_turn(method, parameters)
             case "eth_getLogs", ({"toBlock": block} | {"blockHash": block},):
                 # An endpoint may report no events for blocks that it has not seen yet.
@@ -291,6 +295,16 @@ class Endpoints:
                 raise refused[0]
             count, refusals = len(votes), refusals + refused
         raise self._too_few(count, refusals)
+
+    async def _agreed_head(self, options: Sequence[Any]) -> Any:
+        """The newest block that a quorum has."""
+        heads = sorted(await self._heads(self._jury()), key=lambda head: -head.number)
+        for head in heads[self.quorum - 1 :]:
+            if await self._count_agreeing(head, heads) >= self.quorum:
+                asked = "eth_getBlockByNumber", hex(head.number), *options
+                if (block := await self._agreed_if_known(asked, voted_header)) is not None:
+                    return block
+        raise self._too_few(min(len(heads), self.quorum - 1))
 
     async def _count_agreeing(self, head: Head, heads: Sequence[Head]) -> int:
         """Count the endpoints that agree on the block's number and timestamp, and for which it is recent.

@@ -273,6 +273,19 @@ def test_one_endpoint_cannot_claim_that_a_call_ran_out_of_gas() -> None:
     among(two, 2, scenario)
 
 
+@pytest.mark.parametrize("claims", [{"timestamp": "0x1"}, {"timestamp": hex(10**9)}, {"number": hex(10**6)}])
+def test_no_single_endpoint_decides_an_agents_latest_block(claims: dict[str, str]) -> None:
+    """An old time would make a restored journal look fresh, and a future one would stop all signing."""
+    three = nodes(3)
+    three[0].claims = claims
+
+    async def scenario(endpoints: Endpoints) -> None:
+        endpoints.votes_on_head = True
+        assert await endpoints.request("eth_getBlockByNumber", "latest", False) == three[1].header(100)
+
+    among(three, 2, scenario)
+
+
 def test_a_receipt_counts_once_a_quorum_has_the_same() -> None:
     def receipt(data: str) -> dict[str, Any]:
         place = {"transactionHash": "0x5", "blockHash": "a9", "blockNumber": "0x9"}
