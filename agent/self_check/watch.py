@@ -1,4 +1,4 @@
-"""Looks every minute whether this operator counts in its sets, with its key, is alone, and misses no phases.
+"""Checks regularly that this operator counts in its sets, with its key, is alone, and misses no phases.
 
 Otherwise it would show at its first phase, or never: with a wrong digit in a set's address there is none.
 """

@@ -21,6 +21,7 @@ from hourglass.chain.schedules import restarts
 from hourglass.chain.schedules.calls import creation, creation_for_events, replacement, restart, start
 from hourglass.chain.schedules.client import EvmSchedules
 from hourglass.chain.schedules.port import (
+    CATCH_UP_S,
     Begun,
     EventSchedule,
     Limits,
@@ -310,6 +311,16 @@ async def waiting_for(
     where = scene.schedules.address
     await scene.world.send(creation_for_events(where, scene.me, ONE_PHASE.name, event, LIMITS, ETHER))
     return (await event_schedules(scene.schedules))[-1]
+
+
+async def test_catch_up_ends_by_an_events_age_not_its_depth(scene: Scene) -> None:
+    world = scene.world
+    emitter = await world.log([MOVED], b"")
+    made = replace(await waiting_for(scene, emitter, (MOVED,)), since=BlockNumber(0))
+    await world.advance(CATCH_UP_S - 600)
+    assert len((await scene.schedules.happened((made,), None)).occurrences) == 1
+    await world.advance(1_200)
+    assert (await scene.schedules.happened((made,), None)).occurrences == ()
 
 
 async def test_each_event_starts_one_execution_that_tells_of_it(scene: Scene) -> None:
