@@ -33,6 +33,7 @@ from hourglass.bus.connect_retries import until_streams
 from hourglass.bus.port import Delivery, Notes
 from hourglass.certificate.operator_table import CurveType
 from hourglass.certificate.slots import ObservationSlot, Slot
+from hourglass.chain.endpoints.agreement import MAX_HEAD_AGE_S
 from hourglass.errors import DecodeError, SignerError
 from hourglass.monitoring.alerts.watch import telling_alerts
 from hourglass.monitoring.metrics import Exposition
@@ -105,7 +106,8 @@ async def run(
         await until_streams(bus, STREAMS)
         met_another = await node.other_agents.until_alone(partial(node.listeners, config))
         # Only now: until it can be asked, another process may have signed, and in a journal of its own.
-        await vouch(chain, signer, 0 if met_another else config.journal_trusted_s)
+        head_age_s = MAX_HEAD_AGE_S if config.chain.quorum > 1 else 0
+        await vouch(chain, signer, 0 if met_another else config.journal_trusted_s, head_age_s)
         async with node.noting_time(READ_EVERY_POLLS * config.chain.poll_interval_s), group:
             await node.take_requests(config, ready)
             log.info("agent stops", operator=str(me.operator), under_way=node.under_way)

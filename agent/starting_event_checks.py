@@ -124,9 +124,7 @@ async def _since(
     for _ in range(MAX_RESUMED):
         if since is None or since <= event:
             return None
-        began, before = await chain.block(since), await chain.block(BlockNumber(since - 1))
-        if began is None or before is None:
-            return None
+        began, before = await _block(chain, since), await _block(chain, BlockNumber(since - 1))
         if execution.started_at >= began.timestamp:
             return since
         try:

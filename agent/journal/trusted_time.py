@@ -36,8 +36,12 @@ def watermark_at_start(alive: ChainTime | None, now: ChainTime, trusted_s: int) 
     return ChainTime(now + 1)
 
 
-async def vouch(chain: Chain, signer: OperatorSigner, trusted_s: int) -> None:
-    """Before anything is signed. Waits for a chain that does not answer, and for a disk that takes nothing."""
+async def vouch(chain: Chain, signer: OperatorSigner, trusted_s: int, head_age_s: int = 0) -> None:
+    """Before anything is signed. Waits for a chain that does not answer, and for a disk that takes nothing.
+
+    `head_age_s`: how old the latest block may be because one endpoint of a quorum lags or lies. The machine's clock
+    makes up for that much, since a watermark that is too low allows a second signature.
+    """
     async for attempt in AsyncRetrying(
         retry=retry_if_exception_type((ChainError, SignerError)),
         wait=wait_exponential(RETRY_S, RETRY_CEILING_S),
@@ -45,6 +49,8 @@ async def vouch(chain: Chain, signer: OperatorSigner, trusted_s: int) -> None:
     ):
         with attempt:
             now = await _time_of(chain)
+            if head_age_s:
+                now = ChainTime(max(now, min(int(chain.clock()), now + head_age_s)))
             if await asyncio.to_thread(signer.vouch, now, trusted_s):
                 reason = Reason.BELOW_WATERMARK
                 log.warning(

@@ -9,6 +9,9 @@ from hourglass.chain.endpoints.rpc import RpcRefusedError
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 
+MAX_HEAD_AGE_S = 60
+"""An endpoint does not support a block as the latest if its own head is more than this newer."""
+
 V = TypeVar("V")
 
 

@@ -21,6 +21,7 @@ from functools import partial
 from typing import Any, TypeVar
 
 from hourglass.chain.endpoints.agreement import (
+    MAX_HEAD_AGE_S,
     Vote,
     ballot_for,
     decided,
@@ -45,8 +46,6 @@ STRAGGLE_S = 1.0
 """How long the rest are waited for once enough have answered."""
 COMPARE_S = 15.0
 """Between two looks at how far every endpoint is."""
-MAX_HEAD_AGE_S = 60
-"""An endpoint does not support a block as the latest if its own head is more than this newer."""
 STATE_READS = {"eth_call": 2, "eth_getBalance": 2, "eth_getCode": 2, "eth_getStorageAt": 3}
 """Methods that read state, with their number of parameters. The last one names the block."""
 HASH_DIGITS = len("0x") + 64

@@ -6,8 +6,10 @@ import threading
 import time
 from collections.abc import Callable
 from contextlib import suppress
+from types import SimpleNamespace
 from typing import Any, cast
 
+import pytest
 import samples
 from effort import PATIENCE
 from structlog.testing import capture_logs
@@ -172,3 +174,13 @@ def test_notes_between_reads_of_the_chain_keep_up_with_its_time_and_never_pass_i
 
     run_simulated(main, seed=0)
     assert chain.requests["head"] == 10
+
+
+@pytest.mark.parametrize(("clock_ahead_s", "watermark"), [(-500, 1_001), (40, 1_041), (86_400, 1_061)])
+async def test_the_clock_makes_up_for_an_old_head_that_one_endpoint_chose(clock_ahead_s, watermark) -> None:
+    async def head():
+        return SimpleNamespace(timestamp=1_000)
+
+    signer = Signer(MemoryJournal(), samples.operator_keys(0))
+    await vouch(SimpleNamespace(head=head, clock=lambda: 1_000 + clock_ahead_s), signer, 60, head_age_s=60)
+    assert signer.journal.watermark == watermark

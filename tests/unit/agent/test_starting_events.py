@@ -164,3 +164,12 @@ async def test_only_the_creator_starts_more_than_a_day_after_the_event(since: in
     assert await reason(judge(Chain(since, last)), 100) is None
     assert await reason(judge(Chain(since, last + 1)), 100) is Reason.EVENT_TOO_OLD
     assert await reason(judge(Chain(since, last + 1, creator=SCHEDULE)), 100) is None
+
+
+async def test_a_missing_block_does_not_make_an_event_from_before_the_schedule_count() -> None:
+    class Withholding(Chain):
+        async def block(self, number):
+            return None if number == 100 else await super().block(number)
+
+    with pytest.raises(ChainError):
+        await refused(judge(Withholding(since=100, started=110)), 90)
