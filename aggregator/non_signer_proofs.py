@@ -4,7 +4,7 @@ EigenLayer's verifier stores each such operator, once per operator set and table
 """
 
 from collections import OrderedDict
-from collections.abc import Awaitable, Callable, Collection
+from collections.abc import Awaitable, Callable, Collection, Set
 from contextlib import suppress
 from dataclasses import dataclass, field
 
@@ -16,10 +16,12 @@ from hourglass.chain.calls import FeeQuote
 from hourglass.chain.endpoints.shared_reads import RecentRead
 from hourglass.chain.transactions.measured_gas import non_signer_gas
 from hourglass.errors import ChainError
-from hourglass.workflow.identifiers import Address, OperatorSetId, ReferenceTimestamp
+from hourglass.workflow.identifiers import Address, ExecutionId, OperatorSetId, ReferenceTimestamp
 
 MAX_TABLES = 64
 """Beyond it, the one that was used least recently is forgotten."""
+MAX_EXECUTIONS = 1_024
+"""Executions whose absent operators are remembered. The oldest go first."""
 
 Table = tuple[OperatorSetId, ReferenceTimestamp]
 GasCosts = tuple[FeeQuote, int]
@@ -41,6 +43,20 @@ class NonSignerProofs:
     _proven: OrderedDict[Table, frozenset[Address]] = field(default_factory=OrderedDict)
     _stored: dict[Table, frozenset[int]] = field(default_factory=dict)
     """Those of them that the verifier has said it has stored, by index."""
+    _absent: OrderedDict[ExecutionId, frozenset[Address]] = field(default_factory=OrderedDict)
+
+    def note_silent(self, terms: AttemptTerms, silent: Set[Address]) -> None:
+        """Remember the members that missed a phase's grace period, so that later phases do not wait for them."""
+        execution_id = terms.slot.execution_id
+        absent = (self._absent.pop(execution_id, frozenset()) - terms.table.members) | silent
+        if absent:
+            self._absent[execution_id] = absent
+        if len(self._absent) > MAX_EXECUTIONS:
+            self._absent.popitem(last=False)
+
+    def absent_in(self, execution_id: ExecutionId) -> frozenset[Address]:
+        """Return the operators for which this execution has already waited."""
+        return self._absent.get(execution_id, frozenset())
 
     def note_absent(self, terms: AttemptTerms, decision: Decision) -> None:
         """The phase is over: the operators that are not in its certificate were proven."""

@@ -249,7 +249,10 @@ class Driver:
             self.steps.note(event, now)
             if isinstance(event, Answer):
                 self.answers.heard(event, now)
+        was_decided = self.session.decision is not None
         effects = self.session.receive_all(events, now)
+        if not was_decided and self.session.decision is not None:
+            self.edges.proofs.note_silent(self.session.terms, self.session.silent())
         for effect in effects:
             self.steps.note(effect, now)
         if not had_quorum:

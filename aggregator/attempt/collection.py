@@ -42,7 +42,7 @@ from hourglass.certificate.slots import OBSERVED_AHEAD, ContractKind, Observatio
 from hourglass.certificate.stake_tally import FULL, Tally, TallyOutcome, quorum_reached, without_spoilers
 from hourglass.errors import PointError
 from hourglass.reasons import UNABLE_AHEAD, Reason, reason_by_code, says_more
-from hourglass.workflow.aggregator_order import ROUND_LOOK_AHEAD
+from hourglass.workflow.aggregator_order import ROUND_LOOK_AHEAD, proposer
 from hourglass.workflow.ahead import FIRST_ROUND_AHEAD
 from hourglass.workflow.identifiers import (
     Address,
@@ -98,6 +98,8 @@ class Collection:
     """Per operator, why its answer is missing or does not count: the latest reason that `says_more`."""
     double_signers: set[Address] = field(default_factory=set)
     """Operators proven to have signed two results across rounds. Their signatures still count."""
+    used_up: set[Address] = field(default_factory=set)
+    """Operators that signed this speculative slot for other inputs or another table, and so cannot sign it again."""
     _candidates: dict[Digest, Candidate] = field(default_factory=dict)
     _latest: tuple[Signed, MessageHash, Digest] | None = None
     """The latest that was signed and may count, with its hashes: most operators sign the same."""
@@ -132,6 +134,8 @@ class Collection:
         slot = self.slot.at_tick(OBSERVED_AHEAD) if terms.is_ahead else self.slot
         if message.slot != slot and message.slot.at_tick(self.slot.tick) == self.slot:
             return ()  # It was for the session before or after the phase's start.
+        if terms.is_ahead and (who in self.used_up or message.inputs_hash != terms.inputs_hash):
+            return self._note_used_up(who)
         reason = self._misplaced(
             message.slot.at_tick(self.slot.tick), message.operator_set, message.inputs_hash
         )
@@ -153,6 +157,10 @@ class Collection:
         who, slot, result = message.operator, message.slot, message.result
         if (slot.round >= FIRST_ROUND_AHEAD) != self.terms.is_ahead:
             return ()  # It was for the session before or after the phase's start.
+        pinned = self.terms.inputs_hash, self.terms.started.reference_timestamp
+        if self.terms.is_ahead and (message.inputs_hash, message.reference_timestamp) != pinned:
+            # Operators repeat what they signed for a failed forecast. Another aggregator's round leaves ours free.
+            return self._note_used_up(who) if self._is_own_round(slot) else ()
         signed = slot, message.operator_set, message.inputs_hash, message.reference_timestamp, result
         if self._latest is None or self._latest[0] != signed:
             reason = self._why_not(message, now, clock)
@@ -175,6 +183,22 @@ class Collection:
         if outcome in (TallyOutcome.CONFLICTING, TallyOutcome.LATE):
             effects += self._accusation(message, digest)
         return effects
+
+    def _is_own_round(self, slot: Slot) -> bool:
+        """Return True if this session needs signatures in the slot's round."""
+        terms = self.terms
+        if self.agreement is Agreement.HANDLER or not terms.aggregators:
+            return True
+        return terms.me == proposer(
+            terms.aggregators, slot.execution_id, slot.phase_index, slot.round, slot.tick
+        )
+
+    def _note_used_up(self, who: Address) -> Effects:
+        if who in self.used_up:
+            return ()
+        if who in self.terms.table.members:
+            self.used_up.add(who)
+        return self._object(who, Reason.NOT_AHEAD, "It has signed for a forecast that failed.")
 
     def _why_not(self, message: Attestation, now: float, clock: float) -> Reason | None:
         """Why what was signed does not count, whoever signed it."""
@@ -396,14 +420,14 @@ class Collection:
             # An ECDSA certificate pays for each signer, not for the others; and where any stake suffices everybody has
             # had a moment already.
             return True
-        missing = self._missing()
+        missing = self.missing()
         if self.slot.tick:
             # A tick's certificate stays off the chain, unless somebody brings a stream's value there.
             is_streamed = self._schedule.keeps_latest
             return not is_streamed or not missing or self.patience.is_over(Grace.LAST_SIGNATURES, now)
         return not missing or self.patience.is_grace_over(missing, self._left_s(now, clock), now)
 
-    def _missing(self) -> set[Address]:
+    def missing(self) -> set[Address]:
         """Who has neither signed anything nor said that it will not."""
         refuse = {who for who, reason in self.objections.items() if reason is not Reason.STILL_WORKING}
         return set(self.terms.table.members - self.tally.answered - refuse)

@@ -4,7 +4,8 @@ Each moment begins when it is first asked about, and ends by itself: an operator
 
 Late signatures are waited for as long as that is worth the gas it may save. The wait is never longer than a twentieth
 of the time left until the deadline, nor than a quarter of an aggregator's turn. There is none once the time left is
-only enough for every aggregator's turn, or for a transaction to be mined.
+only enough for every aggregator's turn, or for a transaction to be mined. An operator that was absent from
+an earlier phase of the execution gets only the allowance for network jitter.
 """
 
 from collections.abc import Set
@@ -125,8 +126,10 @@ class Patience:
         return False
 
     def _grace_s(self, missing: Set[Address], left_s: float) -> float:
+        missing = missing - self.terms.absent_before
         if self.pace.grace_s is not None:
-            return min(self.pace.grace_s, self.length_s / GRACE_SHARE)
+            fixed_s = self.pace.grace_s if missing else min(self.pace.grace_s, LEAST_GRACE_S)
+            return min(fixed_s, self.length_s / GRACE_SHARE)
         turn_s = self.terms.turn_s(self.pace, left_s)
         needed_s = max(len(self.terms.aggregators) * turn_s, self.pace.mined_s)
         return min(
@@ -137,7 +140,7 @@ class Patience:
         """How long a wait the missing signatures are worth."""
         cost = self.proof_cost
         if cost is None:
-            return GRACE_S
+            return GRACE_S if missing else LEAST_GRACE_S
         saved_wei = len(missing - cost.proven) * cost.operator_gas * cost.gas_price_wei
         return max(LEAST_GRACE_S, saved_wei / WEI_PER_SECOND)
 

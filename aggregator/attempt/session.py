@@ -438,6 +438,11 @@ class PhaseSession:
         late = (who for who, reason in latest.objections.items() if reason is Reason.LATE)
         return frozenset((*latest.tally.signers_of(latest.decision.digest), *late))
 
+    def silent(self) -> set[Address]:
+        """Return the members that have neither signed nor rejected the whole phase."""
+        whole = self.collections.get(WHOLE)
+        return set() if whole is None else whole.missing()
+
     def asked(self) -> frozenset[Address]:
         """The members of whom a signature could be expected: ahead of a phase's start, some say that they can't."""
         latest, members = self.latest, self.terms.table.members
@@ -451,6 +456,11 @@ class PhaseSession:
         """Is it worked ahead of its start, and too many operators can't?"""
         whole = self.collections.get(WHOLE)
         return self.terms.is_ahead and whole is not None and whole.decision is None and whole.is_hopeless
+
+    @property
+    def is_unsuited(self) -> bool:
+        """True if operators reject speculation for a cause that other executions of the workflow may share."""
+        return self.is_hopeless and not self.collections[WHOLE].used_up
 
     @property
     def chain_time(self) -> ChainTime:

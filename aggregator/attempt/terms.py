@@ -38,6 +38,8 @@ class AttemptTerms:
     delay_s: float = 0.0
     """How long this node left the attempt to the aggregators whose turn comes first; since an operator last signed for
     them, if any did."""
+    absent_before: frozenset[Address] = frozenset()
+    """Operators that missed the grace period of an earlier phase of the execution, and have not signed since."""
 
     is_declined: bool = False
     """Is it a stream that a stranger has started? It would take everybody's work for days."""

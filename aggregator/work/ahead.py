@@ -6,8 +6,10 @@ execution go into one transaction, in order:
     certificate ─▶ phases_after ─▶ a session for each phase that only results decide ─▶ certificate ─▶ …
                                    when nobody is at work ahead any more, or the next block is near ─▶ send
 
-A forecast may fail: another certificate is mined first, or another stake table is pinned. Then the contract refuses
-what was signed ahead, and the phase is worked as any other. That costs the time until the next block.
+A forecast fails if another certificate is mined first, or a new stake table is pinned. The phase that the chain starts
+differently is then executed as any other, the speculation that depends on it is discarded, and its new certificate
+starts speculation again. An operator signs each speculative round once, so a phase whose round was used for the failed
+forecast waits for its real start.
 """
 
 import asyncio
@@ -20,13 +22,15 @@ import structlog
 from aggregator.attempt.terms import AttemptTerms
 from aggregator.session_driver import SendCall
 from aggregator.sources.phases import PhaseSource
+from aggregator.turns import pause_s
 from hourglass.certificate.digests import inputs_hash
 from hourglass.certificate.phase_certificates import PhaseCertificate
 from hourglass.chain.calls import Call, Receipt, SubmitPhaseResult
 from hourglass.chain.phase_inputs import open_attempt
 from hourglass.chain.port import PhaseView
 from hourglass.errors import ChainError
-from hourglass.workflow.ahead import can_go_ahead
+from hourglass.reasons import Reason
+from hourglass.workflow.ahead import FIRST_ROUND_AHEAD, can_go_ahead
 from hourglass.workflow.execution import ExecutionState, IllegalTransitionError, PhaseStatus
 from hourglass.workflow.identifiers import ExecutionId, PhaseIndex, WorkflowId
 from messages.fields import MAX_AHEAD
@@ -37,10 +41,27 @@ HELD_SHARE = 0.5
 """The part of a block's time within which certificates wait for the next ones. Later ones are sent as they come."""
 MAX_BYTES = 262_144
 """All certificates that a request for the next phase may carry."""
-AGAIN_S = 600.0
-"""Until a phase is tried ahead again whose operators have said that they can't."""
+FIRST_BACKOFF_S, LONGEST_BACKOFF_S = 5.0, 600.0
+"""Speculation pauses after the endpoint or a phase's operators have rejected it. A rejection may be transient, so the
+pause starts short and doubles."""
+CANNOT_SIMULATE = "The endpoint rejects eth_simulateV1, or the state machine's version is below 0.5.0."
 
 log = structlog.get_logger(__name__)
+
+
+@dataclass(slots=True)
+class Backoff:
+    """Consecutive rejections of speculation, and the loop time at which it is retried."""
+
+    failures: int = 0
+    retry_at: float = 0.0
+
+    def extend(self, now: float) -> float:
+        """Count a rejection, unless it falls into the current pause. Return the seconds until the retry."""
+        if now >= self.retry_at:
+            self.failures += 1
+            self.retry_at = now + pause_s(self.failures, FIRST_BACKOFF_S, LONGEST_BACKOFF_S)
+        return self.retry_at - now
 
 
 @dataclass(slots=True, eq=False)
@@ -84,12 +105,14 @@ class AheadOfChain:
     executions: dict[ExecutionId, ExecutionAhead] = field(default_factory=dict)
     block_at: float = 0.0
     """When the newest block was seen, in loop time."""
-    _not_before: dict[tuple[WorkflowId, PhaseIndex] | None, float] = field(default_factory=dict)
-    """When a phase may be tried ahead again; None: any phase."""
+    _endpoint: Backoff = field(default_factory=Backoff)
+    _rejected: dict[tuple[WorkflowId, PhaseIndex], Backoff] = field(default_factory=dict)
+    """Phases that their operators cannot execute speculatively."""
+    _blocks_are_fast: bool = False
 
     async def submit(self, call: Call) -> Receipt:
         """Send a call; a phase's result together with those of the phases that it starts. Raises ChainError."""
-        if not isinstance(call, SubmitPhaseResult) or self.source.turns.pace.block_s < LEAST_BLOCK_S:
+        if not isinstance(call, SubmitPhaseResult) or not self._is_worthwhile():
             return await self.send(call)
         ahead = self.executions.setdefault(call.execution_id, ExecutionAhead())
         ahead.certified[call.phase_index] = call
@@ -97,12 +120,27 @@ class AheadOfChain:
             await self._look_ahead(call, ahead)
             ahead.at_work.discard(call.phase_index)
             joint = await self._wait_for_others(call, ahead)
+            if ahead.certified.get(call.phase_index) is not call:
+                raise ChainError(Reason.NOT_AHEAD, "The chain has started an earlier phase differently.")
             place = [*ahead.certified].index(call.phase_index)
             return await self._send_with_delivery(replace(call, is_contested=joint.is_contested, place=place))
         finally:
-            ahead.certified.pop(call.phase_index, None)
-            if not ahead.certified:
-                self.executions.pop(call.execution_id, None)
+            if ahead.certified.get(call.phase_index) is call:
+                del ahead.certified[call.phase_index]
+            if not ahead.certified and self.executions.get(call.execution_id) is ahead:
+                del self.executions[call.execution_id]
+
+    def _is_worthwhile(self) -> bool:
+        """Return True if blocks are slow enough for speculation, and log when that changes."""
+        block_s = self.source.turns.pace.block_s
+        are_fast = 0 < block_s < LEAST_BLOCK_S
+        if are_fast and not self._blocks_are_fast:
+            detail = f"Blocks take {block_s:.2g} s, and it saves time only from {LEAST_BLOCK_S:g} s."
+            log.info("speculation is off", detail=detail)
+        elif self._blocks_are_fast and not are_fast:
+            log.info("speculation is on again")
+        self._blocks_are_fast = are_fast
+        return block_s >= LEAST_BLOCK_S
 
     async def _send_with_delivery(self, call: SubmitPhaseResult) -> Receipt:
         if self.deliver is None:
@@ -147,6 +185,8 @@ class AheadOfChain:
         execution = self.source.history.executions.get(call.execution_id)
         if execution is None or len(ahead.certified) >= MAX_AHEAD:
             return
+        if call.round >= FIRST_ROUND_AHEAD:
+            self._rejected.pop((execution.workflow_id, call.phase_index), None)
         certified = ahead.certificates
         if sum(len(one.result) + len(one.certificate) for one in certified) > MAX_BYTES:
             return
@@ -157,19 +197,23 @@ class AheadOfChain:
                 return
             views = await self.source.chain.phases_after(call.execution_id, certified, waiting)
             if views is None:
-                self._not_before[None] = asyncio.get_running_loop().time() + AGAIN_S
+                retry_s = self._endpoint.extend(asyncio.get_running_loop().time())
+                log.warning("speculation is off", detail=CANNOT_SIMULATE, retry_s=round(retry_s))
                 return
+            if self._endpoint.failures:
+                self._endpoint = Backoff()
+                log.info("speculation is on again")
             for index, view in zip(waiting, views, strict=True):
                 if view.status is PhaseStatus.ACTIVE and index not in ahead.at_work:
                     await self._begin(execution, index, view, ahead, certified)
         except ChainError as error:
-            log.info("nothing is worked ahead", reason=error.reason.code, detail=error.detail)
+            log.info("speculation was skipped", reason=error.reason.code, detail=error.detail)
 
     def _waiting(
         self, execution: ExecutionState, phases: Iterable[int], ahead: ExecutionAhead
     ) -> Sequence[PhaseIndex]:
         now = asyncio.get_running_loop().time()
-        if now < self._not_before.get(None, 0.0):
+        if now < self._endpoint.retry_at:
             return ()
         return [
             index
@@ -177,7 +221,7 @@ class AheadOfChain:
             if execution.phase(index).status is PhaseStatus.PENDING
             and index not in ahead.certified
             and index not in ahead.at_work
-            and now >= self._not_before.get((execution.workflow_id, index), 0.0)
+            and now >= self._rejected.get((execution.workflow_id, index), Backoff()).retry_at
         ]
 
     async def _begin(
@@ -223,10 +267,26 @@ class AheadOfChain:
         execution = self.source.history.executions.get(which)
         if is_unsuited and execution is not None:
             now = asyncio.get_running_loop().time()
-            self._not_before = {key: at for key, at in self._not_before.items() if at > now}
-            self._not_before[execution.workflow_id, index] = now + AGAIN_S
-        ahead = self.executions.get(which)
+            self._rejected = {
+                key: backoff
+                for key, backoff in self._rejected.items()
+                if now < backoff.retry_at + LONGEST_BACKOFF_S
+            }
+            retry_s = self._rejected.setdefault((execution.workflow_id, index), Backoff()).extend(now)
+            log.info(
+                "speculation is off for a phase",
+                detail="Too many of its operators reject it before its start.",
+                execution=which.hex(),
+                phase=index,
+                retry_s=round(retry_s),
+            )
+        self.discard(which, index)
+
+    def discard(self, execution_id: ExecutionId, index: PhaseIndex) -> None:
+        """Forget a speculative phase and its certificate, so that nothing waits for it or builds on it."""
+        ahead = self.executions.get(execution_id)
         if ahead is not None:
+            ahead.certified.pop(index, None)
             ahead.at_work.discard(index)
             if not ahead.at_work:
                 self._let_go(ahead)

@@ -64,6 +64,8 @@ class OpenAttempt:
     """Known from the start, if the chain has yet to start the phase: see `ahead.py`."""
     begins_anew: bool = False
     """Is the session to be followed by another, because what it began with was false?"""
+    is_discarded: bool = False
+    """True for a speculative phase that depends on a failed forecast."""
 
     def is_still(self, work: OpenWork | None) -> bool:
         """Does the chain have the same open? What was worked ahead has the deadline of its forecast, and goes on while
@@ -170,10 +172,12 @@ class PhaseWork(Work[OpenAttempt]):
     def _compare(self, now: ChainTime, is_first: bool = False) -> None:
         wanted = {work.slot: work for work in self.source.open_work(now)}
         for slot, known in list(self.attempts.items()):
-            if known.is_still(wanted.get(slot)) or self._is_yet_to_start(known):
+            if known.is_discarded or known.is_still(wanted.get(slot)) or self._is_yet_to_start(known):
                 continue
             del self.attempts[slot]
             known.end()
+            if known.terms is not None and slot in wanted:
+                self._discard_speculation(known)
         for slot, work in wanted.items():
             if slot not in self.attempts:
                 # What was open at the start may have waited for somebody for long.
@@ -183,6 +187,27 @@ class PhaseWork(Work[OpenAttempt]):
     def _is_yet_to_start(self, one: OpenAttempt) -> bool:
         """Is it worked ahead, and does the chain still have it before it?"""
         return one.terms is not None and self.source.is_pending(one.work.slot)
+
+    def _discard_speculation(self, failed: OpenAttempt) -> None:
+        """Discard a failed forecast and the speculative phases that depend on it, so that they can be opened again.
+
+        Signatures that are still valid are not lost: operators repeat them from their journals.
+        """
+        assert self.ahead is not None
+        execution_id, stale = failed.work.slot.execution_id, [failed.work.slot.phase_index]
+        failed.is_discarded = True
+        # A phase is opened after its dependencies, so one pass finds all descendants.
+        for slot, attempt in list(self.attempts.items()):
+            if attempt.terms is None or slot.execution_id != execution_id:
+                continue
+            if self._is_yet_to_start(attempt) and set(stale) & set(attempt.terms.phase.dependencies):
+                stale.append(slot.phase_index)
+                attempt.is_discarded = True
+                del self.attempts[slot]
+                attempt.end()
+        for index in stale:
+            self.ahead.discard(execution_id, index)
+        log.info("discarded speculative phases", execution=execution_id.hex(), phases=stale)
 
     def open_ahead(self, terms: AttemptTerms) -> None:
         """Work a phase that the chain will start as its certificates say."""
@@ -250,7 +275,8 @@ class PhaseWork(Work[OpenAttempt]):
                 terms = one.terms
                 if terms is None:
                     terms = await insist(partial(self.source.read_terms, one.work), **which)
-            session = PhaseSession(replace(terms, delay_s=waited_s), self.turns.pace)
+            absent = self.edges.proofs.absent_in(slot.execution_id)
+            session = PhaseSession(replace(terms, delay_s=waited_s, absent_before=absent), self.turns.pace)
             one.driver = Driver(session, self.edges, StepTimes(), spans, opened_by=self.chain_time)
             one.driver.put(Opened())
             if self.chain_time is not None:
@@ -261,8 +287,9 @@ class PhaseWork(Work[OpenAttempt]):
             is_decided = one.driver is not None and one.driver.session.decision is not None
             spans.end(is_decided)
             if one.driver is not None:
-                self._ended(slot, one.driver, is_kept=one.terms is None or is_decided)
-            if one.terms is not None and not is_decided:
+                is_kept = one.terms is None or (is_decided and not one.is_discarded)
+                self._ended(slot, one.driver, is_kept)
+            if one.terms is not None and not is_decided and not one.is_discarded:
                 self._given_up_ahead(one, one.terms)
             if one.begins_anew:
                 one.begins_anew, one.progress.next_try = False, self.now
@@ -272,7 +299,7 @@ class PhaseWork(Work[OpenAttempt]):
         if self.attempts.get(terms.slot) is one:
             del self.attempts[terms.slot]
         if self.ahead is not None:
-            self.ahead.given_up(terms, one.driver is not None and one.driver.session.is_hopeless)
+            self.ahead.given_up(terms, one.driver is not None and one.driver.session.is_unsuited)
 
     def named(self, one: OpenAttempt) -> dict[str, object]:
         """What the log calls it."""

@@ -10,9 +10,9 @@ from hourglass.certificate.digests import definition_hash, workflow_id
 from hourglass.certificate.phase_certificates import PhaseCertificate
 from hourglass.chain import decoding
 from hourglass.chain.codec import load_contract
-from hourglass.chain.endpoints.rpc import RpcRefusedError
 from hourglass.chain.endpoints.shared_reads import JointReads
 from hourglass.chain.port import ExecutionView, PhaseView
+from hourglass.chain.simulated_block import simulate_block
 from hourglass.chain.view_calls import UNNAMED, ContractCalls, as_bytes
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
@@ -123,21 +123,14 @@ class StateReader:
         to = str(self.calls.state_machine)
         inputs = *first, *submitted, machine.call("FIRST_ROUND_AHEAD"), *last
         calls = [{"to": to, "input": "0x" + data.hex()} for data in inputs]
-        try:
-            answer = await self.calls.rpc.request(
-                "eth_simulateV1", {"blockStateCalls": [{"calls": calls}]}, "latest"
-            )
-        except RpcRefusedError:
+        outcomes = await simulate_block(self.calls.rpc, calls)
+        if outcomes is None:
             return None
-        match answer:
-            case [{"calls": [*outcomes]}] if len(outcomes) == len(calls):
-                takes_ahead, *views = outcomes[len(first) + len(submitted) :]
-                views = outcomes[: len(first)] + views
-                if not int(takes_ahead["status"], 16):
-                    return None
-                return self.calls.understood(lambda found: tuple(map(self._phase_in, found)), views)
-            case _:
-                return None
+        takes_ahead, *views = outcomes[len(first) + len(submitted) :]
+        views = outcomes[: len(first)] + views
+        if not int(takes_ahead["status"], 16):
+            return None
+        return self.calls.understood(lambda found: tuple(map(self._phase_in, found)), views)
 
     def _phase_in(self, outcome: dict[str, str]) -> PhaseView:
         if not int(outcome["status"], 16):

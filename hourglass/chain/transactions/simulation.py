@@ -9,8 +9,8 @@ from hourglass.chain.calls import Call
 from hourglass.chain.client import EvmChain
 from hourglass.chain.contract_errors import reason_of
 from hourglass.chain.decoding import NOT_UNDERSTOOD, in_words
-from hourglass.chain.endpoints.rpc import RpcRefusedError
 from hourglass.chain.gas_limits import has_run_out
+from hourglass.chain.simulated_block import simulate_block
 from hourglass.errors import RevertedError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address
@@ -40,20 +40,11 @@ async def simulate(chain: EvmChain, calls: Sequence[Call], sender: Address) -> t
         }
         for call in calls
     ]
+    outcomes = await simulate_block(chain.rpc, transactions)
     try:
-        blocks = await chain.rpc.request(
-            "eth_simulateV1", {"blockStateCalls": [{"calls": transactions}]}, "latest"
-        )
-    except RpcRefusedError:
+        return None if outcomes is None else tuple(_simulated(chain, outcome) for outcome in outcomes)
+    except NOT_UNDERSTOOD:
         return None
-    match blocks:
-        case [{"calls": [*outcomes]}] if len(outcomes) == len(calls):
-            try:
-                return tuple(_simulated(chain, one) for one in outcomes)
-            except NOT_UNDERSTOOD:
-                return None
-        case _:
-            return None
 
 
 def _simulated(chain: EvmChain, outcome: dict[str, Any]) -> Simulated:

@@ -1,0 +1,235 @@
+"""Speculation after a failed forecast, with an absent operator and with a failing endpoint, on blocks of 12 s."""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Sequence
+from typing import Any
+
+import pytest
+from structlog.testing import CapturingLogger
+
+from aggregator.work import ahead
+from hourglass import Context, Workflow, stake_weighted_median
+from hourglass.chain.memory.chain import MemoryChain
+from hourglass.chain.memory.ledger import Ledger
+from hourglass.testing.simulation import network as world
+from hourglass.testing.simulation import workflows
+from hourglass.testing.simulation.network import SimulatedNetwork
+from hourglass.testing.simulation.oracle import signatures
+from hourglass.testing.simulation.plan import Plan, stakes
+from hourglass.testing.simulation.simulate import play
+from hourglass.testing.simulation.workflows import ON_BN254, ON_ECDSA, seen_by, true_value
+from hourglass.workflow.events import PhaseCompleted, PhaseStarted
+from hourglass.workflow.identifiers import ExecutionId
+
+BLOCK_S = 12
+SEED = 1
+SLOW_S = 8
+Script = Callable[[SimulatedNetwork], Awaitable[None]]
+
+
+@pytest.fixture(autouse=True)
+def slow_blocks(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Mine at Ethereum's pace, and let aggregators use their default timing."""
+    monkeypatch.setattr(Ledger.mine, "__defaults__", (BLOCK_S,))
+    monkeypatch.setattr(world, "BLOCK_S", float(BLOCK_S))
+    monkeypatch.setattr(world, "PACE", {})
+
+
+@pytest.fixture
+def logged(monkeypatch: pytest.MonkeyPatch) -> CapturingLogger:
+    logger = CapturingLogger()
+    monkeypatch.setattr(ahead, "log", logger)
+    return logger
+
+
+def handler_for(kind: str) -> Callable[[Context], Awaitable[int]]:
+    async def handler(ctx: Context) -> int:
+        await asyncio.sleep(SLOW_S if kind == "slow" else 0)
+        return seen_by(ctx.operator, ctx.payload) if kind == "agree" else true_value(ctx.payload)
+
+    return handler
+
+
+def use_sequence(monkeypatch: pytest.MonkeyPatch, kinds: Sequence[str]) -> None:
+    """Make a sequence of phases the only workflow. Kinds: `quick`, `slow`, `agree`, and `ecdsa` on another set."""
+    workflow, earlier = Workflow("sequence"), list[Any]()
+    for index, kind in enumerate(kinds):
+        handler = handler_for(kind)
+        handler.__name__ = f"phase_{index}"
+        terms = (ON_ECDSA if kind == "ecdsa" else ON_BN254) | {"after": earlier[-1:], "timeout": 600}
+        if kind == "agree":
+            earlier.append(workflow.coordination(reduce=stake_weighted_median, **terms)(handler))
+        else:
+            earlier.append(workflow.immediate(**terms)(handler))
+    compiled = (workflows._compiled(workflow),)
+    monkeypatch.setattr(world, "works", lambda: compiled)
+    monkeypatch.setattr(world, "every_work", lambda: compiled)
+    monkeypatch.setattr(signatures, "READ_S", signatures.READ_S + SLOW_S)
+    expected = signatures.computed_result
+    monkeypatch.setattr(signatures, "computed_result", lambda _name, *rest: expected("measure", *rest))
+
+
+def simulate(script: Script, seed: int = SEED, aggregators: int = 2) -> None:
+    async def started(network: SimulatedNetwork) -> None:
+        for node in network.nodes:
+            node.start()
+        await asyncio.sleep(3 * BLOCK_S + 0.001)
+        await script(network)
+
+    plan = Plan(operators=5, aggregators=aggregators, faults=frozenset())
+    assert not play(plan, seed, started).violations
+
+
+async def blocks_of(network: SimulatedNetwork, execution: ExecutionId) -> list[int]:
+    """Wait for the execution, and return the block of each phase's result, counted from the first one's."""
+    while network.running():
+        await asyncio.sleep(BLOCK_S)
+    await asyncio.sleep(BLOCK_S - asyncio.get_running_loop().time() % BLOCK_S + 0.001)
+    mined = [network.ledger.mined(number) for number in range(network.ledger.head.number + 1)]
+    events = [logged for block in mined if block is not None for logged in block.events]
+    own = [logged for logged in events if getattr(logged.event, "execution_id", None) == execution]
+    assert all(logged.event.attempt == 1 for logged in own if isinstance(logged.event, PhaseStarted))
+    blocks = [logged.block for logged in own if isinstance(logged.event, PhaseCompleted)]
+    return [block - blocks[0] + 1 for block in blocks]
+
+
+async def execute_across_a_new_table(network: SimulatedNetwork) -> list[int]:
+    """Publish a new table of the BN254 set after the first phase has started, and before its result is mined."""
+    execution = await network.execute()
+    await asyncio.sleep(BLOCK_S - 0.1)
+    ledger, (operator_set, _) = network.ledger, world.operator_sets()
+    pool, ledger._pool = ledger._pool, []
+    ledger.publish_table(operator_set, ledger.newest.state.tables[operator_set][-1].operators, after_s=1)
+    ledger._pool = pool
+    return await blocks_of(network, execution)
+
+
+@pytest.mark.parametrize("aggregators", [1, 2])
+@pytest.mark.parametrize(
+    ("kinds", "expected"),
+    [
+        pytest.param("quick quick" + " ecdsa" * 6, [1, *[2] * 7], id="signatures that are still valid"),
+        pytest.param("quick quick slow slow quick quick", [1, 2, 3, 4, 4, 4], id="phases not signed yet"),
+        pytest.param("quick quick quick quick", [1, 2, 3, 4], id="speculative rounds are used up"),
+    ],
+)
+def test_speculation_resumes_after_a_new_table(
+    monkeypatch: pytest.MonkeyPatch, kinds: str, expected: list[int], aggregators: int
+) -> None:
+    use_sequence(monkeypatch, kinds.split())
+
+    async def script(network: SimulatedNetwork) -> None:
+        assert await execute_across_a_new_table(network) == expected
+
+    simulate(script, aggregators=aggregators)
+
+
+def test_another_aggregator_speculates_in_its_own_round_after_a_new_table(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    use_sequence(monkeypatch, ["quick", "quick", "agree"])
+    found = set[tuple[int, ...]]()
+
+    async def script(network: SimulatedNetwork) -> None:
+        # The order of aggregators differs from execution to execution.
+        for _ in range(4):
+            found.add(tuple(await execute_across_a_new_table(network)))
+
+    simulate(script)
+    assert found == {(1, 2, 2), (1, 2, 3)}
+
+
+@pytest.mark.parametrize("aggregators", [1, 2])
+def test_failed_forecast_does_not_pause_speculation_for_other_executions(
+    monkeypatch: pytest.MonkeyPatch, logged: CapturingLogger, aggregators: int
+) -> None:
+    use_sequence(monkeypatch, ["quick", "quick", "agree", "quick"])
+
+    async def script(network: SimulatedNetwork) -> None:
+        await execute_across_a_new_table(network)
+        for _ in range(3):
+            assert await blocks_of(network, await network.execute()) == [1, 1, 1, 1]
+
+    simulate(script, aggregators=aggregators)
+    assert not logged.calls
+
+
+@pytest.mark.parametrize("pace", [{}, {"grace_s": 3.0}])
+def test_absent_operator_is_waited_for_once_per_execution(
+    monkeypatch: pytest.MonkeyPatch, pace: dict[str, float]
+) -> None:
+    use_sequence(monkeypatch, ["quick"] * 5)
+    monkeypatch.setattr(world, "PACE", pace)
+
+    async def script(network: SimulatedNetwork) -> None:
+        weights, loop = stakes(network.plan, SEED), asyncio.get_running_loop()
+        network.agents[weights.index(min(weights))].kill(1_000.0)
+        network.ledger.base_fee_wei = 2 * 10**9
+        execution = await network.execute()
+        started = loop.time()
+        while len(network.witness.signed_ahead) < 4:
+            await asyncio.sleep(0.1)
+        assert 3.0 <= loop.time() - started < 5.0, "one grace period"
+        assert await blocks_of(network, execution) == [1, 1, 1, 1, 1]
+
+    simulate(script)
+
+
+def test_transient_rejection_of_a_simulation_is_logged_and_costs_one_block(
+    monkeypatch: pytest.MonkeyPatch, logged: CapturingLogger
+) -> None:
+    use_sequence(monkeypatch, ["quick"] * 4)
+    phases_after, rejections = MemoryChain.phases_after, [None]
+
+    async def rejecting_once(chain: MemoryChain, *arguments: Any, **named: Any) -> Any:
+        return rejections.pop() if rejections else await phases_after(chain, *arguments, **named)
+
+    monkeypatch.setattr(MemoryChain, "phases_after", rejecting_once)
+
+    async def script(network: SimulatedNetwork) -> None:
+        assert await blocks_of(network, await network.execute()) == [1, 2, 2, 2]
+
+    simulate(script, aggregators=1)
+    off, on = logged.calls
+    assert (off.method_name, off.args, on.args) == (
+        "warning",
+        ("speculation is off",),
+        ("speculation is on again",),
+    )
+    assert "eth_simulateV1" in off.kwargs["detail"]
+
+
+@pytest.mark.parametrize(("rejects_agents_only", "event"), [(False, "is off"), (True, "is off for a phase")])
+def test_lasting_rejection_is_logged_and_retried_with_backoff(
+    monkeypatch: pytest.MonkeyPatch, logged: CapturingLogger, rejects_agents_only: bool, event: str
+) -> None:
+    use_sequence(monkeypatch, ["quick"] * 2)
+    phases_after = MemoryChain.phases_after
+
+    async def rejecting(chain: MemoryChain, *arguments: Any, before: Any = ()) -> Any:
+        return await phases_after(chain, *arguments) if rejects_agents_only and not before else None
+
+    monkeypatch.setattr(MemoryChain, "phases_after", rejecting)
+
+    async def script(network: SimulatedNetwork) -> None:
+        for _ in range(3):
+            assert await blocks_of(network, await network.execute()) == [1, 2]
+
+    simulate(script, aggregators=1)
+    assert [(call.args, call.kwargs["retry_s"]) for call in logged.calls] == [
+        ((f"speculation {event}",), retry_s) for retry_s in (5, 10, 20)
+    ]
+
+
+def test_fast_blocks_are_logged_once(monkeypatch: pytest.MonkeyPatch, logged: CapturingLogger) -> None:
+    use_sequence(monkeypatch, ["quick"] * 3)
+    monkeypatch.setattr(Ledger.mine, "__defaults__", (1,))
+    monkeypatch.setattr(world, "BLOCK_S", 1.0)
+
+    async def script(network: SimulatedNetwork) -> None:
+        await blocks_of(network, await network.execute())
+
+    simulate(script, aggregators=1)
+    (off,) = logged.calls
+    assert off.args == ("speculation is off",)
+    assert off.kwargs["detail"].startswith("Blocks take 1 s")
