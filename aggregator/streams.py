@@ -15,6 +15,7 @@ from aggregator.attempt.events import Decision
 from aggregator.attempt.terms import AttemptTerms
 from hourglass.certificate.stream_proofs import StreamProof
 from hourglass.chain.port import Chain
+from hourglass.chain.transactions.measured_gas import certificate_allowance
 from hourglass.errors import ChainError
 from hourglass.keccak import keccak
 from hourglass.reasons import Reason
@@ -45,6 +46,8 @@ class Streamed:
     interval_s: int
     rule: UpdateRule | None
     """When the stream's feeds get a value; None: it has none."""
+    certificate_gas: int = 0
+    """What an update may use beyond its feed's `gas_limit`, for absent operators or ECDSA signers."""
 
     @property
     def time(self) -> int:
@@ -116,7 +119,13 @@ class Streams:
         if before is None or before.time < proof.signed.time:
             plan = decode_continuous(terms.phase.metadata)
             new = self.latest[key] = Streamed(
-                slot.execution_id, terms.phase.name, proof, start.creator, plan.interval_s, plan.deliver_when
+                slot.execution_id,
+                terms.phase.name,
+                proof,
+                start.creator,
+                plan.interval_s,
+                plan.deliver_when,
+                certificate_allowance(decision.certificate, len(terms.table.operators)),
             )
             self.latest.move_to_end(key)
             _trim(self.latest)

@@ -158,11 +158,15 @@ class StreamFeedWork(Work[TrackedFeed]):
         return declined
 
     async def _update(self, one: TrackedFeed, feed: Consumer) -> None:
-        proof = one.value.proof
+        proof, certificate_gas = one.value.proof, one.value.certificate_gas
         call = updating(feed.account, proof)
         gas = await self.chain.estimate_gas(call, self.sender)
-        if gas > feed.gas_limit:
-            detail = f"An update takes {gas:,} gas, and the feed's `gas_limit` is {feed.gas_limit:,}."
+        # The feed verifies the certificate itself, but its creator cannot know how many operators will be absent.
+        if gas > feed.gas_limit + certificate_gas:
+            detail = (
+                f"An update takes {gas:,} gas. The feed's `gas_limit` is {feed.gas_limit:,}, and its certificate may "
+                f"take {certificate_gas:,} more. Raise `gas_limit` and register the workflow again."
+            )
             raise ChainError(Reason.CONSUMER_FAILED, detail)
         receipt = await self.send(call)
         one.known = answer_in(proof.signed)

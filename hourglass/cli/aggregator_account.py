@@ -16,7 +16,6 @@ from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import WORD_BYTES, Address
 
-TRANSFER_GAS = 21_000
 ADMIN = bytes(WORD_BYTES)
 """DEFAULT_ADMIN_ROLE."""
 LISTED = (
@@ -85,10 +84,13 @@ async def _move_money(admin: Payer, former: SigningAccount, new: Address) -> int
             if await vault.credit(token, address):
                 await during("Paying out credit", sender.send(vault.withdraw(token, new)))
     quote = await chain.fees()
-    gas = TRANSFER_GAS * (100 + GAS_MARGIN_PERCENT) // 100
+    if not (balance := await chain.balance(address)):
+        return 0
+    # Since the Amsterdam fork a transfer that creates its recipient takes ten times the usual gas.
+    gas = await chain.estimate_gas(CallContract(new, b"", 1), address) * (100 + GAS_MARGIN_PERCENT) // 100
     # The offer for the transfer is at most twice the base fee and the tip; the base fee may rise meanwhile.
     kept = gas * 2 * (2 * quote.base_fee_wei + quote.priority_fee_wei)
-    if (left := await chain.balance(address) - kept) <= 0:
+    if (left := balance - kept) <= 0:
         return 0
     await during("Moving the ether", sender.send(CallContract(new, b"", left)))
     return left

@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 
 from hourglass.bls.signatures import SecretKey, default_backend, sign
-from hourglass.certificate.certificates import certify
-from hourglass.certificate.digests import certificate_digest, phase_message_hash
+from hourglass.certificate.certificates import Certificate, certify
+from hourglass.certificate.digests import phase_message_hash
 from hourglass.certificate.operator_table import OperatorTable
 from hourglass.certificate.slots import Slot
 from hourglass.chain.calls import Call, ExecuteWorkflow, Receipt, RegisterWorkflow, SubmitPhaseResult
@@ -18,9 +18,17 @@ from hourglass.chain.config import ChainConfig
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.testing.anvil import Anvil
 from hourglass.testing.chain_under_test import ONE_PHASE, SET, STRANGER
-from hourglass.testing.deployment import OperatorRegistration, deploy_local
+from hourglass.testing.deployment import Deployment, OperatorRegistration, deploy_local
 from hourglass.workflow.events import WorkflowExecutionStarted, WorkflowRegistered
-from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex, Round, Tick, WorkflowId
+from hourglass.workflow.identifiers import (
+    Address,
+    ExecutionId,
+    MessageHash,
+    PhaseIndex,
+    Round,
+    Tick,
+    WorkflowId,
+)
 
 NODE = Path(__file__).parents[2] / ".setup" / "amsterdam-node"
 QUORUM = 4
@@ -50,6 +58,7 @@ class Network:
     chain: EvmChain
     sender: TransactionSender
     keys: dict[Address, SecretKey]
+    deployed: Deployment
 
     async def send(self, call: Call) -> Receipt:
         """As an aggregator or a command does it."""
@@ -78,22 +87,26 @@ class Network:
             self.chain.chain_id, self.chain.state_machine, execution, ONLY, view.attempt, Tick(0), Round(0)
         )
         message = phase_message_hash(slot, view.operator_set, view.inputs_hash, result)
-        digest, backend = certificate_digest(view.reference_timestamp, message), default_backend()
+        return SubmitPhaseResult(execution, ONLY, Round(0), result, self.certify(table, message, absent))
+
+    def certify(self, table: OperatorTable, message: MessageHash, absent: int) -> Certificate:
+        """Sign the message with all operators but the last `absent`."""
+        digest, backend = table.digest(message), default_backend()
         present = list(self.keys)[: len(self.keys) - absent]
-        signatures = {who: sign(self.keys[who], digest, backend) for who in present}
-        certificate = certify(table, message, signatures, backend)
-        return SubmitPhaseResult(execution, ONLY, Round(0), result, certificate)
+        return certify(
+            table, message, {who: sign(self.keys[who], digest, backend) for who in present}, backend
+        )
 
 
 @asynccontextmanager
-async def opened(others: int) -> AsyncIterator[Network]:
-    """With so many operators beside the quorum."""
+async def opened(others: int, weight: int = 1) -> AsyncIterator[Network]:
+    """Start a network with `others` operators of this weight beside the first ones, which have 1,000 each."""
     keys = {
         Address(bytes([0x11, number + 1]) * 10): SecretKey(50_000 + number)
         for number in range(QUORUM + others)
     }
     people: Sequence[OperatorRegistration] = [
-        OperatorRegistration(who, key, {SET: (1_000 if number < QUORUM else 1,)})
+        OperatorRegistration(who, key, {SET: (1_000 if number < QUORUM else weight,)})
         for number, (who, key) in enumerate(keys.items())
     ]
     async with Anvil.start() as anvil:
@@ -102,10 +115,10 @@ async def opened(others: int) -> AsyncIterator[Network]:
             rpc_url=anvil.rpc_url, chain_id=anvil.chain_id, state_machine=str(deployed.state_machine)
         )
         async with EvmChain.connect(config) as chain:
-            yield Network(chain, TransactionSender(chain, deployed.admin, timeout_s=60), keys)
+            yield Network(chain, TransactionSender(chain, deployed.admin, timeout_s=60), keys, deployed)
 
 
 @pytest.fixture
-def network() -> Callable[[int], AbstractAsyncContextManager[Network]]:
+def network() -> Callable[..., AbstractAsyncContextManager[Network]]:
     """`async with network(others) as opened`."""
     return opened

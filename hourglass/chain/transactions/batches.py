@@ -7,13 +7,17 @@ from collections.abc import Sequence
 from dataclasses import replace
 from itertools import accumulate
 
+from hourglass.certificate.certificates import UNSAID, Certificate
 from hourglass.chain.calls import Batch, Call, Receipt, SubmitPhaseResult
 from hourglass.chain.gas_limits import GAS_CAP, GAS_MARGIN_PERCENT
 from hourglass.chain.port import LoggedEvent
+from hourglass.chain.transactions.measured_gas import NON_SIGNER_LIMIT
 from hourglass.workflow.events import PhaseCompleted
 
 MOST_CALLS = 16
 """The calls of one transaction: so each has room for a million gas."""
+LEAST_CALL_GAS = 700_000
+"""Enough for a result of 32 bytes with fees on the Amsterdam fork, if the verifier stores no non-signer."""
 TRANSACTION_GAS = 21_000
 BYTE_GAS = 16
 """The price of a byte of calldata."""
@@ -30,6 +34,25 @@ def simulated_limit(calldata: Sequence[bytes]) -> int:
     room = GAS_CAP - _base_gas(calldata) - len(calldata) * CALL_GAS
     # A caller keeps a 64th (EIP-150).
     return room * 62 // 64 // len(calldata)
+
+
+def limits_for_proofs(calls: Sequence[SubmitPhaseResult], even_limit: int) -> list[int]:
+    """Share the gas of a simulation so that the first call to prove an absent operator has enough to store it.
+
+    Later calls find the operator stored. `even_limit`: each call's gas if all get the same.
+    """
+    proven, new_proofs = set[object](), []
+    for certificate in (call.certificate for call in calls):
+        before = len(proven)
+        if isinstance(certificate, Certificate):
+            witnesses = certificate.non_signer_witnesses
+            timestamp = certificate.reference_timestamp
+            proven.update((timestamp, witness) for witness in witnesses if witness.operator_info != UNSAID)
+        new_proofs.append(len(proven) - before)
+    spare = len(calls) * max(0, even_limit - LEAST_CALL_GAS)
+    per_proof = min(NON_SIGNER_LIMIT, spare // max(1, len(proven)))
+    base = (len(calls) * even_limit - per_proof * len(proven)) // len(calls)
+    return [base + count * per_proof for count in new_proofs]
 
 
 def gas_alone(calldata: bytes, used: int) -> int:
@@ -51,9 +74,11 @@ def batch_of(
             continue
         more = one * 64 // 63 + CALL_GAS + BYTE_GAS * len(calldata[index])
         least_more = LEAST_BYTE_GAS * (CALL_BYTES + len(calldata[index]))
-        if _with_margin(max(gas + more, least + least_more)) <= GAS_CAP:
-            gas, least = gas + more, least + least_more
-            taken.append(index)
+        if _with_margin(max(gas + more, least + least_more)) > GAS_CAP:
+            # Later calls were simulated after this one, and may depend on its result or on the operators it stored.
+            break
+        gas, least = gas + more, least + least_more
+        taken.append(index)
     if len(taken) < 2:
         return None
     # The transaction gets the same margin on top of all its calls, so that it covers their limits.

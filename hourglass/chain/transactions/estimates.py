@@ -131,15 +131,30 @@ class GasEstimates:
         One request simulates all of them: the contract answers how each fared. None if it has no batches, or if the
         endpoint refuses: some have no pending state, or give less gas.
         """
-        from hourglass.chain.calldata import batch_calldata
-        from hourglass.chain.transactions.batches import simulated_limit
+        from hourglass.chain.transactions.batches import limits_for_proofs, simulated_limit
 
         if self._takes_batches is None:
             self._takes_batches = await self._has_batches()
         if not self._takes_batches:
             return None
         data = [call.calldata for call in calls]
-        limits = [simulated_limit(data)] * len(data)
+        limit = simulated_limit(data)
+        even = [limit] * len(data)
+        found = await self._simulate_batch(data, even, sender, at)
+        if found is not None and None in found and (uneven := limits_for_proofs(calls, limit)) != even:
+            # Storing the absent operators may have taken more than an equal share of the gas.
+            again = await self._simulate_batch(data, uneven, sender, at)
+            if again is not None and again.count(None) < found.count(None):
+                found = again
+        if found is not None:
+            self.usual.learn(calls, found, loop_time())
+        return found
+
+    async def _simulate_batch(
+        self, data: Sequence[bytes], limits: Sequence[int], sender: Address, at: str
+    ) -> list[int | None] | None:
+        from hourglass.chain.calldata import batch_calldata
+
         question = {
             "from": str(sender),
             "to": str(self.calls.state_machine),
@@ -153,9 +168,7 @@ class GasEstimates:
         (outcomes,) = self.calls.understood(
             lambda told: self.calls.machine.answer("batch", as_bytes(told)), answer
         )
-        found = [used if succeeded else None for succeeded, used in outcomes]
-        self.usual.learn(calls, found, loop_time())
-        return found
+        return [used if succeeded else None for succeeded, used in outcomes]
 
     async def _has_batches(self) -> bool:
         try:

@@ -9,7 +9,9 @@ slots are new, as `hourglass bench gas` counts them.
 
 from typing import NamedTuple
 
-from hourglass.chain.transactions.storage_costs import StoragePrices
+from hourglass.certificate.certificates import Certificate
+from hourglass.certificate.certification import AnyCertificate
+from hourglass.chain.transactions.storage_costs import AMSTERDAM, StoragePrices
 
 
 class Cost(NamedTuple):
@@ -32,6 +34,9 @@ START = Cost(41_468, 1)
 SUBMIT, by 63."""
 NON_SIGNER = Cost(104_738, 4)
 """"submitPhaseResult, last phase, one new non-signer" less SUBMIT."""
+NON_SIGNER_LIMIT = NON_SIGNER.at(AMSTERDAM) * 11 // 10
+"""Enough for a new non-signer on every chain. The tenth is for the longer Merkle proofs of large tables."""
+ECDSA_SIGNATURE_BYTES = 65
 ECDSA_SUBMIT = Cost(95_188, 1)
 """SUBMIT of an operator set with ECDSA keys, but for its signers."""
 ECDSA_SIGNER = 37_500
@@ -52,6 +57,17 @@ SETTLE = Cost(66_200, 1)
 def non_signer_gas(new_slot_gas: int) -> int:
     """The gas for an operator that did not sign and was never seen before, where a new storage slot costs so much."""
     return NON_SIGNER.at(StoragePrices(new_slot_gas, code_byte=0))
+
+
+def certificate_allowance(certificate: AnyCertificate, members: int) -> int:
+    """Return the most gas that a verifier takes for the parts of a certificate that grow with the operator set.
+
+    These are a BLS certificate's non-signers, at the Amsterdam fork's prices, or an ECDSA certificate's signers.
+    """
+    if isinstance(certificate, Certificate):
+        return len(certificate.non_signer_witnesses) * NON_SIGNER_LIMIT
+    signers = len(certificate.signatures) // ECDSA_SIGNATURE_BYTES
+    return signers * (ECDSA_SIGNER + members * ECDSA_SEARCH)
 
 
 def submission_gas(prices: StoragePrices, starts: int, settles: bool, ecdsa_signers: int = 0) -> int:

@@ -24,6 +24,8 @@ from hourglass.workflow_files import load_workflow
 
 OWN_FUNCTION = {"PriceFeed": "decimals", "FixedCall": "target", "WorkflowStarter": "nextWorkflow"}
 """Tells one kind of consumer from the others."""
+STARTER_GAS = 1_500_000
+"""A starter's `gas_limit`. Since the Amsterdam fork, starting an execution takes more than a consumer's default."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -136,9 +138,13 @@ class ConsumerDeployer:
                 f"! {one} gets the results now, and keeps them until you register the workflow with the new "
                 "address. Ether and permissions stay with it."
             )
-        named = f'"{made.address}"'
+        named, options = f'"{made.address}"', []
+        if made.contract.endswith("WorkflowStarter"):
+            options.append(f"gas_limit={STARTER_GAS:_}")
         if self.chain_id is not None:
-            named = f"Consumer({named}, chain_id={self.chain_id})"
+            options.append(f"chain_id={self.chain_id}")
+        if options:
+            named = f"Consumer({', '.join((named, *options))})"
         argument = f"deliver_to={named}"
         steps = [*self.source.steps(argument), *([missing] if missing else [])]
         fields = {

@@ -14,8 +14,10 @@ import (
 	"github.com/ethereum/go-ethereum/core/tracing"
 	"github.com/ethereum/go-ethereum/core/types"
 	"github.com/ethereum/go-ethereum/core/vm"
+	"github.com/ethereum/go-ethereum/crypto"
 	"github.com/ethereum/go-ethereum/eth/gasestimator"
 	"github.com/ethereum/go-ethereum/eth/tracers/logger"
+	"github.com/ethereum/go-ethereum/params"
 	"github.com/holiman/uint256"
 )
 
@@ -129,6 +131,25 @@ func (c *chain) accessList(a *arguments) (any, error) {
 		}
 		before = tracer
 	}
+}
+
+// signAndSend sends a transaction from one of the development accounts, as the templates' stories do.
+func (c *chain) signAndSend(a *arguments) (any, error) {
+	estimate, err := c.estimate(a)
+	if err != nil {
+		return nil, err
+	}
+	message := a.message(0)
+	unsigned := &types.LegacyTx{
+		Nonce: c.pendingNonce(a.From), GasPrice: big.NewInt(2 * params.GWei), Gas: uint64(estimate.(hexutil.Uint64)) * 5 / 4,
+		To: a.To, Value: message.Value.ToBig(), Data: message.Data,
+	}
+	for _, secret := range developmentKeys {
+		if key, err := crypto.HexToECDSA(secret); err == nil && crypto.PubkeyToAddress(key.PublicKey) == a.From {
+			return c.send(types.MustSignNewTx(key, types.LatestSigner(c.config), unsigned))
+		}
+	}
+	return nil, errors.New("unknown account")
 }
 
 // simulate is eth_simulateV1 for calls alone: no overrides, and each block's calls build on those before.

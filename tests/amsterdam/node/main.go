@@ -49,7 +49,7 @@ func main() {
 	host := flag.String("host", "127.0.0.1", "")
 	port := flag.Int("port", 0, "")
 	chainID := flag.Int64("chain-id", 31_337, "")
-	blockTime := flag.Int("block-time", 0, "")
+	blockTime := flag.Float64("block-time", 0, "")
 	flag.Bool("mixed-mining", false, "always so: blocks come with transactions, too")
 	timestamp := flag.Int64("timestamp", 0, "")
 	flag.Parse()
@@ -72,7 +72,7 @@ func main() {
 	}
 	fmt.Printf("Listening on %s\n", listener.Addr())
 	if *blockTime != 0 {
-		go chain.mineEvery(time.Duration(*blockTime) * time.Second)
+		go chain.mineEvery(time.Duration(*blockTime * float64(time.Second)))
 	}
 	fail(http.Serve(listener, chain))
 }

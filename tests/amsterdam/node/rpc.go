@@ -76,9 +76,10 @@ func (c *chain) answer(r *request) (any, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	switch {
-	case strings.HasPrefix(r.Method, "anvil_"), strings.HasPrefix(r.Method, "evm_"):
+	case strings.HasPrefix(r.Method, "anvil_"), strings.HasPrefix(r.Method, "evm_"), r.Method == "txpool_status":
 		return c.steer(r)
-	case r.Method == "eth_call", r.Method == "eth_estimateGas", r.Method == "eth_createAccessList":
+	case r.Method == "eth_call", r.Method == "eth_estimateGas", r.Method == "eth_createAccessList",
+		r.Method == "eth_sendTransaction":
 		asked := &arguments{}
 		if err := json.Unmarshal(r.raw(0), asked); err != nil {
 			return nil, err
@@ -88,6 +89,8 @@ func (c *chain) answer(r *request) (any, error) {
 			return c.call(asked)
 		case "eth_estimateGas":
 			return c.estimate(asked)
+		case "eth_sendTransaction":
+			return c.signAndSend(asked)
 		}
 		return c.accessList(asked)
 	}
@@ -169,6 +172,8 @@ func (c *chain) steer(r *request) (any, error) {
 		return nil, nil // It logs nothing.
 	case "anvil_getAutomine":
 		return c.automine, nil
+	case "txpool_status":
+		return map[string]any{"pending": hexutil.Uint64(len(c.pool))}, nil
 	case "evm_setAutomine":
 		c.automine = r.isTrue(0)
 		return true, nil

@@ -21,6 +21,7 @@ from hourglass.certificate.certificates import certify
 from hourglass.certificate.digests import certificate_digest, workflow_id
 from hourglass.certificate.stream_proofs import StreamProof, StreamSource
 from hourglass.chain.port import ExecutionView, PhaseView
+from hourglass.chain.transactions.measured_gas import NON_SIGNER_LIMIT
 from hourglass.client.connection import Connection
 from hourglass.client.streaming import StreamChecks, proofs
 from hourglass.errors import ConfigError, RefusedError
@@ -225,3 +226,10 @@ async def test_the_api_tells_the_latest_value_of_the_stream_that_is_asked_for() 
                     told = await answer.json()
                     assert told["proof"] == "0x" + proof_at(1).encode().hex()
                     assert told["time"] == samples.STARTED_AT + 1
+
+
+@pytest.mark.parametrize("absent", [0, 1])
+async def test_value_carries_the_gas_allowance_for_its_absent_operators(absent: int) -> None:
+    async with telling(proof_at(1, signers=range(len(samples.OPERATORS) - absent))) as (streams, _):
+        (value,) = streams.latest.values()
+    assert value.certificate_gas == absent * NON_SIGNER_LIMIT

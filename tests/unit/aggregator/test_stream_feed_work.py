@@ -42,6 +42,7 @@ class Scene:
     updates: list[tuple[int, int]] = field(default_factory=list)
     """The turn of whoever sent each, and the second that its value is of."""
     second: int = 0
+    certificate_gas: int = 0
 
     def __post_init__(self) -> None:
         self.works = [self._work(turn) for turn in range(2)]
@@ -73,7 +74,10 @@ class Scene:
             signed = StreamValue(self.second, self.second, price.to_bytes(32, "big", signed=True))
             proof = StreamProof(1, 1, self.creator, 1, self.second, 0, signed, b"")
             for work in self.works:
-                work.certified(KEY, Streamed(samples.EXECUTION, "price", proof, self.creator, 1, RULE))
+                value = Streamed(
+                    samples.EXECUTION, "price", proof, self.creator, 1, RULE, self.certificate_gas
+                )
+                work.certified(KEY, value)
             await asyncio.sleep(1)
 
     @property
@@ -98,6 +102,13 @@ def test_the_feed_gets_the_first_price_one_that_has_moved_and_one_when_its_own_i
     play(scene, lambda: scene.stream(*[100_000] * 9, 100_499, *[100_500] * 120))
     assert scene.updates == [(0, 1), (0, 11), (0, 111)]
     assert scene.told["state"] == "up to date"
+
+
+@pytest.mark.parametrize(("gas", "state"), [(950_000, "up to date"), (950_001, "failing")])
+def test_absent_operators_do_not_count_against_the_gas_limit(gas: int, state: str) -> None:
+    scene = Scene(FeedChain(gas=gas), certificate_gas=450_000)
+    play(scene, lambda: scene.stream(1, 1))
+    assert scene.told["state"] == state
 
 
 def test_the_second_aggregator_pays_nothing_while_the_first_follows_a_wild_price() -> None:
