@@ -214,7 +214,7 @@ async def test_ready_made_consumers_fit_the_limits_that_deploy_suggests(
 @pytest.mark.parametrize("template", ["security-monitor", "governance", "yield", "fraud-desk"])
 def test_template_consumer_acts_within_its_limit(on_fork: Fork, template: str, tmp_path: Path) -> None:
     on_fork("amsterdam")
-    test_templates.test_a_new_project_does_on_the_chain_what_it_is_for(template, tmp_path)
+    test_templates.test_a_new_project_does_on_the_chain_what_it_is_for(template, (), tmp_path)
 
 
 async def test_change_account_moves_ether_to_an_account_that_does_not_exist_yet(
