@@ -950,8 +950,11 @@ class Reason(Enum):
     BUS_UNREACHABLE = (
         "bus_unreachable", Fault.WORLD,
         "The bus does not answer.",
-        "NATS is down or restarting, the network is cut, or no aggregator has created the streams yet.",
-        "Check `bus.url`, and that the server runs with JetStream.",
+        (
+            "NATS is down, restarting or too slow, a stream has no leader, the network is cut, or no aggregator has "
+            "created the streams yet."
+        ),
+        "Check `bus.url`, and that the server runs with JetStream. In a cluster, ask each server's `/healthz`.",
     )
     BUS_DENIED = (
         "bus_denied", Fault.OPERATOR,

@@ -1,0 +1,66 @@
+"""An agent with a wrong clock returns to a real bus after a long absence."""
+
+import asyncio
+import sys
+from collections.abc import Callable
+
+import pytest
+import yaml
+from faulty_endpoint import faulty_endpoint
+from local_network_driver import WORKFLOWS, LocalNetworkDriver
+
+from hourglass.chain.calls import ExecuteWorkflow
+from hourglass.chain.client import EvmChain
+from hourglass.chain.transactions.sender import TransactionSender
+from hourglass.cli.network import load_network
+from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local
+from hourglass.workflow.execution import ExecutionStatus
+
+pytestmark = [pytest.mark.soak, pytest.mark.timeout(900)]
+
+SINGLE, UNANIMOUS = f"{WORKFLOWS / 'single.py'}:single", f"{WORKFLOWS / 'unanimous.py'}:unanimous"
+AWAY_S, COUNTED_S = 330, 20
+AN_HOUR_AHEAD = (
+    "import runpy, time; now = time.time; time.time = lambda: now() + 3600; "
+    "runpy.run_module('hourglass.cli', run_name='__main__')"
+)
+
+
+async def test_returning_agent_skips_expired_requests_and_signs_an_old_open_phase(
+    record_property: Callable[[str, object], None],
+) -> None:
+    operators = tuple(OperatorPlan(f"operator-{stake}", stake, (SINGLE, UNANIMOUS)) for stake in (90, 10))
+    async with (
+        start_local(NetworkPlan(operators, secured=True)) as network,
+        faulty_endpoint(network.anvil.rpc_url) as endpoint,
+        EvmChain.connect((config := load_network(network.network_file)).chain) as chain,
+    ):
+        driver, away = LocalNetworkDriver(network, chain, config), network.agents[1].process
+        await away.stop()
+        still_open, missed = await driver.execute(UNANIMOUS, b"open"), 1
+        first = await chain.execution(await driver.execute(SINGLE, b"first"))
+        assert first is not None
+        sender, call = TransactionSender(chain, driver.admin), ExecuteWorkflow(first.workflow_id, b"missed")
+        clock = asyncio.get_running_loop().time
+        returns_at = clock() + AWAY_S
+        while clock() < returns_at:
+            await asyncio.gather(sender.send(call), asyncio.sleep(1))
+            missed += 1
+
+        file = away.log.with_name("config.yaml")
+        settings = yaml.safe_load(file.read_text("utf-8"))
+        settings["chain"]["rpc_url"] = endpoint.url
+        # Otherwise the journal would refuse every phase that began before the return.
+        settings["journal_trusted_s"] = 2 * AWAY_S
+        file.write_text(yaml.safe_dump(settings), "utf-8")
+        command = (sys.executable, "-c", AN_HOUR_AHEAD, "agent", "run", "--config", str(file))
+        agent = await asyncio.create_subprocess_exec(*command)
+        try:
+            assert await driver.until_ended(still_open) is ExecutionStatus.COMPLETED
+            await asyncio.sleep(COUNTED_S)
+        finally:
+            agent.terminate()
+            await agent.wait()
+    record_property("measured", f"{missed} phases missed; RPC requests: {dict(endpoint.asked)}")
+    # Without skipping, each missed phase costs at least one call.
+    assert endpoint.asked["eth_call"] < missed / 2
