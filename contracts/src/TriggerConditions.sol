@@ -32,6 +32,7 @@ contract TriggerConditions is ITriggerConditions {
 
     uint256 private constant WORD = StrictAbi.WORD;
     uint256 private constant SIGNATURE_BYTES = 65;
+    uint256 private constant DELEGATION_BYTES = 23;
     uint8 private constant V_OFFSET = 27;
     /// @dev A call forwards at most 63/64 of the remaining gas (EIP-150). The rest covers the call's own cost.
     uint256 private constant GAS_BEFORE_APPROVAL = APPROVAL_GAS * 64 / 63 + 20_000;
@@ -301,7 +302,10 @@ contract TriggerConditions is ITriggerConditions {
     ///      Only one word of the answer is copied, so its length costs the caller nothing.
     function _accepts(address account, bytes32 digest, bytes calldata signature) private view returns (bool accepts) {
         // The identity precompile would echo the selector, which is also the value that accepts.
-        if (account.code.length == 0) return false;
+        uint256 codeSize = account.code.length;
+        if (codeSize == 0) return false;
+        // An account that delegates (EIP-7702) was listed for its key. No deployed code begins with 0xef (EIP-3541).
+        if (codeSize == DELEGATION_BYTES && account.code[0] == 0xef) return false;
         bytes memory request = abi.encodeCall(IERC1271.isValidSignature, (digest, signature));
         bytes32 accepted = IERC1271.isValidSignature.selector;
         if (gasleft() < GAS_BEFORE_APPROVAL) revert TriggerGasTooLow(GAS_BEFORE_APPROVAL, gasleft());

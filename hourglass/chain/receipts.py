@@ -21,9 +21,14 @@ def receipt_of(machine: Contract, address: Address, found: dict[str, Any]) -> Re
         int(found["gasUsed"], 16),
         int(found.get("effectiveGasPrice", "0x0"), 16),
         events(machine, ours),
-        _quantity(found, "l1Fee") + _operator_fee(found),
+        rollup_fee(found),
         reverted=tuple(_reverted_call(machine, log) for log in ours if log["topics"][:1] == [reverted]),
     )
+
+
+def rollup_fee(found: dict[str, Any]) -> int:
+    """Return what a rollup charged beside gas, in wei. Raises TypeError or ValueError for malformed fields."""
+    return _quantity(found, "l1Fee") + _operator_fee(found)
 
 
 def _operator_fee(found: dict[str, Any]) -> int:

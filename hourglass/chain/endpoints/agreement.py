@@ -6,9 +6,11 @@ from dataclasses import dataclass
 from typing import Any, Generic, TypeVar
 
 from hourglass.chain.endpoints.rpc import RpcRefusedError
+from hourglass.chain.receipts import rollup_fee
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 
+MALFORMED = "malformed"
 MAX_HEAD_AGE_S = 60
 """An endpoint does not support a block as the latest if its own head is more than this newer."""
 
@@ -55,7 +57,7 @@ def ballot_for(answer: Any, voted: Callable[[Any], Any]) -> tuple[str, Any]:
     try:
         fields = None if answer is None else voted(answer)
     except (AttributeError, LookupError, TypeError, ValueError):
-        return f"malformed {json.dumps(answer, sort_keys=True)}", answer
+        return f"{MALFORMED} {json.dumps(answer, sort_keys=True)}", answer
     if isinstance(fields, tuple):
         return json.dumps(fields), answer
     return json.dumps(fields), (answer | fields) if isinstance(fields, dict) else fields
@@ -70,9 +72,19 @@ def voted_logs(logs: Any) -> list[dict[str, Any]]:
 
 
 def voted_receipt(receipt: Any) -> dict[str, Any]:
-    """Return a receipt's position, status and logs. Clients differ in the fields for fees."""
-    names = "transactionHash", "blockHash", "blockNumber", "status"
-    return _lower(receipt, names) | {"logs": voted_logs(receipt["logs"])}
+    """Return a receipt's position, status, gas and logs. Clients differ in the fields for a rollup's fees."""
+    rollup_fee(receipt)  # malformed fields make the whole answer malformed
+    names = "transactionHash", "blockHash", "blockNumber", "status", "gasUsed", "effectiveGasPrice"
+    return _lower({"effectiveGasPrice": "0x0"} | receipt, names) | {"logs": voted_logs(receipt["logs"])}
+
+
+def with_median_fees(receipt: Any, votes: Sequence[Vote[V]]) -> Any:
+    """Of the votes that agree with this receipt, return the one with the median rollup fee, or the lower of two."""
+    ballot, _ = ballot_for(receipt, voted_receipt)
+    if ballot.startswith(MALFORMED):
+        return receipt
+    agreeing = sorted((vote.answer for vote in votes if vote.ballot == ballot), key=rollup_fee)
+    return agreeing[(len(agreeing) - 1) // 2]
 
 
 def voted_header(block: Any) -> dict[str, Any]:

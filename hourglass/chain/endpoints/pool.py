@@ -29,6 +29,7 @@ from hourglass.chain.endpoints.agreement import (
     voted_logs,
     voted_receipt,
     voted_simulation,
+    with_median_fees,
 )
 from hourglass.chain.endpoints.lag_limit import LagLimit
 from hourglass.chain.endpoints.provider_errors import OUT_OF_GAS, holds_it_already
@@ -329,7 +330,10 @@ class Endpoints:
         """
         votes = await self._at_least(self.quorum, partial(self._vote, asked, voted=voted))
         known = [vote for vote in votes if vote.answer is not None]
-        return self._counted(known, f"{asked[0]} of {asked[1]}") if len(known) >= self.quorum else None
+        if len(known) < self.quorum:
+            return None
+        agreed = self._counted(known, f"{asked[0]} of {asked[1]}")
+        return with_median_fees(agreed, known) if voted is voted_receipt else agreed
 
     async def _agreed_state(self, method: str, parameters: Sequence[Any]) -> Any:
         """A quorum's answer as of the block that the request names. An endpoint that lacks it has no vote."""
@@ -480,7 +484,8 @@ class Endpoints:
         self._compare_at = loop_time() + COMPARE_S
         well = [one for one in self.members if self._is_well(one)]
         heads = await self._some(well, self._checked_head, min(self.quorum, len(well)))
-        if len(heads) < 2:
+        # Setting one of two aside on the other's word would cost the quorum, and a liar could repeat that for ever.
+        if len(heads) < (3 if self.quorum > 1 and len(self.members) > 2 else 2):
             return
         newest = sorted(heads, key=lambda head: -head.number)[0 if len(heads) == 2 else 1]
         for head in heads:

@@ -25,9 +25,10 @@ from hourglass.cli.network_config import NetworkConfig
 from hourglass.cli.progress import during
 from hourglass.cli.refusals import invalid_config
 from hourglass.cli.screen import note
+from hourglass.cli.sending import Payer
 from hourglass.cli.status import ask_for_approvals
 from hourglass.cli.workflow.approver_checks import KEYS_ONLY, supports_contract_approvals
-from hourglass.errors import ConfigError
+from hourglass.errors import ConfigError, RevertedError
 from hourglass.monitoring.status_client import send_approval
 from hourglass.reasons import Reason
 from hourglass.records.approvals import approvals_of, given_in
@@ -89,7 +90,7 @@ async def trigger_phase(
         raw = data_of(given.data, "--data")
     else:
         handed_in = () if given.approvals is not None else await _handed_in(payer.network, target)
-        raw = await during("Looking for the condition's data", _data(payer.chain, target, given, handed_in))
+        raw = await during("Looking for the condition's data", _data(payer, target, given, handed_in))
     receipt = await payer.send(Trigger(execution_id, target.phase_index, raw))
     return {
         "execution": "0x" + execution_id.hex(),
@@ -159,7 +160,8 @@ async def _handed_in(network: NetworkConfig, target: _Target) -> tuple[bytes, ..
     return tuple(given_in(told, target.phase_index).values())
 
 
-async def _data(chain: EvmChain, target: _Target, given: GivenData, handed_in: tuple[bytes, ...]) -> bytes:
+async def _data(payer: Payer, target: _Target, given: GivenData, handed_in: tuple[bytes, ...]) -> bytes:
+    chain = payer.chain
     condition = decode(target.definition.trigger_condition, target.definition.dependencies)
     digest = approval_digest(_slot(chain, target))
     logs = {event: await _log(chain, target, event) for event in chain_events(condition)}
@@ -171,7 +173,26 @@ async def _data(chain: EvmChain, target: _Target, given: GivenData, handed_in: t
             cause = KEYS_ONLY
         note(f"Ignored {len(ignored)} of {len(approvals)} approvals: {cause}")
     price = None if given.price is None else _word(given.price)
-    return watched_data(condition, price, tuple(valid), logs.get, valid.get)
+    data = watched_data(condition, price, tuple(valid), logs.get, valid.get)
+    contracts = [approval for approval in valid if decode_contract_approval(approval) is not None]
+    if not contracts or await _would_trigger(payer, target, data):
+        return data
+    # A contract can accept in a check and reject in the transaction, which spoils all other approvals.
+    for suspect in contracts:
+        others = tuple(approval for approval in valid if approval != suspect)
+        without = watched_data(condition, price, others, logs.get, valid.get)
+        if without != data and await _would_trigger(payer, target, without):
+            note(f"Left out the approval of {valid[suspect]}: it passes the check, but fails in a trigger.")
+            return without
+    return data
+
+
+async def _would_trigger(payer: Payer, target: _Target, data: bytes) -> bool:
+    try:
+        await payer.chain.estimate_gas(Trigger(target.execution_id, target.phase_index, data), payer.address)
+    except RevertedError:
+        return False
+    return True
 
 
 def _word(price: int) -> bytes:

@@ -173,3 +173,25 @@ async def test_released_contracts_are_reported_as_keys_only(
             await network.run("approve", execution, "--signer", str(BOARD), "--signature", ACCEPTED)
         unusable = "0x" + contract_approval(BOARD, bytes.fromhex(ACCEPTED)).hex()
         await network.trigger(execution, unusable, await network.wallet_signature(execution, SECRETS[0]))
+
+
+async def test_a_contract_that_rejects_only_in_transactions_does_not_veto_the_others(shared_chain, tmp_path):
+    veto = Address(b"\x60" * 20)
+    async with opened(shared_chain, tmp_path) as network:
+        # Accepts only while tx.origin is zero.
+        await network.anvil.rpc.request(
+            "anvil_setCode", str(veto), "0x32157f" + ACCEPTED + "02" + RETURN_WORD
+        )
+        await network.anvil.mine()
+        execution = await network.world.started(gate(veto, BOARD, required=1))
+        honest = await network.run("approve", execution, "--signer", str(BOARD), "--signature", ACCEPTED)
+        await network.trigger(execution, honest["approval"], "0x" + contract_approval(veto).hex())
+
+
+async def test_the_delegate_of_a_key_cannot_approve_for_it(shared_chain, tmp_path):
+    async with opened(shared_chain, tmp_path) as network:
+        await network.anvil.rpc.request("anvil_setCode", str(KEYS[1]), "0xef0100" + CARELESS.hex())
+        await network.anvil.mine()
+        chain = evm(network.world)
+        assert await chain.accepts_approval(bytes(32), CARELESS, b"")
+        assert not await chain.accepts_approval(bytes(32), KEYS[1], b"")

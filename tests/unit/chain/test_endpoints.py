@@ -286,10 +286,41 @@ def test_no_single_endpoint_decides_an_agents_latest_block(claims: dict[str, str
     among(three, 2, scenario)
 
 
+@pytest.mark.parametrize("lie", ["0x0", hex(10**20), "junk"])
+@pytest.mark.parametrize("name", ["gasUsed", "effectiveGasPrice", "l1Fee", "operatorFeeConstant"])
+def test_one_endpoint_does_not_decide_what_a_transaction_cost(name: str, lie: str) -> None:
+    real = {"transactionHash": "0x5", "blockHash": "a9", "blockNumber": "0x9", "status": "0x1", "logs": []}
+    real |= {"gasUsed": "0x5208", "effectiveGasPrice": "0x7", "l1Fee": "0x9", "operatorFeeConstant": "0x3"}
+    three = nodes(3)
+    three[0].receipt, three[1].receipt, three[2].receipt = real | {name: lie}, real, real
+
+    async def scenario(endpoints: Endpoints) -> None:
+        assert await endpoints.request("eth_getTransactionReceipt", "0x5") == real
+
+    among(three, 2, scenario)
+
+
+def test_a_liar_does_not_get_an_honest_endpoint_set_aside_while_the_other_rests() -> None:
+    three = nodes(3)
+    three[2].head = 10_000
+
+    async def scenario(endpoints: Endpoints) -> None:
+        endpoints.members[1].rests_until = LONGEST_REST_S
+        await endpoints.request("eth_getBlockByNumber", "latest", False)
+        assert endpoints.members[0].reason is None
+
+    among(three, 2, scenario)
+
+
 def test_a_receipt_counts_once_a_quorum_has_the_same() -> None:
     def receipt(data: str) -> dict[str, Any]:
         place = {"transactionHash": "0x5", "blockHash": "a9", "blockNumber": "0x9"}
-        return place | {"status": "0x1", "logs": [LOG | {"data": data}]}
+        return place | {
+            "status": "0x1",
+            "gasUsed": "0x5208",
+            "effectiveGasPrice": "0x1",
+            "logs": [LOG | {"data": data}],
+        }
 
     three = nodes(3)
     three[0].receipt = receipt("invented")
