@@ -21,7 +21,7 @@ from hourglass.chain.port import PhaseView
 from hourglass.reasons import Reason
 from hourglass.redaction import without_secrets
 from hourglass.workflow.aggregator_order import ROUND_LOOK_AHEAD, proposer, round_at
-from hourglass.workflow.ahead import FIRST_ROUND_AHEAD, can_go_ahead, round_name
+from hourglass.workflow.ahead import FIRST_ROUND_AHEAD, HANDLER_ROUNDS_AHEAD, can_go_ahead, round_name
 from hourglass.workflow.definition import PhaseDefinition
 from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
 from hourglass.workflow.identifiers import (
@@ -32,6 +32,7 @@ from hourglass.workflow.identifiers import (
     ExecutionId,
     OperatorSetId,
     PhaseIndex,
+    Round,
     Tick,
 )
 from hourglass.workflow.phases import PLANS
@@ -191,6 +192,11 @@ def check_request(request: PhaseRequest, evidence: Evidence, me: Identity) -> Ob
         check_phase(request, view)
         or check_depth(request.slot, evidence, me)
         or check_ahead(evidence, request.dependency_results)
+        or unless(
+            not evidence.is_ahead or speculative_round(request) in HANDLER_ROUNDS_AHEAD,
+            Reason.WRONG_ROUND,
+            "A handler's result has no such speculative round.",
+        )
         or unless(request.reference_timestamp == view.reference_timestamp, Reason.WRONG_REFERENCE_TIMESTAMP)
         or unless(
             inputs_hash(request.payload, request.dependency_results, request.trigger_data)
@@ -201,6 +207,11 @@ def check_request(request: PhaseRequest, evidence: Evidence, me: Identity) -> Ob
         or check_membership(evidence.table, me)
         or check_tick(request.slot.tick, evidence)
     )
+
+
+def speculative_round(request: PhaseRequest) -> Round:
+    """Return the round that a speculative request asks for. The request names it, so all operators use the same."""
+    return FIRST_ROUND_AHEAD if request.round is None else request.round
 
 
 def check_depth(slot: ObservationSlot | Slot, evidence: Evidence, me: Identity) -> Objection | None:

@@ -33,6 +33,7 @@ from agent.checks import (
     Identity,
     Objection,
     check_address,
+    speculative_round,
 )
 from agent.condition import Met
 from agent.series_checks import (
@@ -306,7 +307,10 @@ class Duty:
             await self._say(outcome, request)
 
     def _has_answered(self, request: PhaseRequest) -> bool:
-        return self._observation_for(request) is not None or bool(self._rounds_for(request))
+        if self._observation_for(request) is not None:
+            return True
+        rounds = self._rounds_for(request)
+        return bool(rounds) if request.certified is None else speculative_round(request) in rounds
 
     def _observation_for(self, request: PhaseRequest) -> Observation | None:
         return self._observation if request.certified is None else self._observed_ahead
@@ -314,7 +318,8 @@ class Duty:
     def _rounds_for(self, request: PhaseRequest) -> list[Round]:
         """The rounds in which it has signed what is asked for: ahead of the phase's start, or after it."""
         is_ahead = request.certified is not None
-        return [one for one in sorted(self._attestations) if (one >= FIRST_ROUND_AHEAD) == is_ahead]
+        rounds = [round for round in sorted(self._attestations) if (round >= FIRST_ROUND_AHEAD) == is_ahead]
+        return [round for round in rounds if not is_ahead or request.round in (None, round)]
 
     async def _repeat(self, request: PhaseRequest) -> Observation | None:
         """Publish what was signed before, the observation last: an aggregator that restarted learns that a round is

@@ -15,6 +15,7 @@ from hourglass.workflow.identifiers import (
     OperatorSetId,
     PhaseIndex,
     ReferenceTimestamp,
+    Round,
 )
 
 
@@ -41,6 +42,9 @@ class PhaseRequest:
     certified: tuple[PhaseCertificate, ...] | None = None
     """The certificates that will start this phase once the chain has taken them, in order: it is to be signed ahead of
     that. None: the chain has started it."""
+    round: Round | None = None
+    """With `certified`: the speculative round in which to sign a handler's result, after a failed forecast has used up
+    the earlier ones. None: the first."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -41,6 +41,7 @@ from messages.fields import (
     integer,
     listed,
     malformed,
+    optional,
     text,
 )
 from messages.types import (
@@ -89,6 +90,7 @@ TABLES: Mapping[str, tuple[type[Any], Mapping[str, Shape]]] = {
             "wanted": listed(ADDRESS, MAX_OPERATORS),
             "aggregator": ADDRESS,
             "certified": PHASE_CERTIFICATES,
+            "round": optional(UINT32_FIELD),
         },
     ),
     "report_request": (

@@ -21,6 +21,7 @@ from agent.checks import (
     check_proposal,
     check_report,
     check_request,
+    speculative_round,
 )
 from agent.series_checks import (
     check_nothing_left_out,
@@ -34,7 +35,7 @@ from hourglass.certificate.ecdsa_table import EcdsaOperatorTable
 from hourglass.certificate.slots import OBSERVED_AHEAD, ContractKind, ObservationSlot, Slot
 from hourglass.certificate.ticks import CertifiedTick, TickScope
 from hourglass.reasons import Reason
-from hourglass.workflow.ahead import FIRST_ROUND_AHEAD, can_go_ahead
+from hourglass.workflow.ahead import can_go_ahead
 from hourglass.workflow.identifiers import (
     WORD_BYTES,
     BlockNumber,
@@ -232,7 +233,7 @@ def _grant(message: Message, evidence: Evidence, signing: SigningIO) -> Verified
         case Proposal() | SeriesProposal():
             return Verified(evidence, signing, _unsigned_result(message.slot, evidence, not plan.ticks))
         case PhaseRequest() if not plan.observes:
-            slot = message.slot.in_round(FIRST_ROUND_AHEAD if evidence.is_ahead else Round(0))
+            slot = message.slot.in_round(speculative_round(message) if evidence.is_ahead else Round(0))
             can_speculate = can_go_ahead(evidence.phase, message.dependency_results)
             return Verified(evidence, signing, _unsigned_result(slot, evidence, can_speculate))
         case PhaseRequest() if plan.ticks == (tick != 0) and not evidence.seconds_until(tick):

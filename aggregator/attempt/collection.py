@@ -100,6 +100,8 @@ class Collection:
     """Operators proven to have signed two results across rounds. Their signatures still count."""
     used_up: set[Address] = field(default_factory=set)
     """Operators that signed this speculative slot for other inputs or another table, and so cannot sign it again."""
+    in_other_round: set[Address] = field(default_factory=set)
+    """Operators that signed a handler's result in another speculative round. Earlier releases sign only the first."""
     _candidates: dict[Digest, Candidate] = field(default_factory=dict)
     _latest: tuple[Signed, MessageHash, Digest] | None = None
     """The latest that was signed and may count, with its hashes: most operators sign the same."""
@@ -157,6 +159,14 @@ class Collection:
         who, slot, result = message.operator, message.slot, message.result
         if (slot.round >= FIRST_ROUND_AHEAD) != self.terms.is_ahead:
             return ()  # It was for the session before or after the phase's start.
+        if (
+            self.terms.is_ahead
+            and self.agreement is Agreement.HANDLER
+            and slot.round != self.terms.round_ahead
+        ):
+            # Not an objection: it may answer an earlier request, or another aggregator's.
+            self.in_other_round |= {who} & self.terms.table.members
+            return ()
         pinned = self.terms.inputs_hash, self.terms.started.reference_timestamp
         if self.terms.is_ahead and (message.inputs_hash, message.reference_timestamp) != pinned:
             # Operators repeat what they signed for a failed forecast. Another aggregator's round leaves ours free.
@@ -281,7 +291,7 @@ class Collection:
 
     def _round_counts(self, round: Round, now: float, clock: float) -> bool:
         if self.agreement is Agreement.HANDLER:
-            return round == (FIRST_ROUND_AHEAD if self.terms.is_ahead else 0)
+            return round == (self.terms.round_ahead if self.terms.is_ahead else 0)
         return round <= self._round(now, clock) + ROUND_LOOK_AHEAD
 
     @property

@@ -49,7 +49,8 @@ from hourglass.certificate.operator_table import CurveType
 from hourglass.certificate.slots import ContractKind, tick_of
 from hourglass.reasons import Reason
 from hourglass.workflow.aggregator_order import aggregators_before
-from hourglass.workflow.identifiers import Address, ChainTime, Tick
+from hourglass.workflow.ahead import HANDLER_ROUNDS_AHEAD
+from hourglass.workflow.identifiers import Address, ChainTime, Round, Tick
 from hourglass.workflow.tick_clock import TOLERANCE_S
 from messages.types import Attestation, Observation, Refusal, TickCertificate
 
@@ -449,7 +450,7 @@ class PhaseSession:
         if latest is None or not self.terms.is_ahead:
             return members
         unable = {who for who, reason in latest.objections.items() if reason is Reason.NOT_AHEAD}
-        return members - unable
+        return members - unable - (latest.in_other_round - latest.tally.answered - self.signers())
 
     @property
     def is_hopeless(self) -> bool:
@@ -461,6 +462,14 @@ class PhaseSession:
     def is_unsuited(self) -> bool:
         """True if operators reject speculation for a cause that other executions of the workflow may share."""
         return self.is_hopeless and not self.collections[WHOLE].used_up
+
+    @property
+    def next_round_ahead(self) -> Round | None:
+        """The round in which to speculate again, if a failed forecast has used this one up and another is left."""
+        if not self.is_hopeless or self.is_unsuited or self.terms.plan.observes:
+            return None
+        following = Round(self.terms.round_ahead + 1)
+        return following if following in HANDLER_ROUNDS_AHEAD else None
 
     @property
     def chain_time(self) -> ChainTime:

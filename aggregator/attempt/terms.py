@@ -7,9 +7,10 @@ from aggregator.turns import Pace
 from hourglass.certificate.certification import AnyTable
 from hourglass.certificate.phase_certificates import PhaseCertificate
 from hourglass.certificate.slots import ObservationSlot
+from hourglass.workflow.ahead import FIRST_ROUND_AHEAD
 from hourglass.workflow.definition import PhaseDefinition
 from hourglass.workflow.events import PhaseStarted
-from hourglass.workflow.identifiers import Address, ChainTime, InputsHash, OperatorSetId, PhaseIndex
+from hourglass.workflow.identifiers import Address, ChainTime, InputsHash, OperatorSetId, PhaseIndex, Round
 from hourglass.workflow.phases import PLANS, PhasePlan
 from hourglass.workflow.trigger_conditions import DecidedByCode
 from hourglass.workflow.trigger_encoding import decode
@@ -45,6 +46,8 @@ class AttemptTerms:
     """Is it a stream that a stranger has started? It would take everybody's work for days."""
     certified: tuple[PhaseCertificate, ...] | None = None
     """The certificates that will start the phase; None: the chain has started it."""
+    round_ahead: Round = FIRST_ROUND_AHEAD
+    """The round in which a handler's result is signed speculatively."""
 
     @property
     def is_ahead(self) -> bool:
@@ -107,4 +110,5 @@ class AttemptTerms:
             wanted=wanted,
             aggregator=self.me,
             certified=self.certified,
+            round=None if self.round_ahead == FIRST_ROUND_AHEAD else self.round_ahead,
         )

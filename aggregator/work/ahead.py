@@ -8,8 +8,9 @@ execution go into one transaction, in order:
 
 A forecast fails if another certificate is mined first, or a new stake table is pinned. The phase that the chain starts
 differently is then executed as any other, the speculation that depends on it is discarded, and its new certificate
-starts speculation again. An operator signs each speculative round once, so a phase whose round was used for the failed
-forecast waits for its real start.
+starts speculation again. An operator signs each speculative round once, so a handler phase whose round was used for the
+failed forecast is requested in the next one (`HANDLER_ROUNDS_AHEAD`). A COORDINATION phase has one round for each
+aggregator, and waits for its real start if that is used up.
 """
 
 import asyncio

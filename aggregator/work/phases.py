@@ -295,9 +295,13 @@ class PhaseWork(Work[OpenAttempt]):
                 one.begins_anew, one.progress.next_try = False, self.now
 
     def _given_up_ahead(self, one: OpenAttempt, terms: AttemptTerms) -> None:
-        """It has no certificate, so it is worked once the chain has started it."""
+        """It has no certificate, so it is worked in the next speculative round, or once the chain has started it."""
         if self.attempts.get(terms.slot) is one:
             del self.attempts[terms.slot]
+            following = None if one.driver is None else one.driver.session.next_round_ahead
+            if following is not None:
+                self.open_ahead(replace(terms, round_ahead=following))
+                return
         if self.ahead is not None:
             self.ahead.given_up(terms, one.driver is not None and one.driver.session.is_unsuited)
 

@@ -359,11 +359,10 @@ contract WorkflowStateMachine is ExecutionViews, PhaseTransitions, UUPSUpgradeab
         }
     }
 
-    /// @dev Phases that proposals decide have regular rounds and a speculative round per aggregator; the others have one of each.
+    /// @dev Phases that proposals decide have regular rounds after round 0. All phases have the speculative rounds.
     function _isValidRound(PhaseType phaseType, uint32 round) private pure returns (bool) {
-        if (round == 0 || round == FIRST_ROUND_AHEAD) return true;
-        bool hasRounds = phaseType == PhaseType.COORDINATION || phaseType == PhaseType.CONTINUOUS;
-        return hasRounds && round < FIRST_ROUND_AHEAD + ROUNDS_AHEAD;
+        if (round >= FIRST_ROUND_AHEAD) return round < FIRST_ROUND_AHEAD + ROUNDS_AHEAD;
+        return round == 0 || phaseType == PhaseType.COORDINATION || phaseType == PhaseType.CONTINUOUS;
     }
 
     /// @dev Whether a deadline means that the condition did not hold, in a phase that may go without. Where operators judge

@@ -251,6 +251,12 @@ components:
                 - $ref: '#/components/schemas/phase_certificates'
                 description: 'The certificates that will start this phase once the chain has taken them, in order:
                   it is to be signed ahead of that. None: the chain has started it.'
+              round:
+                oneOf:
+                - $ref: '#/components/schemas/uint32_field'
+                - type: 'null'
+                description: 'With `certified`: the speculative round in which to sign a handler''s result, after
+                  a failed forecast has used up the earlier ones. None: the first.'
     report_request:
       name: report_request
       title: ReportRequest

@@ -181,6 +181,8 @@ class BusMessages:
             and one.operator not in honest
             and attempt.table.index_of(one.operator) is not None
             and (one.operator_set, one.inputs_hash) == about
+            # A signature for a forecast with another table is no forgery.
+            and not (is_ahead(one) and one.reference_timestamp != attempt.table.reference_timestamp)
         }
 
     def _refusals(self) -> dict[Address, Problem]:

@@ -90,6 +90,7 @@ def attempts_of(recording: Recording) -> tuple[RecordedAttempt, ...]:
             table,
             recording.aggregators,
             certified=() if is_ahead else None,
+            round_ahead=completed.round if completed is not None and is_ahead else FIRST_ROUND_AHEAD,
         )
         found.append(RecordedAttempt(events, terms, tuple(messages[slot])))
     return tuple(sorted(found, key=lambda one: (one.terms.started_at, one.terms.slot.phase_index)))

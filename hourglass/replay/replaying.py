@@ -42,7 +42,7 @@ from hourglass.replay.findings import (
 )
 from hourglass.replay.operator_results import ReplayTools, result_in, was_proposed
 from hourglass.replay.recording import Recording
-from hourglass.workflow.ahead import round_name
+from hourglass.workflow.ahead import FIRST_ROUND_AHEAD, round_name
 from hourglass.workflow.events import PhaseCompleted
 from hourglass.workflow.identifiers import Address, Digest
 from messages.types import Attestation, Observation
@@ -138,6 +138,11 @@ def _check_signatures(attempt: RecordedAttempt, tools: ReplayTools) -> _Signatur
                 found.observations += 1
                 if not is_authentic(one.observation, one.slot, one.operator_set, one.inputs_hash):
                     found.invalid.append(one.operator)
+            case Attestation() as signed_ahead if (
+                signed_ahead.slot.round >= FIRST_ROUND_AHEAD
+                and signed_ahead.reference_timestamp != table.reference_timestamp
+            ):
+                pass  # It was signed for a failed forecast, whose table the recording may lack.
             case Attestation() as one if table.index_of(one.operator) is not None:
                 found.attestations += 1
                 about = message_hash(one.slot, one.operator_set, one.inputs_hash, one.result)

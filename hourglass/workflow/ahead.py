@@ -13,6 +13,9 @@ FIRST_ROUND_AHEAD = Round(2**31)
 free. The state machine has the same constant."""
 ROUNDS_AHEAD = 32
 """The number of speculative rounds that the state machine accepts: one for each aggregator that it can list."""
+HANDLER_ROUNDS_AHEAD = range(FIRST_ROUND_AHEAD, FIRST_ROUND_AHEAD + 4)
+"""The speculative rounds in which agents sign a handler's result: each failed forecast uses one up. Requests are not
+signed, so this also bounds the signatures that anybody can ask for."""
 AHEAD_OF_START = "ahead of its start"
 """What people read of what was said about a phase before the chain had started it."""
 

@@ -7,11 +7,14 @@ import pytest
 from effort import PATIENCE
 from simulation.injected.earlier_release import make_earlier
 from simulation.injected.stage import Stage
+from simulation.test_replay import replayed
 
 from hourglass import Context, Workflow
 from hourglass.records.event_log import EventLog
 from hourglass.records.phase_rows import phase_rows
+from hourglass.replay.findings import ReplayVerdict
 from hourglass.testing.network import ADMIN, MemoryNetwork, memory_network
+from hourglass.workflow.ahead import FIRST_ROUND_AHEAD
 from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.identifiers import ExecutionId
 
@@ -100,3 +103,25 @@ async def test_what_is_certified_or_worked_ahead_of_its_start_is_shown_as_such(
         assert (
             "operator-5 (8.0 %) signs nothing ahead of its start" in (await stage.why(execution, 1)).sentence
         )
+
+
+async def test_phase_that_was_speculated_on_again_is_replayed_in_its_round() -> None:
+    gate = asyncio.Event()
+    gate.set()
+    async with memory_network(in_a_row(gate)) as network:
+        await Stage(network).until_up()
+        ledger, execution = network.ledger, await started_on_slow_blocks(network)
+        async with asyncio.timeout(20 * PATIENCE):
+            while not ledger._pool:
+                await asyncio.sleep(0.01)
+            pool, ledger._pool = ledger._pool, []
+            for operator_set, tables in list(ledger.newest.state.tables.items()):
+                ledger.publish_table(operator_set, tables[-1].operators, after_s=1)
+            ledger._pool = pool
+            while (await network.chain.execution(execution)).status is ExecutionStatus.RUNNING:
+                if ledger._pool:
+                    ledger.mine(BLOCK_S)
+                await asyncio.sleep(0.05)
+        attempts = await replayed(network, execution)
+    assert [attempt.attempt.events.completed.round for attempt in attempts] == [0, 0, FIRST_ROUND_AHEAD + 1]
+    assert {finding.verdict for attempt in attempts for finding in attempt.findings} == {ReplayVerdict.EXACT}

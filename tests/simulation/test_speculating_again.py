@@ -2,11 +2,14 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import replace
 from typing import Any
 
 import pytest
 from structlog.testing import CapturingLogger
 
+from agent.duty import AggregatorMessage, Duty
+from aggregator.attempt import session
 from aggregator.work import ahead
 from hourglass import Context, Workflow, stake_weighted_median
 from hourglass.chain.memory.chain import MemoryChain
@@ -20,6 +23,7 @@ from hourglass.testing.simulation.simulate import play
 from hourglass.testing.simulation.workflows import ON_BN254, ON_ECDSA, seen_by, true_value
 from hourglass.workflow.events import PhaseCompleted, PhaseStarted
 from hourglass.workflow.identifiers import ExecutionId
+from messages.types import PhaseRequest
 
 BLOCK_S = 12
 SEED = 1
@@ -109,8 +113,8 @@ async def execute_across_a_new_table(network: SimulatedNetwork) -> list[int]:
     ("kinds", "expected"),
     [
         pytest.param("quick quick" + " ecdsa" * 6, [1, *[2] * 7], id="signatures that are still valid"),
-        pytest.param("quick quick slow slow quick quick", [1, 2, 3, 4, 4, 4], id="phases not signed yet"),
-        pytest.param("quick quick quick quick", [1, 2, 3, 4], id="speculative rounds are used up"),
+        pytest.param("quick quick slow slow quick quick", [1, 2, 2, 4, 4, 4], id="phases not signed yet"),
+        pytest.param("quick quick quick quick", [1, 2, 2, 2], id="speculative rounds are used up"),
     ],
 )
 def test_speculation_resumes_after_a_new_table(
@@ -122,6 +126,41 @@ def test_speculation_resumes_after_a_new_table(
         assert await execute_across_a_new_table(network) == expected
 
     simulate(script, aggregators=aggregators)
+
+
+@pytest.mark.parametrize(("earlier", "expected"), [(1, [1, 2, 2, 2]), (5, [1, 2, 3, 4])])
+def test_agents_that_ignore_the_round_of_a_request_cost_no_more_than_a_block_per_phase(
+    monkeypatch: pytest.MonkeyPatch, earlier: int, expected: list[int]
+) -> None:
+    use_sequence(monkeypatch, ["quick"] * 4)
+    answer = Duty.answer
+
+    async def script(network: SimulatedNetwork) -> None:
+        (operator_set, _) = world.operator_sets()
+        members = network.ledger.newest.state.tables[operator_set][-1].operators
+        lightest = {member.address for member in sorted(members, key=lambda member: member.weights)[:earlier]}
+
+        async def as_before(duty: Duty, message: AggregatorMessage) -> None:
+            is_earlier = duty.me.operator in lightest
+            if is_earlier and isinstance(message, PhaseRequest):
+                message = replace(message, round=None)
+            await answer(duty, message)
+
+        monkeypatch.setattr(Duty, "answer", as_before)
+        assert await execute_across_a_new_table(network) == expected
+        assert await blocks_of(network, await network.execute()) == [1, 1, 1, 1]
+
+    simulate(script)
+
+
+def test_phase_takes_its_own_block_after_the_last_speculative_round(monkeypatch: pytest.MonkeyPatch) -> None:
+    use_sequence(monkeypatch, ["quick"] * 4)
+    monkeypatch.setattr(session, "HANDLER_ROUNDS_AHEAD", session.HANDLER_ROUNDS_AHEAD[:1])
+
+    async def script(network: SimulatedNetwork) -> None:
+        assert await execute_across_a_new_table(network) == [1, 2, 3, 4]
+
+    simulate(script)
 
 
 def test_another_aggregator_speculates_in_its_own_round_after_a_new_table(

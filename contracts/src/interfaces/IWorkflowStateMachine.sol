@@ -399,7 +399,7 @@ interface IWorkflowStateMachineErrors is
     error DeadlineNotPassed(uint64 deadline, uint64 actual);
     /// @notice The result is too long: keep the data elsewhere, and sign its hash.
     error ResultTooLarge(uint256 maximum, uint256 actual);
-    /// @notice The phase has no such round. A type without proposals has only round 0 and FIRST_ROUND_AHEAD, and the others end
+    /// @notice The phase has no such round. Below FIRST_ROUND_AHEAD a type without proposals has only round 0, and all types end
     ///         31 rounds after FIRST_ROUND_AHEAD: sign and submit a valid round.
     error InvalidRound(uint32 expected, uint32 actual);
     /// @notice The certificate is by another table than the attempt pinned: certify by the expected one.

@@ -112,7 +112,7 @@ contract Anybody is WorkflowModel {
         bytes memory result = bytes.concat(bytes32(which), new bytes(length % 2 == 0 ? 0 : length % 9_000));
         Types.PhaseType kind = drawn.phases[phaseIndex].phaseType;
         bool proposed = kind == Types.PhaseType.COORDINATION || kind == Types.PhaseType.CONTINUOUS;
-        bool hasRound = round == 0 || round == FIRST_AHEAD || (proposed && round < FIRST_AHEAD + 32);
+        bool hasRound = round < FIRST_AHEAD ? round == 0 || proposed : round < FIRST_AHEAD + 32;
         bool possible = !_paused && _isRunning(id) && phase.status == Types.PhaseStatus.ACTIVE
             && block.timestamp <= phase.deadline && hasRound;
         bytes memory certificate = takenCertificate(id, phaseIndex, round, result);

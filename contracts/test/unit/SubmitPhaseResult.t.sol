@@ -220,8 +220,8 @@ contract SubmitPhaseResultTest is Machines {
         }
     }
 
-    function test_aTypeWithoutRoundsHasOneSpeculativeRound() external {
-        uint32[3] memory rounds = [uint32(2 ** 31 + 1), 2 ** 31 + 12_345, type(uint32).max];
+    function test_aTypeWithoutRoundsHasBoundedSpeculativeRounds() external {
+        uint32[3] memory rounds = [uint32(2 ** 31 + 32), 2 ** 31 + 12_345, type(uint32).max];
         Types.PhaseDefinition[3] memory roundless =
             [immediate("a"), aggregation("b"), conditional("c", abi.encode(uint8(0), ""))];
         for (uint256 i = 0; i < 3; ++i) {
@@ -230,6 +230,9 @@ contract SubmitPhaseResultTest is Machines {
                 vm.expectRevert(abi.encodeWithSelector(Errors.InvalidRound.selector, 0, rounds[j]));
                 machine.submitPhaseResult(executionId, 0, rounds[j], RESULT, "");
             }
+            bytes memory certificate = certificateFor(executionId, 0, rounds[0] - 1, RESULT, EVERYBODY);
+            machine.submitPhaseResult(executionId, 0, rounds[0] - 1, RESULT, certificate);
+            assertStatus(executionId, 0, Types.PhaseStatus.COMPLETED);
         }
     }
 

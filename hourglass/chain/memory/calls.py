@@ -281,8 +281,8 @@ class Performance(Progress):
             raise refusal("DeadlinePassed", started.deadline, self.now)
         if len(call.result) > MAX_RESULT_BYTES:
             raise refusal("ResultTooLarge", MAX_RESULT_BYTES, len(call.result))
-        is_proposed = PLANS[definition.phase_type].rounds and call.round < FIRST_ROUND_AHEAD + ROUNDS_AHEAD
-        if call.round not in (ONLY_ROUND, FIRST_ROUND_AHEAD) and not is_proposed:
+        is_missing = ONLY_ROUND < call.round < FIRST_ROUND_AHEAD and not PLANS[definition.phase_type].rounds
+        if is_missing or call.round >= FIRST_ROUND_AHEAD + ROUNDS_AHEAD:
             raise refusal("InvalidRound", ONLY_ROUND, call.round)
         slot = self._slot(call.execution_id, call.phase_index, started.attempt).in_round(call.round)
         expected = phase_message_hash(slot, started.operator_set, started.inputs_hash, call.result)

@@ -195,8 +195,8 @@ FORGERIES: dict[str, tuple[Callable[[SubmitPhaseResult], SubmitPhaseResult], Rea
         Reason.CERTIFICATE_REJECTED,
         "InvalidRound",
     ),
-    "a second speculative round without rounds": (
-        lambda c: replace(c, round=Round(2**31 + 1)),
+    "a round after the speculative ones": (
+        lambda c: replace(c, round=Round(2**31 + 32)),
         Reason.CERTIFICATE_REJECTED,
         "InvalidRound",
     ),

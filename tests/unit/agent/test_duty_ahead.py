@@ -97,6 +97,39 @@ def test_what_was_signed_ahead_in_vain_is_worked_again_by_what_the_chain_says(
     assert operator.did("attest")[1:] == [("attest", replace(SIGNED_LATER, result=b"other", **changed))]
 
 
+@pytest.mark.parametrize("history", ["none", "in memory", "in the journal"])
+def test_request_names_the_speculative_round_whatever_was_signed_before(history: str) -> None:
+    journaled = (SIGNED_AHEAD.signed(ME.operator, b"signature"),) if history == "in the journal" else ()
+    operator = Operator(foretold(), recall=SignedBefore(None, journaled))
+    if history == "in memory":
+        operator.hears(AHEAD)
+    table, second = ReferenceTimestamp(samples.TIMESTAMP + 1), Round(FIRST_ROUND_AHEAD + 1)
+    operator.outcomes["look"], operator.outcomes["work"] = foretold(reference_timestamp=table), b"other"
+    operator.published.clear()
+    for _ in range(2):
+        operator.hears(replace(AHEAD, reference_timestamp=table, round=second))
+    slot = samples.OBSERVATION_SLOT.in_round(second)
+    expected = replace(SIGNED_AHEAD, slot=slot, reference_timestamp=table, result=b"other")
+    assert operator.published == [expected.signed(ME.operator, b"signature")] * 2
+
+
+def test_speculative_rounds_are_bounded_and_share_one_handler_run() -> None:
+    operator = Operator(foretold())
+    for round in (0, 1, FIRST_ROUND_AHEAD - 1, *range(FIRST_ROUND_AHEAD + 40, FIRST_ROUND_AHEAD, -1)):
+        operator.hears(replace(AHEAD, round=Round(round)))
+    operator.hears(AHEAD)
+    assert [unsigned.slot.round - FIRST_ROUND_AHEAD for _, unsigned in operator.did("attest")] == [3, 2, 1, 0]
+    assert {unsigned.began for _, unsigned in operator.did("attest")} == {BEGAN}
+    assert set(operator.refusals) == {Reason.WRONG_ROUND.code}
+    assert len(operator.did("work")) == 1
+
+
+def test_round_of_a_request_is_ignored_once_the_phase_has_started() -> None:
+    operator = Operator(started())
+    operator.hears(replace(AHEAD, round=Round(FIRST_ROUND_AHEAD + 1)))
+    assert operator.did("attest") == [("attest", SIGNED_LATER)]
+
+
 def test_what_certificates_do_not_start_is_refused() -> None:
     operator = Operator(foretold(status=PhaseStatus.PENDING))
     operator.hears(AHEAD)

@@ -105,6 +105,7 @@ messages: st.SearchStrategy[Message] = st.one_of(
         small | st.none(),
         st.lists(addresses, max_size=4).map(tuple),
         addresses,
+        round=uint32 | st.none(),
     ),
     st.builds(
         ReportRequest,

@@ -46,6 +46,7 @@ from messages.types import Attestation, Observation
 
 Signed = Observation | Attestation
 SPECULATIVE_ROUND, SPECULATIVE_TICK = 2**31, 2**32 - 1
+HANDLER_ROUNDS = (0, *range(SPECULATIVE_ROUND, SPECULATIVE_ROUND + 4))
 READ_S = 2.5
 """The longest time from a healthy operator's read of the chain to its signature."""
 RECOVERY_S = 60.0
@@ -219,7 +220,7 @@ class Oracle:
             return "the phase has no ticks"
         if phase.phase_type is PhaseType.COORDINATION:
             return self._check_agreed(signed, state, execution, phase)
-        if isinstance(signed, Observation) or signed.slot.round not in (0, SPECULATIVE_ROUND):
+        if isinstance(signed, Observation) or signed.slot.round not in HANDLER_ROUNDS:
             return "the phase has neither observations nor rounds"
         return self._check_computed(
             signed, computed_result(phase.name, execution.payload, matching.dependencies)
