@@ -211,6 +211,17 @@ def approvers(condition: Condition) -> frozenset[Address]:
     )
 
 
+def vetoers(condition: Condition) -> frozenset[Address]:
+    """The approvers under a NOT: leaving out one of their approvals can make the condition hold."""
+    match condition:
+        case AllOf(conditions) | AnyOf(conditions):
+            return frozenset[Address]().union(*map(vetoers, conditions))
+        case Not(child):
+            return approvers(child)
+        case _:
+            return frozenset()
+
+
 def reads_data(condition: Condition) -> bool:
     """Whether it needs a value or approvals from outside the chain."""
     return any(

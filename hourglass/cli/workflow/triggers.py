@@ -44,7 +44,7 @@ from hourglass.workflow.definition_warnings import conditions_of
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex, Round, Tick
 from hourglass.workflow.trigger_conditions import ChainEvent, DecidedByCode, MultiSig
 from hourglass.workflow.trigger_encoding import decode, encode_log
-from hourglass.workflow.trigger_rules import approvers, chain_events, watched_data
+from hourglass.workflow.trigger_rules import approvers, chain_events, vetoers, watched_data
 from hourglass.workflow.value_codecs import INT, in_int256
 
 
@@ -174,7 +174,11 @@ async def _data(payer: Payer, target: _Target, given: GivenData, handed_in: tupl
         note(f"Ignored {len(ignored)} of {len(approvals)} approvals: {cause}")
     price = None if given.price is None else _word(given.price)
     data = watched_data(condition, price, tuple(valid), logs.get, valid.get)
-    contracts = [approval for approval in valid if decode_contract_approval(approval) is not None]
+    contracts = [
+        approval
+        for approval, signer in valid.items()
+        if decode_contract_approval(approval) is not None and signer not in vetoers(condition)
+    ]
     if not contracts or await _would_trigger(payer, target, data):
         return data
     # A contract can accept in a check and reject in the transaction, which spoils all other approvals.

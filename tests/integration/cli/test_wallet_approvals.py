@@ -27,6 +27,7 @@ from hourglass.workflow.definition_warnings import Severity
 from hourglass.workflow.execution import PhaseStatus
 from hourglass.workflow.identifiers import Address, Digest, ExecutionId
 from hourglass.workflow.phases import PhaseType
+from hourglass.workflow.trigger_conditions import AllOf, Not
 from hourglass.workflow.trigger_encoding import encode
 
 SECRETS = b"\x31" * 32, b"\x32" * 32
@@ -195,3 +196,17 @@ async def test_the_delegate_of_a_key_cannot_approve_for_it(shared_chain, tmp_pat
         chain = evm(network.world)
         assert await chain.accepts_approval(bytes(32), CARELESS, b"")
         assert not await chain.accepts_approval(bytes(32), KEYS[1], b"")
+
+
+async def test_an_approval_that_forbids_the_trigger_is_never_left_out(shared_chain, tmp_path):
+    async with opened(shared_chain, tmp_path) as network:
+        condition = encode(AllOf((approved_by(KEYS[0]), Not(approved_by(BOARD)))))
+        gated = phase(
+            "release", kind=PhaseType.CONDITIONAL, condition=condition, trigger_mode=TriggerMode.SOURCE
+        )
+        execution = await network.world.started(WorkflowDefinition("gate", (gated,)))
+        veto = await network.run("approve", execution, "--signer", str(BOARD), "--signature", ACCEPTED)
+        approval = await network.wallet_signature(execution, SECRETS[0])
+        with pytest.raises(RevertedError, match="TriggerNotMet"):
+            await network.trigger(execution, veto["approval"], approval)
+        await network.trigger(execution, approval)
