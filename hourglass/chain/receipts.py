@@ -43,7 +43,10 @@ def _operator_fee(found: dict[str, Any]) -> int:
 
 
 def _quantity(found: dict[str, Any], name: str) -> int:
-    return int(found.get(name) or "0x0", 16)
+    value = int(found.get(name) or "0x0", 16)
+    if value < 0:
+        raise ValueError(f"The receipt's {name} is negative: {value}.")
+    return value
 
 
 def _reverted_call(machine: Contract, log: dict[str, Any]) -> RevertedCall:

@@ -72,9 +72,9 @@ def voted_logs(logs: Any) -> list[dict[str, Any]]:
 
 
 def voted_receipt(receipt: Any) -> dict[str, Any]:
-    """Return a receipt's position, status, gas and logs. Clients differ in the fields for a rollup's fees."""
+    """Return a receipt's position, sender, status, gas and logs. Clients differ in the fields for a rollup's fees."""
     rollup_fee(receipt)  # malformed fields make the whole answer malformed
-    names = "transactionHash", "blockHash", "blockNumber", "status", "gasUsed", "effectiveGasPrice"
+    names = "transactionHash", "blockHash", "blockNumber", "from", "status", "gasUsed", "effectiveGasPrice"
     return _lower({"effectiveGasPrice": "0x0"} | receipt, names) | {"logs": voted_logs(receipt["logs"])}
 
 

@@ -477,7 +477,7 @@ class Endpoints:
     async def _compare(self) -> None:
         """Set aside endpoints that are far behind, or serve another chain by now.
 
-        Of three or more, one alone that claims to be far ahead proves nothing.
+        Of three or more, the reference is the highest block that a quorum has reached, and at least two.
         """
         if loop_time() < self._compare_at:
             return
@@ -487,7 +487,8 @@ class Endpoints:
         # Setting one of two aside on the other's word would cost the quorum, and a liar could repeat that for ever.
         if len(heads) < (3 if self.quorum > 1 and len(self.members) > 2 else 2):
             return
-        newest = sorted(heads, key=lambda head: -head.number)[0 if len(heads) == 2 else 1]
+        witnesses = 1 if len(heads) == 2 else min(max(self.quorum, 2), len(heads))
+        newest = sorted(heads, key=lambda head: -head.number)[witnesses - 1]
         for head in heads:
             if self.max_lag.is_exceeded(newest.number - head.number, newest.timestamp - head.timestamp):
                 detail = f"{head.endpoint.name} is at block {head.number}, others at {newest.number}."

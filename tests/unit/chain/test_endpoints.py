@@ -291,6 +291,7 @@ def test_no_single_endpoint_decides_an_agents_latest_block(claims: dict[str, str
 def test_one_endpoint_does_not_decide_what_a_transaction_cost(name: str, lie: str) -> None:
     real = {"transactionHash": "0x5", "blockHash": "a9", "blockNumber": "0x9", "status": "0x1", "logs": []}
     real |= {"gasUsed": "0x5208", "effectiveGasPrice": "0x7", "l1Fee": "0x9", "operatorFeeConstant": "0x3"}
+    real |= {"from": "0x11"}
     three = nodes(3)
     three[0].receipt, three[1].receipt, three[2].receipt = real | {name: lie}, real, real
 
@@ -312,9 +313,36 @@ def test_a_liar_does_not_get_an_honest_endpoint_set_aside_while_the_other_rests(
     among(three, 2, scenario)
 
 
+def test_two_liars_of_five_get_no_honest_endpoint_set_aside() -> None:
+    five = nodes(5)
+    five[3].head = five[4].head = 10_000
+
+    async def scenario(endpoints: Endpoints) -> None:
+        await endpoints.request("eth_getBlockByNumber", "latest", False)
+        assert [one.reason for one in endpoints.members[:3]] == [None] * 3
+
+    among(five, 3, scenario)
+
+
+@pytest.mark.parametrize("lie", [{"l1Fee": "-0x9"}, {"from": "0x22"}, {"from": None}])
+def test_a_negative_fee_or_another_sender_is_no_vote_for_a_receipt(lie: dict[str, Any]) -> None:
+    real = {"transactionHash": "0x5", "blockHash": "a9", "blockNumber": "0x9", "status": "0x1", "logs": []}
+    real |= {"from": "0x11", "gasUsed": "0x5208", "effectiveGasPrice": "0x7", "l1Fee": "0x9"}
+    three = nodes(3)
+    three[0].receipt, three[1].receipt = real | lie, real
+
+    async def scenario(endpoints: Endpoints) -> None:
+        with suppress(ChainError):
+            assert await endpoints.request("eth_getTransactionReceipt", "0x5") is None
+        three[2].receipt = real
+        assert await endpoints.request("eth_getTransactionReceipt", "0x5") == real
+
+    among(three, 2, scenario)
+
+
 def test_a_receipt_counts_once_a_quorum_has_the_same() -> None:
     def receipt(data: str) -> dict[str, Any]:
-        place = {"transactionHash": "0x5", "blockHash": "a9", "blockNumber": "0x9"}
+        place = {"transactionHash": "0x5", "from": "0x11", "blockHash": "a9", "blockNumber": "0x9"}
         return place | {
             "status": "0x1",
             "gasUsed": "0x5208",

@@ -27,7 +27,7 @@ chain:
   chain_id: 1
   state_machine: "0x{"5a" * 20}"
 """
-OF_EIGENLAYER = "rpc_url, rpc_headers, key_registrar, cross_chain_registry"
+OF_EIGENLAYER = "rpc_url, rpc_headers, fallback_rpc_urls, fallback_rpc_headers, quorum, key_registrar, cross_chain_registry"
 NODES: tuple[tuple[type[BaseModel], Any], ...] = (
     (AgentConfig, AGENT),
     (AggregatorConfig, AGGREGATOR),
