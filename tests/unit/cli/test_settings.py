@@ -27,7 +27,8 @@ chain:
   chain_id: 1
   state_machine: "0x{"5a" * 20}"
 """
-OF_EIGENLAYER = "rpc_url, rpc_headers, fallback_rpc_urls, fallback_rpc_headers, quorum, key_registrar, cross_chain_registry"
+OF_CONNECTION = "rpc_url, rpc_headers, fallback_rpc_urls, fallback_rpc_headers, quorum"
+OF_EIGENLAYER = f"{OF_CONNECTION}, key_registrar, cross_chain_registry"
 NODES: tuple[tuple[type[BaseModel], Any], ...] = (
     (AgentConfig, AGENT),
     (AggregatorConfig, AGGREGATOR),
