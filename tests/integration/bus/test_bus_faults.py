@@ -173,8 +173,11 @@ async def test_a_server_whose_disk_is_full_is_said_to_be_and_nodes_go_on_after_i
             with pytest.raises(BusError) as caught:
                 await publish(bus, 2)
             assert caught.value.reason is Reason.BUS_FULL
-            for node in (bus, reader):
-                assert await trouble(node) is Reason.BUS_FULL, "also of one that only listens"
+            assert await trouble(bus) is Reason.BUS_FULL
+            # A node that only listens learns it from a note, which the publisher writes in the background.
+            async with asyncio.timeout(PATIENCE_S):
+                while await trouble(reader) is not Reason.BUS_FULL:
+                    await asyncio.sleep(0.1)
             await server.stop()
             await server.up()
             await publish(bus, 3)

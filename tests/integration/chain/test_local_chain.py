@@ -167,14 +167,22 @@ def test_a_created_contracts_address_follows_from_creator_and_nonce(nonce: int, 
 async def test_blocks_that_are_replaced_while_transactions_rush_in_leave_a_whole_chain() -> None:
     async with Anvil.start(block_time=1) as anvil:
         sender, *_ = accounts = await anvil.request("eth_accounts")
-        payment = {"to": sender, "value": "0x1"}
+
+        async def pay(account: str) -> None:
+            try:
+                await anvil.request("eth_sendTransaction", {"from": account, "to": sender, "value": "0x1"})
+            except ChainError as error:
+                # A reorg can change the account's nonce after anvil has chosen one.
+                if "nonce too" not in str(error):
+                    raise
+
         await anvil.mine(4)
         for _ in range(8):
             # Whatever has been asked of a chain that stands still happens at once when it goes on.
             os.kill(anvil.pid, signal.SIGSTOP)
             async with asyncio.TaskGroup() as payments:
                 for account in accounts:
-                    payments.create_task(anvil.request("eth_sendTransaction", {"from": account, **payment}))
+                    payments.create_task(pay(account))
                 await asyncio.sleep(1.1)
                 os.kill(anvil.pid, signal.SIGCONT)
                 await anvil.reorg(1)
