@@ -225,7 +225,7 @@ async def test_results_that_compete_stand_side_by_side(shown: Scene, visit: Open
     await expect(results).to_have_count(2)
     await expect(results.first).to_contain_text("[490000, 510000]")
     await expect(results.first).to_contain_text("decided")
-    await expect(results.last.locator("mark")).to_have_text("89,997")
+    await expect(results.last.locator("mark")).to_have_text("89997")
     await expect(results.last).to_contain_text("operator-5")
 
 
