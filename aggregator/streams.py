@@ -47,7 +47,7 @@ class Streamed:
     rule: UpdateRule | None
     """When the stream's feeds get a value; None: it has none."""
     certificate_gas: int = 0
-    """What an update may use beyond its feed's `gas_limit`, for absent operators or ECDSA signers."""
+    """The gas that an update may use beyond its feed's `gas_limit`, for absent operators or ECDSA signers."""
 
     @property
     def time(self) -> int:

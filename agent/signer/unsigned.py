@@ -13,7 +13,7 @@ from messages.types import Attestation
 
 @dataclass(frozen=True, slots=True)
 class UnsignedObservation:
-    """What an observation is made of."""
+    """The fields of an observation, before it is signed."""
 
     slot: ObservationSlot
     operator_set: OperatorSetId
@@ -23,7 +23,7 @@ class UnsignedObservation:
 
 @dataclass(frozen=True, slots=True)
 class UnsignedAttestation:
-    """What the attestation of a result is made of."""
+    """The fields of a result's attestation, before it is signed."""
 
     slot: Slot
     operator_set: OperatorSetId

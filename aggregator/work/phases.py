@@ -295,7 +295,7 @@ class PhaseWork(Work[OpenAttempt]):
                 one.begins_anew, one.progress.next_try = False, self.now
 
     def _given_up_ahead(self, one: OpenAttempt, terms: AttemptTerms) -> None:
-        """It has no certificate, so it is worked in the next speculative round, or once the chain has started it."""
+        """Leave an uncertified phase to the next speculative round, or to its start on the chain."""
         if self.attempts.get(terms.slot) is one:
             del self.attempts[terms.slot]
             following = None if one.driver is None else one.driver.session.next_round_ahead

@@ -79,7 +79,7 @@ def voted_receipt(receipt: Any) -> dict[str, Any]:
 
 
 def with_median_fees(receipt: Any, votes: Sequence[Vote[V]]) -> Any:
-    """Of the votes that agree with this receipt, return the one with the median rollup fee, or the lower of two."""
+    """Return the agreeing receipt with the median rollup fee, or the lower of two."""
     ballot, _ = ballot_for(receipt, voted_receipt)
     if ballot.startswith(MALFORMED):
         return receipt

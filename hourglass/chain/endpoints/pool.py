@@ -89,7 +89,7 @@ class Head:
 
     @property
     def block(self) -> tuple[int, str, int]:
-        """What the endpoint claims about the block."""
+        """The endpoint's claim about the block."""
         return self.number, self.hash, self.timestamp
 
 

@@ -93,7 +93,7 @@ RELEASED = {
     "468b8eb2c9a4decf20030be180c53019": Build("Freezer"),
     "a54205253de37803922852267e55f860": Build("Governor"),
 }
-"""By fingerprint. A `Schedules` goes by that of its `eventSchedule()`, whose code its schedules run."""
+"""Released contracts by fingerprint. `Schedules` uses that of its `eventSchedule()`, whose code its schedules run."""
 CURRENT = (
     *dict.fromkeys(build.name for build in RELEASED.values()),
     "StreamFeedWithLimits",
