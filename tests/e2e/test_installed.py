@@ -55,7 +55,7 @@ class Newcomer:
 
     def type(self, command: str) -> str:
         """What a command has printed."""
-        written = command.replace("git+URL", f"file://{self.wheel}").replace("0x…", self.execution[:10])
+        written = command.replace('".[local]"', f'"{self.wheel}[local]"').replace("0x…", self.execution[:10])
         done = subprocess.run(
             ["bash", "-c", written],
             cwd=self.folder,
@@ -106,7 +106,7 @@ def test_a_newcomer_gets_through_the_first_two_pages(tmp_path: Path) -> None:
     folder.mkdir()
     reader = Newcomer(folder, wheel)
 
-    try_it, write_one = blocks("README.md", "sh")[:2]
+    try_it, write_one = blocks("README.md", "sh", "## Build your own service")
     said = reader.follow(try_it, shown=ACTED)
     assert "operator-5 signed another value than the quorum" in said
     assert "Contracts now read from the feed" in said

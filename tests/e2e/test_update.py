@@ -1,4 +1,4 @@
-"""CHANGELOG.md, "Updating", walked by its own commands on a network of an earlier release, while executions run."""
+"""Run the commands of docs/upgrade.md on a network of an earlier release, while executions are in flight."""
 
 import asyncio
 import json
@@ -38,7 +38,7 @@ pytestmark = pytest.mark.timeout(900)
 
 ROOT, RELEASED = Path(__file__).parents[2], Path(__file__).parent / "released"
 SPEC = f"{RELEASED / 'workflow.py'}:price"
-UPDATING = (ROOT / "CHANGELOG.md").read_text("utf-8").split("\n## Updating\n")[1].split("\n## ")[0]
+UPDATING = (ROOT / "docs/upgrade.md").read_text("utf-8").split("\n## Rolling upgrade\n")[1].split("\n## ")[0]
 COMMANDS = [
     line.strip()
     for block in re.findall(r"^ *```sh\n(.*?)^ *```$", UPDATING, re.MULTILINE | re.DOTALL)
