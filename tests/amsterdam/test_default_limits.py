@@ -1,6 +1,6 @@
 """Default gas limits hold on the Amsterdam fork while a third of the stake is absent.
 
-Run with `-s`, the tests print the figures of docs/developers/streams.md and other-chains.md.
+Run with `-s`, the tests print the gas figures for streams and reports in docs/benchmarks.md.
 """
 
 import asyncio

@@ -113,7 +113,7 @@ def test_a_newcomer_gets_through_the_first_two_pages(tmp_path: Path) -> None:
     (folder / "my_workflow.py").write_text(blocks("README.md", "python")[0], "utf-8")
     assert "COMPLETED" in reader.follow(write_one)
 
-    page, section = "docs/developers/start-a-project.md", "## Contracts of your own"
+    page, section = "docs/developers/start-a-project.md", "## Add your own contracts"
     (folder / "hourglass.yaml").write_text(blocks(page, "text", section)[0], "utf-8")
     (folder / "prices.py").write_text(blocks(page, "python", section)[0], "utf-8")
     with reader.running("hourglass dev --workflow prices.py:prices", READY):

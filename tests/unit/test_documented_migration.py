@@ -37,7 +37,7 @@ def named(text: str) -> set[str]:
 
 def test_every_fault_stands_in_its_order() -> None:
     """`tests/conformance/test_audit_trail.py` knows the tests for each."""
-    faults = section("What goes wrong, and what happens here instead")
+    faults = section("Known Hourglass issues")
     assert [int(number) for number in ROW.findall(faults)] == list(range(1, FAULTS + 1))
 
 
