@@ -57,9 +57,9 @@ class Author:
             assert time.monotonic() < until, f"{function} was not mined"
             time.sleep(0.02)
 
-    def read(self, to: str, function: str) -> Any:
-        """The one word that a view without arguments answers, as a number."""
-        answer = self._ask("eth_call", {"to": to, "data": _data(function, ())}, "latest")
+    def read(self, to: str, function: str, *arguments: object) -> Any:
+        """Call a view function and return its result as an unsigned integer."""
+        answer = self._ask("eth_call", {"to": to, "data": _data(function, arguments)}, "latest")
         (number,) = decode(["uint256"], bytes.fromhex(answer[2:]))
         return number
 

@@ -1,0 +1,163 @@
+"""Runs the tutorial and the Chainlink migration guide, with the files and commands taken from the pages."""
+
+import json
+import os
+import re
+import signal
+import subprocess
+import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+
+import pytest
+import yaml
+from commands import PATIENCE_S, READY, until
+from foundry import COMPILER, Author, forge
+from guides import BLOCK, ROOT, blocks
+from wheels import copied_source
+
+from hourglass.testing.process_group import group_of_this_process
+
+TUTORIAL = "docs/tutorial.md"
+CHAINLINK = "docs/from-chainlink.md"
+FILE_NAME = re.compile(r"(?:#|//) ([\w/]+\.\w+)\n")
+COUNTER = """pragma solidity ^0.8.30;
+
+contract Counter {
+    uint256 public count;
+
+    function checkUpkeep(bytes calldata) external view returns (bool, bytes memory) {
+        return (count == 0, "");
+    }
+
+    function performUpkeep(bytes calldata) external {
+        ++count;
+    }
+}
+"""
+pytestmark = pytest.mark.timeout(10 * PATIENCE_S)
+
+
+@dataclass(slots=True)
+class Terminal:
+    """A reader's shell, with Foundry and a Python environment on its PATH."""
+
+    folder: Path
+    python_bin: Path = Path(sys.executable).parent
+
+    @property
+    def environment(self) -> dict[str, str]:
+        path = f"{self.python_bin}:{forge().parent}:{os.environ['PATH']}"
+        return {**os.environ, **COMPILER, "PATH": path, "COLUMNS": "240"}
+
+    def run(self, script: str) -> str:
+        """Run shell commands and return their output. A final `cd` also applies to later commands."""
+        finished = subprocess.run(
+            ["bash", "-ec", script],
+            cwd=self.folder,
+            env=self.environment,
+            capture_output=True,
+            text=True,
+            timeout=5 * PATIENCE_S,
+            check=False,
+        )
+        assert finished.returncode == 0, f"{script}\n{finished.stdout}{finished.stderr}"
+        if changed := re.search(r"^cd (\S+)\n\Z", script, re.MULTILINE):
+            self.folder /= changed[1]
+        return finished.stdout
+
+    @contextmanager
+    def running(self, command: str) -> Iterator[subprocess.Popen[str]]:
+        """Run a command in the background, and stop it with Ctrl-C on exit."""
+        with subprocess.Popen(
+            ["bash", "-c", f"exec {command}"],
+            cwd=self.folder,
+            env=self.environment,
+            stdout=subprocess.PIPE,
+            stderr=subprocess.STDOUT,
+            text=True,
+            process_group=group_of_this_process(),
+        ) as process:
+            try:
+                yield process
+            finally:
+                process.send_signal(signal.SIGINT)
+                process.communicate(timeout=PATIENCE_S)
+
+    def save_files(self, page: str) -> None:
+        """Save each code block of the page that starts with a file name in a comment."""
+        for _, text in BLOCK.findall((ROOT / page).read_text("utf-8")):
+            if named := FILE_NAME.match(text):
+                (self.folder / named[1]).write_text(text, "utf-8")
+
+
+def wait_for_output(process: subprocess.Popen[str], pattern: str) -> re.Match[str]:
+    assert process.stdout is not None
+    output = ""
+    for line in process.stdout:
+        output += line
+        if found := re.search(pattern, line):
+            return found
+    pytest.fail(f"the process ended without printing {pattern!r}:\n{output}")
+
+
+def follow_tutorial(terminal: Terminal) -> None:
+    """Run every step after the installation."""
+    _, create, prepare, build, test, serve, inspect = blocks(TUTORIAL, "sh")
+    terminal.run(create)
+    terminal.run(prepare)
+    terminal.save_files(TUTORIAL)
+    terminal.run(build)
+    assert "2 passed" in terminal.run(test)
+    with terminal.running(serve) as network:
+        expected = re.sub(r"\d+", r"(\\d+)", blocks(TUTORIAL, "text")[-1].strip())
+        assert 400_000 < int(wait_for_output(network, expected)[1]) < 600_000
+        assert "COMPLETED" in terminal.run(inspect)
+
+
+def test_tutorial_delivers_a_price_to_the_consumer(tmp_path: Path) -> None:
+    (tmp_path / "hourglass-workflow").symlink_to(ROOT)
+    follow_tutorial(Terminal(tmp_path))
+
+
+@pytest.mark.soak
+def test_tutorial_works_in_a_fresh_installation(tmp_path: Path) -> None:
+    copied_source(tmp_path / "hourglass-workflow")
+    Terminal(tmp_path).run(blocks(TUTORIAL, "sh")[0])
+    follow_tutorial(Terminal(tmp_path, tmp_path / ".venv" / "bin"))
+
+
+@pytest.mark.soak
+def test_chainlink_ports_fulfill_a_request_and_perform_an_upkeep(tmp_path: Path) -> None:
+    (tmp_path / "hourglass-workflow").symlink_to(ROOT)
+    terminal = Terminal(tmp_path)
+    for script in blocks(TUTORIAL, "sh")[1:3]:
+        terminal.run(script)
+    terminal.save_files(CHAINLINK)
+    project = terminal.folder
+    (project / "contracts" / "Counter.sol").write_text(COUNTER, "utf-8")
+    start, deploy_keeper = blocks(CHAINLINK, "sh")
+    build, serve = start.splitlines()
+    terminal.run(build)
+
+    with terminal.running(f"{serve} --workflow quotes.py --workflow upkeep.py") as network:
+        wait_for_output(network, READY)
+        settings = yaml.safe_load((project / ".hourglass" / "network.yaml").read_text("utf-8"))
+        author = Author(settings["chain"]["rpc_url"])
+        quotes = json.loads((project / "addresses.json").read_text("utf-8"))["31337"]["Quotes"]
+        author.send(quotes, "request()")
+        wait_for_output(network, "Quotes .*`respond`")
+        assert 400_000 < author.read(quotes, "cents(uint256)", 1) < 600_000
+
+        counter = author.create(project, "contracts/Counter.sol:Counter")
+        deployed = terminal.run(deploy_keeper.replace("0x…", counter))
+        (keeper,) = re.findall(r"^consumer +(0x\w{40})$", deployed, re.MULTILINE)
+        source = (project / "upkeep.py").read_text("utf-8")
+        for placeholder, address in zip(re.findall(r"0x\w{40}", source), (counter, keeper), strict=True):
+            source = source.replace(placeholder, address)
+        (project / "upkeep.py").write_text(source, "utf-8")
+        wait_for_output(network, r"upkeep\.py")
+        terminal.run("hourglass workflow register upkeep.py && hourglass workflow execute upkeep")
+        until("the upkeep", lambda: author.read(counter, "count()") >= 1)
