@@ -19,9 +19,8 @@ from hourglass.certificate.slots import OBSERVED_AHEAD, ContractKind, Observatio
 from hourglass.certificate.stake_tally import quorum_reached
 from hourglass.chain.port import PhaseView
 from hourglass.reasons import Reason
-from hourglass.redaction import without_secrets
+from hourglass.secrets.redaction import without_secrets
 from hourglass.workflow.aggregator_order import ROUND_LOOK_AHEAD, proposer, round_at
-from hourglass.workflow.ahead import FIRST_ROUND_AHEAD, HANDLER_ROUNDS_AHEAD, can_go_ahead, round_name
 from hourglass.workflow.definition import PhaseDefinition
 from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
 from hourglass.workflow.identifiers import (
@@ -37,6 +36,7 @@ from hourglass.workflow.identifiers import (
 )
 from hourglass.workflow.phases import PLANS
 from hourglass.workflow.series import TickSchedule, tick_schedule_of
+from hourglass.workflow.speculation import FIRST_ROUND_AHEAD, HANDLER_ROUNDS_AHEAD, can_go_ahead, round_name
 from hourglass.workflow.tick_clock import TOLERANCE_S
 from messages.types import (
     PhaseRequest,

@@ -7,11 +7,11 @@ from agent.signer.config import RemoteSignerConfig, SignerListenConfig
 from hourglass.bus.config import BusConfig
 from hourglass.cerberus.config import CerberusConfig
 from hourglass.chain.config import ChainConfig
-from hourglass.chain.reports.config import WatchedChainConfig, check_watched
+from hourglass.chain.destination_config import WatchedChainConfig, check_watched
 from hourglass.chain.transactions.account_config import KeyConfig
-from hourglass.contract_addresses import CHAIN
 from hourglass.monitoring.config import AlertsConfig, ApiConfig, TracingConfig
-from hourglass.setting_types import FilePath, StrictModel, WrittenAddress, at_home
+from hourglass.project.contract_addresses import CHAIN
+from hourglass.settings.types import FilePath, StrictModel, WrittenAddress, at_home
 
 
 class BlsKeyConfig(StrictModel):

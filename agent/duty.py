@@ -45,9 +45,8 @@ from agent.verification.pipeline import PipelineIO, Verified, verify
 from hourglass.certificate.slots import ObservationSlot
 from hourglass.certificate.ticks import CertifiedTick, TickScope
 from hourglass.chain.port import PhaseView
-from hourglass.keccak import keccak
+from hourglass.common.keccak import keccak
 from hourglass.reasons import NO_NEWS, Reason
-from hourglass.workflow.ahead import FIRST_ROUND_AHEAD, round_name
 from hourglass.workflow.definition import TriggerMode
 from hourglass.workflow.identifiers import (
     ZERO_ADDRESS,
@@ -61,6 +60,7 @@ from hourglass.workflow.identifiers import (
 )
 from hourglass.workflow.phases import PLANS
 from hourglass.workflow.series import certified_value
+from hourglass.workflow.speculation import FIRST_ROUND_AHEAD, round_name
 from hourglass.workflow.streams import StreamValue
 from messages.types import (
     Attestation,

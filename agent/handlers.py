@@ -13,7 +13,7 @@ from agent.stream_values import count_after, observed, readable
 from hourglass.certificate.stake_tally import quorum_reached
 from hourglass.errors import HandlerError
 from hourglass.reasons import Reason
-from hourglass.redaction import require_no_secret
+from hourglass.secrets.redaction import require_no_secret
 from hourglass.workflow.chain_reads import ChainReader, SeenEvent
 from hourglass.workflow.definition import MAX_OBSERVATION_BYTES, MAX_RESULT_BYTES
 from hourglass.workflow.identifiers import Address, ChainTime

@@ -36,7 +36,7 @@ from hourglass.chain.authorization import Accounts, Authorization
 from hourglass.chain.port import Chain, PhaseView
 from hourglass.chain.tasks.port import TaskMailbox
 from hourglass.errors import BusError, ChainError, HandlerError, SignerError
-from hourglass.shared_pairings import SharedChecks
+from hourglass.runtime.batch_verifier import SharedChecks
 from hourglass.workflow.identifiers import ExecutionId, PhaseIndex, Tick
 from messages.subjects import subject_of
 from messages.types import PhaseRequest, Proposal, ReportRequest, TickCertificate

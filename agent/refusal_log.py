@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 import structlog
 
 from hourglass.certificate.slots import ObservationSlot
-from hourglass.logger import RepeatedLines
+from hourglass.common.logger import RepeatedLines
 from hourglass.reasons import Fault, Reason
 
 log = structlog.get_logger(__name__)

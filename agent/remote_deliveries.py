@@ -5,9 +5,9 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Protocol
 
-from hourglass.chain.deliveries.port import Deliveries
-from hourglass.chain.reports.port import RemoteDeliveries
 from hourglass.errors import ChainError
+from hourglass.extensions.delivery.contracts.port import Deliveries
+from hourglass.extensions.delivery.contracts.reports_port import RemoteDeliveries
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import ChainId, ExecutionId, PhaseIndex, WorkflowId
 

@@ -18,11 +18,11 @@ from aiohttp import web
 
 from aggregator.approvals import Approvals
 from aggregator.console.routes import Console
-from aggregator.reports_by_hand import ReportsByHand
 from aggregator.stream_routes import stream_routes
 from aggregator.streams import Streams
-from hourglass.chain.deliveries.port import DeliveryArguments
 from hourglass.errors import ChainError, ConfigError, HourglassError
+from hourglass.extensions.delivery.contracts.port import DeliveryArguments
+from hourglass.extensions.delivery.jobs.manual_reports import ReportsByHand
 from hourglass.monitoring.config import ApiConfig
 from hourglass.monitoring.metrics import Exposition
 from hourglass.monitoring.status_server import Watched, json_answer, refuse_websites, serving

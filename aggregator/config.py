@@ -2,13 +2,13 @@
 
 from pydantic import Field, model_validator
 
-from aggregator.turns import Pace
+from aggregator.leader_rotation import Pace
 from hourglass.bus.config import BusConfig
 from hourglass.chain.config import ChainConfig
-from hourglass.chain.reports.config import OtherChainConfig, check_chains
+from hourglass.chain.destination_config import OtherChainConfig, check_chains
 from hourglass.chain.transactions.account_config import KeyConfig
 from hourglass.monitoring.config import AlertsConfig, ApiConfig, TracingConfig
-from hourglass.setting_types import FilePath, StrictModel, WrittenAddress
+from hourglass.settings.types import FilePath, StrictModel, WrittenAddress
 
 
 class PaceConfig(StrictModel):

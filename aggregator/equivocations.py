@@ -14,8 +14,8 @@ from hourglass.certificate.evidence import Equivocation
 from hourglass.certificate.evidence_file import encode_evidence
 from hourglass.certificate.slots import Slot
 from hourglass.reasons import Reason
-from hourglass.workflow.ahead import round_name
 from hourglass.workflow.identifiers import Address
+from hourglass.workflow.speculation import round_name
 
 MAX_KEPT = 256
 """Pieces of evidence in memory: one for each operator and offence. The latest are kept."""

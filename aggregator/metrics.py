@@ -11,11 +11,11 @@ from aggregator.attempt.timings import AnswerTimes, Step, StepTimes
 from aggregator.operator_intake import OTHERS, Sent
 from aggregator.sending_order import SendFor
 from hourglass.chain.calls import Call, CheckPhaseTimeout, Receipt, SubmitPhaseResult, SubmitTaskResult
-from hourglass.chain.deliveries.port import DeliverResult
-from hourglass.chain.schedules.port import StartOccurrence
 from hourglass.chain.tasks.port import StoreAbsent
 from hourglass.chain.transactions.pricing import Cause
 from hourglass.errors import ChainError
+from hourglass.extensions.delivery.contracts.port import DeliverResult
+from hourglass.extensions.schedules.contracts.port import StartOccurrence
 from hourglass.monitoring.metrics import CommonMetrics, Metric, MetricType, reasons_counted
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address

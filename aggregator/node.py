@@ -20,35 +20,28 @@ from typing import Any
 import structlog
 
 from aggregator.account_balance import AccountBalance
-from aggregator.answers import Answers
 from aggregator.api import serve_status
 from aggregator.approvals import Approvals
 from aggregator.config import AggregatorConfig
 from aggregator.console.node_data import ConsoleData
 from aggregator.console.routes import Console
 from aggregator.equivocations import Accusations
-from aggregator.feed import Feed
+from aggregator.event_dispatcher import Feed
+from aggregator.leader_rotation import DELIVERY, Turns
 from aggregator.metrics import COMMON, AggregatorMetrics
 from aggregator.non_signer_proofs import GasCosts, NonSignerProofs
-from aggregator.report_signatures import ReportSignatures
-from aggregator.reports_by_hand import ReportsByHand
+from aggregator.responses import Answers
 from aggregator.round_conflicts import CommittedAt, RoundConflicts
 from aggregator.sending_order import SendingOrder
 from aggregator.session_driver import Edges
 from aggregator.sources.phases import PhaseSource
 from aggregator.sources.tasks import TaskResultSender, TaskSource
+from aggregator.sponsorship import Causes, Initiators
 from aggregator.status_report import NodeReport
-from aggregator.strangers import Causes, Initiators
 from aggregator.streams import Streams
-from aggregator.turns import DELIVERY, Turns
-from aggregator.work.ahead import AheadOfChain
-from aggregator.work.deliveries import DeliveryWork
-from aggregator.work.kind import Work
+from aggregator.work.base import Work
 from aggregator.work.phases import PhaseWork
-from aggregator.work.reports import ReportedDeliveries, ReportWork
-from aggregator.work.schedule_payments import PaymentWork
-from aggregator.work.schedules import StartWork
-from aggregator.work.stream_feeds import StreamFeedWork
+from aggregator.work.speculation import AheadOfChain
 from aggregator.work.timeouts import TimeoutWork
 from hourglass.bls.signatures import default_backend
 from hourglass.bus.connect_retries import until_streams
@@ -56,14 +49,21 @@ from hourglass.bus.port import Bus
 from hourglass.certificate.slots import ContractKind
 from hourglass.chain.authorization import Authorization
 from hourglass.chain.calls import SigningAccount
-from hourglass.chain.deliveries.port import Deliveries
 from hourglass.chain.endpoints.shared_reads import RecentRead
 from hourglass.chain.past_events import AllEvents, EventContract
 from hourglass.chain.port import Block, Chain
-from hourglass.chain.reports.port import RemoteDeliveries, Reports
-from hourglass.chain.schedules.port import Schedules
 from hourglass.chain.tasks.port import TaskMailbox
 from hourglass.chain.transactions.sender import TransactionSender
+from hourglass.extensions.delivery.contracts.port import Deliveries
+from hourglass.extensions.delivery.contracts.reports_port import RemoteDeliveries, Reports
+from hourglass.extensions.delivery.jobs.deliveries import DeliveryWork
+from hourglass.extensions.delivery.jobs.manual_reports import ReportsByHand
+from hourglass.extensions.delivery.jobs.report_signatures import ReportSignatures
+from hourglass.extensions.delivery.jobs.reports import ReportedDeliveries, ReportWork
+from hourglass.extensions.delivery.jobs.stream_feeds import StreamFeedWork
+from hourglass.extensions.schedules.contracts.port import Schedules
+from hourglass.extensions.schedules.jobs.payments import PaymentWork
+from hourglass.extensions.schedules.jobs.starts import StartWork
 from hourglass.monitoring.alerts.watch import telling_alerts
 from hourglass.monitoring.metrics import Exposition
 from hourglass.monitoring.readiness import NodeDependencies, Readiness, ReadinessCheck

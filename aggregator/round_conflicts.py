@@ -14,7 +14,7 @@ from functools import partial
 import structlog
 
 from aggregator.attempt.terms import AttemptTerms
-from aggregator.turns import insist
+from aggregator.leader_rotation import insist
 from hourglass.bls.curve import Backend
 from hourglass.certificate.evidence import Equivocation, is_covered, key_of, statement_of
 from hourglass.certificate.slots import ObservationSlot, shares_result

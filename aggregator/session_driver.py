@@ -67,10 +67,10 @@ from hourglass.chain.calls import (
 )
 from hourglass.chain.contract_errors import DECIDED
 from hourglass.chain.endpoints.shared_reads import RecentRead
+from hourglass.common.logger import RepeatedLines
 from hourglass.errors import BusError, ChainError, DecodeError, RefusedError, RevertedError, SignerError
-from hourglass.logger import RepeatedLines
 from hourglass.reasons import HOLDS_UP_NODE, Reason
-from hourglass.shared_pairings import SharedChecks
+from hourglass.runtime.batch_verifier import SharedChecks
 from hourglass.workflow.identifiers import Address, ChainTime
 from hourglass.workflow.tick_clock import TickClock
 from messages.subjects import subject_of

@@ -20,15 +20,15 @@ from aggregator.phases_at_risk import of_the_moment
 from aggregator.session_driver import Driver
 from aggregator.sources.phases import PhaseSource
 from aggregator.status_types import AggregatorStatus, AttemptStatus
-from aggregator.work.deliveries import delivery_families
-from aggregator.work.reports import remote_delivery_families
-from aggregator.work.schedules import Scheduled, schedule_families
-from aggregator.work.stream_feeds import feed_families
 from hourglass.certificate.evidence import Equivocation
 from hourglass.certificate.evidence_file import encode_evidence
 from hourglass.chain.port import Block
-from hourglass.chain.schedules.status import LeftOut
 from hourglass.errors import HourglassError
+from hourglass.extensions.delivery.jobs.deliveries import delivery_families
+from hourglass.extensions.delivery.jobs.reports import remote_delivery_families
+from hourglass.extensions.delivery.jobs.stream_feeds import feed_families
+from hourglass.extensions.schedules.contracts.status import LeftOut
+from hourglass.extensions.schedules.jobs.starts import Scheduled, schedule_families
 from hourglass.monitoring.event_loop import LoopShare
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex

@@ -16,8 +16,8 @@ from aggregator.attempt.terms import AttemptTerms
 from hourglass.certificate.stream_proofs import StreamProof
 from hourglass.chain.port import Chain
 from hourglass.chain.transactions.measured_gas import certificate_allowance
+from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError
-from hourglass.keccak import keccak
 from hourglass.reasons import Reason
 from hourglass.workflow.feed_updates import UpdateRule
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex, WorkflowId

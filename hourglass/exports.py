@@ -1,6 +1,6 @@
 """What AVS developers import from `hourglass`."""
 
-from hourglass.contract_addresses import contract_address
+from hourglass.project.contract_addresses import contract_address
 from hourglass.workflow.approval_encoding import contract_approval
 from hourglass.workflow.authored_phase import Phase
 from hourglass.workflow.authoring import Workflow

@@ -10,8 +10,8 @@ from hypothesis import HealthCheck, settings
 from shared_chain import SharedChain
 
 from hourglass.chain.endpoints.recursion_limit import recursion_limit_kept
-from hourglass.contract_addresses import CHAIN
-from hourglass.known_secrets import KNOWN
+from hourglass.project.contract_addresses import CHAIN
+from hourglass.secrets.known import KNOWN
 from hourglass.testing.chain_under_test import ChainUnderTest
 
 with recursion_limit_kept():

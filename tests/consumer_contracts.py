@@ -9,9 +9,9 @@ from fee_vaults import create
 from hourglass.chain.calls import CallContract, SigningAccount
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
-from hourglass.chain.deliveries.receivers import RESULT_CONSUMER
 from hourglass.chain.port import Chain
 from hourglass.chain.transactions.sender import TransactionSender
+from hourglass.extensions.delivery.contracts.receivers import RESULT_CONSUMER
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, PhaseIndex, WorkflowId
 
 GAS_LIMIT = 300_000

@@ -1,8 +1,8 @@
 """The schedules that start executions for events, and the occurrences that are due."""
 
 from hourglass.chain.codec import load_contract
-from hourglass.chain.schedules.client import EvmSchedules
-from hourglass.chain.schedules.port import EventSchedule, Occurrence, Schedules
+from hourglass.extensions.schedules.contracts.client import EvmSchedules
+from hourglass.extensions.schedules.contracts.port import EventSchedule, Occurrence, Schedules
 
 
 async def event_schedules(schedules: Schedules) -> tuple[EventSchedule, ...]:

@@ -11,7 +11,6 @@ from hourglass.certificate.digests import message_hash
 from hourglass.certificate.ecdsa import sign_digest
 from hourglass.certificate.evidence import Equivocation, Statement, key_of, statement_of
 from hourglass.certificate.slots import Slot, task_slot
-from hourglass.workflow.ahead import FIRST_ROUND_AHEAD
 from hourglass.workflow.identifiers import (
     Address,
     Attempt,
@@ -23,6 +22,7 @@ from hourglass.workflow.identifiers import (
     StakeWeight,
     Tick,
 )
+from hourglass.workflow.speculation import FIRST_ROUND_AHEAD
 
 TASK_SLOT = task_slot(samples.CHAIN_ID, samples.MACHINE, b"\x7a" * 32).in_round(Round(0))
 ECDSA_TABLE = ecdsa_table_of(5, [(StakeWeight(1),)], b"\xd0" * 32)

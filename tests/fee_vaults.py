@@ -9,7 +9,7 @@ from hourglass.chain.codec import load_contract
 from hourglass.chain.fees.vault import FeeSchedule, FeeVault
 from hourglass.chain.transactions.account import load_account
 from hourglass.chain.transactions.sender import TransactionSender
-from hourglass.cli.network import load_network
+from hourglass.cli.common.network import load_network
 from hourglass.workflow.identifiers import Address
 
 RECIPIENT = Address(b"\x7e" * 20)

@@ -14,12 +14,12 @@ from hourglass.chain.port import PhaseView
 from hourglass.chain.registration import register
 from hourglass.chain.results import result_of
 from hourglass.chain.transactions.sender import TransactionSender
-from hourglass.cli.network_config import NetworkConfig
-from hourglass.cli.status import ask_aggregators
+from hourglass.cli.common.network_config import NetworkConfig
+from hourglass.cli.executions.status import ask_aggregators
+from hourglass.project.workflow_files import load_workflow
 from hourglass.workflow.events import WorkflowExecutionStarted
 from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
 from hourglass.workflow.identifiers import ExecutionId, PhaseIndex
-from hourglass.workflow_files import load_workflow
 
 PATIENCE_S = 60.0 * PATIENCE
 LAST_WORDS = 3_000

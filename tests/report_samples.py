@@ -7,7 +7,7 @@ import samples
 from agent.checks import Identity
 from hourglass.certificate.digests import expiring_report_id, report_id
 from hourglass.certificate.slots import ObservationSlot, report_slot
-from hourglass.chain.memory.report_rules import REPORT_ABI
+from hourglass.testing.fakes.chain.report_rules import REPORT_ABI
 from hourglass.workflow.abi import decode, encode
 from hourglass.workflow.identifiers import Address, ChainId, PhaseIndex
 from messages.types import ReportRequest

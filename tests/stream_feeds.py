@@ -4,8 +4,8 @@ from dataclasses import dataclass, field
 from types import SimpleNamespace
 
 from hourglass.chain.codec import load_contract
+from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError
-from hourglass.keccak import keccak
 from hourglass.workflow.feed_updates import NO_ANSWER, Answer
 
 

@@ -23,8 +23,7 @@ from pydantic import Field, ValidationError
 from agent.journal.port import JournalEntry, MergeableJournal, PastAttempt, SlotJournal
 from hourglass.errors import DecodeError, SignerError
 from hourglass.reasons import Reason
-from hourglass.setting_types import StrictModel
-from hourglass.workflow.ahead import round_name
+from hourglass.settings.types import StrictModel
 from hourglass.workflow.identifiers import (
     WORD_BYTES,
     Address,
@@ -34,6 +33,7 @@ from hourglass.workflow.identifiers import (
     ExecutionId,
     PhaseIndex,
 )
+from hourglass.workflow.speculation import round_name
 from messages.types import Attestation, Observation
 from messages.wire import decode, encode
 

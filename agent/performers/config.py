@@ -2,7 +2,7 @@
 
 from pydantic import Field, field_validator, model_validator
 
-from hourglass.setting_types import FilePath, StrictModel
+from hourglass.settings.types import FilePath, StrictModel
 
 
 class ContainerConfig(StrictModel):

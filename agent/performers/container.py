@@ -19,7 +19,7 @@ from aiodocker.containers import DockerContainer
 from agent.performers.config import ContainerConfig
 from hourglass.errors import ConfigError, HandlerError
 from hourglass.reasons import Reason
-from hourglass.redaction import LOOKAHEAD, split_outside_secrets, truncate
+from hourglass.secrets.redaction import LOOKAHEAD, split_outside_secrets, truncate
 from hourglass.workflow.identifiers import Address
 
 OWNER_LABEL = "hourglass.operator"

@@ -17,7 +17,7 @@ from agent.performers.wire.performer_pb2 import StartSyncRequest, StartSyncRespo
 from hourglass.certificate.slots import ContractKind
 from hourglass.errors import ConfigError, HandlerError
 from hourglass.reasons import Reason
-from hourglass.redaction import redact, require_no_secret
+from hourglass.secrets.redaction import redact, require_no_secret
 from hourglass.workflow.identifiers import (
     WORD_BYTES,
     ZERO_ADDRESS,

@@ -4,7 +4,7 @@ import grpc
 
 from hourglass.errors import HandlerError
 from hourglass.reasons import Reason, reason_by_code
-from hourglass.redaction import truncate
+from hourglass.secrets.redaction import truncate
 
 REASON_KEY = "hourglass-reason"
 """Trailing metadata: why, in words of `hourglass.reasons`, where this project's own server says no."""

@@ -21,8 +21,8 @@ from agent.performers.python_process import PythonProcess, start_process
 from hourglass.certificate.slots import ContractKind
 from hourglass.errors import ConfigError, HandlerError
 from hourglass.reasons import Reason, reason_by_code
-from hourglass.redaction import redact, truncate
-from hourglass.time_limits import TimeLimits
+from hourglass.runtime.timeouts import TimeLimits
+from hourglass.secrets.redaction import redact, truncate
 from hourglass.workflow.chain_reads import ChainReader, SeenEvent, pack_event
 from hourglass.workflow.identifiers import PhaseIndex
 from hourglass.workflow.trigger_conditions import Condition

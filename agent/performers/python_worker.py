@@ -28,7 +28,8 @@ import msgpack
 from hourglass.certificate.digests import definition_hash
 from hourglass.certificate.slots import MAX_TASK_BYTES
 from hourglass.errors import HandlerError, HourglassError
-from hourglass.handler_sources import exception_text, mistake, note_sources, variable_hint
+from hourglass.project.handler_sources import exception_text, mistake, note_sources, variable_hint
+from hourglass.project.workflow_files import load_for_handlers
 from hourglass.reasons import Reason
 from hourglass.workflow.authored_phase import LatestConditions, condition_from_code
 from hourglass.workflow.authoring import Workflow
@@ -47,7 +48,6 @@ from hourglass.workflow.series import TickValue, decode_observations
 from hourglass.workflow.trigger_conditions import Condition
 from hourglass.workflow.trigger_encoding import encode_filtered, filtered_event
 from hourglass.workflow.value_codecs import BYTES, INT, type_name
-from hourglass.workflow_files import load_for_handlers
 
 READ_BYTES = 65_536
 """What a pipe holds."""
@@ -58,7 +58,7 @@ GRACE_S = 1.0
 """The time that handlers have to clean up, once the agent is gone."""
 MAX_WORDS = 20_000
 """The most characters of an exception that are sent to the agent. Only the agent knows the secrets, so this exceeds
-what it keeps by more than `hourglass.redaction.LOOKAHEAD`: a secret that is cut here is in the part that it drops."""
+what it keeps by more than `redaction.LOOKAHEAD`: a secret that is cut here is in the part that it drops."""
 CANCEL_AGAIN_S = 2.0
 """What a handler does to clean up is rarely longer."""
 GIVEN = LatestConditions()

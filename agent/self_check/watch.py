@@ -13,8 +13,8 @@ from agent.config import AgentConfig
 from agent.node import AgentNode, sets_of
 from hourglass.chain.client import EvmChain
 from hourglass.chain.loop_time import loop_time
+from hourglass.common.logger import RepeatedLines
 from hourglass.errors import BusError, ChainError
-from hourglass.logger import RepeatedLines
 from hourglass.reasons import HOLDS_UP_NODE
 
 LOOK_S = 60.0

@@ -4,7 +4,7 @@ from typing import Annotated
 
 from pydantic import AfterValidator, Field, model_validator
 
-from hourglass.setting_types import FilePath, StrictModel, WrittenAddress
+from hourglass.settings.types import FilePath, StrictModel, WrittenAddress
 
 
 def _host_and_port(value: str) -> str:

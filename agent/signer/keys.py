@@ -15,8 +15,8 @@ from hourglass.chain.transactions.account_config import KeyConfig
 from hourglass.errors import ConfigError
 from hourglass.keystores.bn254 import read_keystore
 from hourglass.reasons import Reason
-from hourglass.secret_files import read_password, read_sealed, remember_key
-from hourglass.slow_keystores import opening
+from hourglass.secrets.files import read_password, read_sealed, remember_key
+from hourglass.secrets.slow_keystores import opening
 from hourglass.workflow.identifiers import WORD_BYTES, Address, OperatorSetId
 
 

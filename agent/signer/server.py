@@ -49,7 +49,7 @@ from agent.signer.wire import (
 from hourglass.certificate.slots import ContractKind, ObservationSlot, Slot
 from hourglass.errors import ConfigError, DecodeError, SignerError
 from hourglass.reasons import Reason
-from hourglass.redaction import truncate
+from hourglass.secrets.redaction import truncate
 from hourglass.workflow.identifiers import ChainTime, OperatorSetId
 
 MAX_CONNECTIONS = 32

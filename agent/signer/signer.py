@@ -32,8 +32,8 @@ from hourglass.certificate.slots import ObservationSlot, Slot, shares_result
 from hourglass.chain.calls import Account
 from hourglass.errors import SignerError
 from hourglass.reasons import Reason
-from hourglass.workflow.ahead import round_name
 from hourglass.workflow.identifiers import Address, ChainTime, Digest, OperatorSetId
+from hourglass.workflow.speculation import round_name
 from messages.types import Attestation, Observation
 
 TURNS = 64

@@ -35,7 +35,6 @@ from hourglass.certificate.ecdsa_table import EcdsaOperatorTable
 from hourglass.certificate.slots import OBSERVED_AHEAD, ContractKind, ObservationSlot, Slot
 from hourglass.certificate.ticks import CertifiedTick, TickScope
 from hourglass.reasons import Reason
-from hourglass.workflow.ahead import can_go_ahead
 from hourglass.workflow.identifiers import (
     WORD_BYTES,
     BlockNumber,
@@ -46,6 +45,7 @@ from hourglass.workflow.identifiers import (
     Tick,
 )
 from hourglass.workflow.phases import PLANS
+from hourglass.workflow.speculation import can_go_ahead
 from messages.types import (
     Attestation,
     Observation,

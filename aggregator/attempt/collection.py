@@ -32,7 +32,7 @@ from aggregator.attempt.events import (
 from aggregator.attempt.pacing import Grace, Patience
 from aggregator.attempt.rounds import OwnRounds, Rounds
 from aggregator.attempt.terms import AttemptTerms
-from aggregator.turns import Pace
+from aggregator.leader_rotation import Pace
 from hourglass.certificate.certification import Signature, read_signature
 from hourglass.certificate.digests import SignedObservation, message_hash
 from hourglass.certificate.ecdsa import is_authentic
@@ -43,7 +43,6 @@ from hourglass.certificate.stake_tally import FULL, Tally, TallyOutcome, quorum_
 from hourglass.errors import PointError
 from hourglass.reasons import UNABLE_AHEAD, Reason, reason_by_code, says_more
 from hourglass.workflow.aggregator_order import ROUND_LOOK_AHEAD, proposer
-from hourglass.workflow.ahead import FIRST_ROUND_AHEAD
 from hourglass.workflow.identifiers import (
     Address,
     Digest,
@@ -55,6 +54,7 @@ from hourglass.workflow.identifiers import (
     StakeWeight,
 )
 from hourglass.workflow.series import TickSchedule, tick_schedule_of
+from hourglass.workflow.speculation import FIRST_ROUND_AHEAD
 from messages.types import Attestation, Observation, Proposal, Refusal, SeriesProposal
 
 USED_ROUND_SHARE = 3

@@ -14,7 +14,7 @@ from enum import Enum
 
 from aggregator.attempt.events import ProofCostRead
 from aggregator.attempt.terms import AttemptTerms
-from aggregator.turns import Pace
+from aggregator.leader_rotation import Pace
 from hourglass.workflow.identifiers import Address
 
 WEI_PER_SECOND = 10**14

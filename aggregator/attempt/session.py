@@ -44,13 +44,13 @@ from aggregator.attempt.events import (
 from aggregator.attempt.rounds import Rounds
 from aggregator.attempt.terms import AttemptTerms
 from aggregator.attempt.ticks import TickAnswers, Ticking, answers_in
-from aggregator.turns import DAY_S, Pace, least_pause_s, pause_s
+from aggregator.leader_rotation import DAY_S, Pace, least_pause_s, pause_s
 from hourglass.certificate.operator_table import CurveType
 from hourglass.certificate.slots import ContractKind, tick_of
 from hourglass.reasons import Reason
 from hourglass.workflow.aggregator_order import aggregators_before
-from hourglass.workflow.ahead import HANDLER_ROUNDS_AHEAD
 from hourglass.workflow.identifiers import Address, ChainTime, Round, Tick
+from hourglass.workflow.speculation import HANDLER_ROUNDS_AHEAD
 from hourglass.workflow.tick_clock import TOLERANCE_S
 from messages.types import Attestation, Observation, Refusal, TickCertificate
 

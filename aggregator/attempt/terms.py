@@ -3,15 +3,15 @@
 from collections.abc import Hashable
 from dataclasses import dataclass
 
-from aggregator.turns import Pace
+from aggregator.leader_rotation import Pace
 from hourglass.certificate.certification import AnyTable
 from hourglass.certificate.phase_certificates import PhaseCertificate
 from hourglass.certificate.slots import ObservationSlot
-from hourglass.workflow.ahead import FIRST_ROUND_AHEAD
 from hourglass.workflow.definition import PhaseDefinition
 from hourglass.workflow.events import PhaseStarted
 from hourglass.workflow.identifiers import Address, ChainTime, InputsHash, OperatorSetId, PhaseIndex, Round
 from hourglass.workflow.phases import PLANS, PhasePlan
+from hourglass.workflow.speculation import FIRST_ROUND_AHEAD
 from hourglass.workflow.trigger_conditions import DecidedByCode
 from hourglass.workflow.trigger_encoding import decode
 from hourglass.workflow.trigger_rules import awaited_deliveries, decided

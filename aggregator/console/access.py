@@ -20,7 +20,7 @@ from pathlib import Path
 from hourglass.errors import ConfigError
 from hourglass.monitoring.status_server import is_loopback, name_in
 from hourglass.reasons import Reason
-from hourglass.secret_files import read_open
+from hourglass.secrets.files import read_open
 
 POLICY = (
     "default-src 'none'; style-src 'self'; script-src 'self'; img-src 'self'; connect-src 'self'; "

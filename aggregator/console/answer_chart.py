@@ -13,8 +13,8 @@ from aggregator.attempt.timings import Said, short_hash
 from aggregator.console.formats import OperatorNames, letter, seconds
 from hourglass.records.result_text import read
 from hourglass.records.status_answers import CountedAnswers, Snapshot
-from hourglass.workflow.ahead import round_name
 from hourglass.workflow.identifiers import Address
+from hourglass.workflow.speculation import round_name
 
 SCALES_S = (
     *(0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1, 2, 5, 10, 15, 30),

@@ -11,9 +11,9 @@ from aggregator.approvals import Approvals
 from aggregator.change_signal import ChangeSignal
 from aggregator.metrics import Worked
 from aggregator.sources.phases import PhaseSource
-from aggregator.work.schedules import Scheduled
 from hourglass.chain.port import Block
-from hourglass.chain.schedules.status import LeftOut
+from hourglass.extensions.schedules.contracts.status import LeftOut
+from hourglass.extensions.schedules.jobs.starts import Scheduled
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.history import History
 from hourglass.workflow.identifiers import (

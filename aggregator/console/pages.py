@@ -21,10 +21,10 @@ from aggregator.console.node_data import ConsoleData
 from aggregator.console.operator_list import operators_of
 from aggregator.console.rendering import pieces
 from aggregator.console.results_over_time import MOST_EXECUTIONS, outcomes_of, results_over_time
-from aggregator.console.schedule_view import schedule_page, with_names
-from aggregator.work.schedules import Scheduled
 from hourglass.certificate.slots import ContractKind
-from hourglass.keccak import keccak
+from hourglass.common.keccak import keccak
+from hourglass.extensions.schedules.console_view import schedule_page, with_names
+from hourglass.extensions.schedules.jobs.starts import Scheduled
 from hourglass.monitoring.event_loop import LoopShare
 from hourglass.records.result_text import read
 from hourglass.records.status_answers import raw

@@ -14,10 +14,10 @@ from jinja2 import Environment, PackageLoader, StrictUndefined
 from markupsafe import Markup
 
 from aggregator.console.formats import percent, seconds, short
-from hourglass.chain.schedules.status import LAST_S, ether
-from hourglass.redaction import redact
-from hourglass.workflow.ahead import round_name
+from hourglass.extensions.schedules.contracts.status import LAST_S, ether
+from hourglass.secrets.redaction import redact
 from hourglass.workflow.drawing.diagram import duration
+from hourglass.workflow.speculation import round_name
 
 TYPES = {
     "console.css": "text/css",

@@ -5,9 +5,9 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from aggregator.attempt.terms import AttemptTerms
+from aggregator.leader_rotation import Turns
 from aggregator.sources.chain_cache import ChainCache
 from aggregator.sources.port import OpenWork
-from aggregator.turns import Turns
 from hourglass.certificate.digests import inputs_hash
 from hourglass.certificate.slots import ObservationSlot, phase_slot
 from hourglass.chain.block_time import REWIND

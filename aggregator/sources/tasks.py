@@ -5,9 +5,9 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 
 from aggregator.attempt.terms import AttemptTerms
+from aggregator.leader_rotation import Turns
 from aggregator.session_driver import SendCall
 from aggregator.sources.port import OpenWork
-from aggregator.turns import Turns
 from hourglass.certificate.certificates import Certificate
 from hourglass.certificate.slots import ObservationSlot
 from hourglass.chain.block_time import REWIND

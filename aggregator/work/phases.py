@@ -18,11 +18,11 @@ from aggregator.attempt.events import ConflictProven, Opened, ResultArrived
 from aggregator.attempt.session import PhaseSession
 from aggregator.attempt.terms import AttemptTerms
 from aggregator.attempt.timings import StepTimes
+from aggregator.leader_rotation import SESSION, LeftToOthers, Progress, insist
 from aggregator.session_driver import Answer, Driver, Edges
 from aggregator.sources.port import OpenWork, WorkSource
-from aggregator.turns import SESSION, LeftToOthers, Progress, insist
-from aggregator.work.ahead import AheadOfChain
-from aggregator.work.kind import Work
+from aggregator.work.base import Work
+from aggregator.work.speculation import AheadOfChain
 from hourglass.certificate.evidence import Equivocation
 from hourglass.certificate.slots import ObservationSlot
 from hourglass.chain.past_events import Earlier

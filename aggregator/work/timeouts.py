@@ -3,9 +3,9 @@
 from collections.abc import Iterable
 from dataclasses import dataclass, field
 
+from aggregator.leader_rotation import CLOSING, Progress
 from aggregator.session_driver import SendCall
-from aggregator.turns import CLOSING, Progress
-from aggregator.work.kind import Work
+from aggregator.work.base import Work
 from aggregator.work.phases import OpenAttempt, PhaseWork
 from hourglass.chain.calls import CheckPhaseTimeout
 from hourglass.chain.watcher import HeadAdvanced

@@ -8,9 +8,9 @@ from typing import TypeVar
 from agent import duty
 from aggregator import session_driver as driver
 from generators.prose import NOTE, table
-from hourglass.chain.memory import calls as memory_performance
-from hourglass.chain.memory.after_deadline import AfterDeadline, after_deadline
 from hourglass.cli.config.schema import attribute_words, one_line
+from hourglass.testing.fakes.chain import calls as memory_performance
+from hourglass.testing.fakes.chain.after_deadline import AfterDeadline, after_deadline
 from hourglass.workflow import definition, execution, series, tick_clock, validation
 from hourglass.workflow.definition import FailurePolicy, TriggerMode
 from hourglass.workflow.execution import EXECUTION_TRANSITIONS, TRANSITIONS, ExecutionStatus, PhaseStatus

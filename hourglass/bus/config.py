@@ -4,8 +4,8 @@ import ssl
 
 from pydantic import Field, model_validator
 
-from hourglass.secret_files import client_tls
-from hourglass.setting_types import FilePath, StrictModel
+from hourglass.secrets.files import client_tls
+from hourglass.settings.types import FilePath, StrictModel
 
 
 class BusTlsConfig(StrictModel):

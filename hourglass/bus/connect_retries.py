@@ -3,8 +3,8 @@
 from tenacity import AsyncRetrying, RetryCallState, retry_if_exception, wait_exponential
 
 from hourglass.bus.port import Bus, StreamSpec
+from hourglass.common.logger import Logger
 from hourglass.errors import BusError
-from hourglass.logger import Logger
 from hourglass.reasons import Reason
 
 RETRY_S = 0.1

@@ -15,8 +15,8 @@ from typing import TYPE_CHECKING, Any
 
 from hourglass.bus.nats_client import PASSING, Error, reason_of
 from hourglass.bus.permissions import look_at, update
+from hourglass.common.logger import Logger
 from hourglass.errors import BusError
-from hourglass.logger import Logger
 from hourglass.reasons import Reason
 
 if TYPE_CHECKING:

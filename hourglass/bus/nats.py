@@ -60,8 +60,8 @@ from hourglass.bus.port import ConsumerState, Notes, StoredMessage, StreamSpec, 
 from hourglass.bus.server_errors import Refusals
 from hourglass.bus.shown_certificate import certificate_end
 from hourglass.bus.stream_repair import keep_repaired
+from hourglass.common.logger import Logger
 from hourglass.errors import BusError, ConfigError
-from hourglass.logger import Logger
 from hourglass.reasons import Reason
 
 TRACEPARENT_BYTES = 128

@@ -29,10 +29,10 @@ from hourglass.bus.config import BusConfig
 from hourglass.bus.node_keys import Credentials, public_key, read_seed
 from hourglass.bus.permissions import INBOX, inbox_of
 from hourglass.bus.server_errors import Refusals, UnencryptedServerError
+from hourglass.common.logger import Logger
 from hourglass.errors import BusError
-from hourglass.logger import Logger
 from hourglass.reasons import Reason
-from hourglass.time_limits import TimeLimits
+from hourglass.runtime.timeouts import TimeLimits
 
 TRACEPARENT = "traceparent"
 STATUS = re.compile(rb"NATS/1\.0 (\d{3}) ?([^\r\n]*)")

@@ -29,8 +29,8 @@ from hourglass.bus.nats_client import (
 )
 from hourglass.bus.permissions import consume, pull
 from hourglass.bus.port import Notes, Subjects
+from hourglass.common.logger import Logger
 from hourglass.errors import BusError
-from hourglass.logger import Logger
 from hourglass.reasons import Reason
 
 if TYPE_CHECKING:

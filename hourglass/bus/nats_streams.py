@@ -17,8 +17,8 @@ from nats.js.api import DiscardPolicy, RetentionPolicy, StorageType, StreamConfi
 from hourglass.bus.permissions import create, delete, look_at, update
 from hourglass.bus.port import StreamSpec, matches_any
 from hourglass.bus.server_errors import Refusals
+from hourglass.common.logger import Logger
 from hourglass.errors import BusError
-from hourglass.logger import Logger
 from hourglass.reasons import Reason
 
 REPLICAS = 3

@@ -15,9 +15,9 @@ from pathlib import Path
 import nkeys
 
 from hourglass.errors import ConfigError
-from hourglass.known_secrets import KNOWN, Secret
 from hourglass.reasons import Reason
-from hourglass.secret_files import read_open
+from hourglass.secrets.files import read_open
+from hourglass.secrets.known import KNOWN, Secret
 
 SEED_BYTES = 32
 PUBLIC_BYTES = 35

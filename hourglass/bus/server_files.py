@@ -31,7 +31,7 @@ from hourglass.bus.tls_certificates import (
 from hourglass.bus.topology import Server, Topology
 from hourglass.errors import ConfigError
 from hourglass.reasons import Reason
-from hourglass.secret_files import share_as
+from hourglass.secrets.files import share_as
 
 OWN, AUTHORITY_KEY, SEED = "nats.conf", "authority.key", "bus.nk"
 

@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any
 from hourglass.bus.nats_client import Error, describe, reason_of
 from hourglass.bus.nats_streams import REPLICAS
 from hourglass.bus.permissions import delete
-from hourglass.logger import Logger
+from hourglass.common.logger import Logger
 from hourglass.reasons import Reason
 
 if TYPE_CHECKING:

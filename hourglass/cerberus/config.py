@@ -3,7 +3,7 @@
 from pydantic import Field, field_validator, model_validator
 
 from hourglass.bls.curve import G1_BYTES, G2_BYTES
-from hourglass.setting_types import FilePath, StrictModel
+from hourglass.settings.types import FilePath, StrictModel
 
 KEY_DATA_BYTES = G1_BYTES + G2_BYTES
 

@@ -17,11 +17,11 @@ from hourglass.bls.signatures import PublicKey, verify
 from hourglass.cerberus.config import CerberusConfig
 from hourglass.cerberus.wire.signer_pb2 import SignGenericRequest, SignGenericResponse
 from hourglass.certificate.certificates import is_one_key
+from hourglass.common.keccak import keccak
 from hourglass.errors import ConfigError, PointError, SignerError
-from hourglass.keccak import keccak
 from hourglass.reasons import Reason
-from hourglass.redaction import truncate
-from hourglass.secret_files import read_open, read_sealed
+from hourglass.secrets.files import read_open, read_sealed
+from hourglass.secrets.redaction import truncate
 
 METHOD = "/signer.v1.Signer/SignGeneric"
 UNREACHABLE = frozenset(

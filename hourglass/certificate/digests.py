@@ -11,7 +11,7 @@ from functools import lru_cache
 from typing import Any
 
 from hourglass.certificate.slots import ContractKind, ObservationSlot, Slot
-from hourglass.keccak import keccak
+from hourglass.common.keccak import keccak
 from hourglass.workflow.abi import encode as abi_encode
 from hourglass.workflow.definition import PhaseDefinition, PhaseOptions, WorkflowDefinition
 from hourglass.workflow.identifiers import (

@@ -10,7 +10,7 @@ from typing import Protocol
 
 from hourglass.certificate.digests import SignedObservation, observation_digest
 from hourglass.certificate.slots import ObservationSlot
-from hourglass.keccak import keccak
+from hourglass.common.keccak import keccak
 from hourglass.workflow.identifiers import WORD_BYTES, Address, Digest, InputsHash, OperatorSetId
 
 try:

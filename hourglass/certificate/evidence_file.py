@@ -15,7 +15,7 @@ from hourglass.certificate.evidence import Bn254Key, EcdsaKey, Equivocation, Key
 from hourglass.certificate.slots import MAX_TASK_BYTES, ContractKind, Slot
 from hourglass.errors import DecodeError
 from hourglass.reasons import Reason
-from hourglass.setting_types import StrictModel
+from hourglass.settings.types import StrictModel
 from hourglass.workflow.identifiers import (
     ADDRESS_BYTES,
     WORD_BYTES,

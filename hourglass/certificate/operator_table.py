@@ -14,7 +14,7 @@ from typing import Generic, Protocol, TypeVar
 from hourglass.bls.curve import Backend, G1Point, G2Point
 from hourglass.bls.signatures import default_backend
 from hourglass.certificate.digests import certificate_digest
-from hourglass.keccak import keccak
+from hourglass.common.keccak import keccak
 from hourglass.workflow.identifiers import (
     WORD_BYTES,
     Address,

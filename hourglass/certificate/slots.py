@@ -10,7 +10,6 @@ Slots are tuples since nodes make, compare and look up several for each message.
 from enum import StrEnum
 from typing import NamedTuple
 
-from hourglass.workflow.ahead import FIRST_ROUND_AHEAD
 from hourglass.workflow.definition import MAX_PAYLOAD_BYTES, MAX_RESULT_BYTES
 from hourglass.workflow.events import PhaseStarted
 from hourglass.workflow.identifiers import (
@@ -23,6 +22,7 @@ from hourglass.workflow.identifiers import (
     Round,
     Tick,
 )
+from hourglass.workflow.speculation import FIRST_ROUND_AHEAD
 
 MAX_TASK_BYTES = 131_072
 """A task's payload arrives in one transaction and its result leaves in one, and nodes relay none above 128 KiB."""

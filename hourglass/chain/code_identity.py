@@ -8,7 +8,7 @@ import re
 from collections.abc import Iterable
 
 from hourglass.chain.codec import load_contract
-from hourglass.keccak import keccak
+from hourglass.common.keccak import keccak
 
 PUSH1, PUSH32 = 0x60, 0x7F
 FINGERPRINT_BYTES = 16

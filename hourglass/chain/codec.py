@@ -10,7 +10,7 @@ from functools import cache
 from importlib import resources
 from typing import Any
 
-from hourglass.keccak import keccak
+from hourglass.common.keccak import keccak
 from hourglass.workflow.abi import WORD, decode_loosely, encode
 
 SELECTOR_BYTES = 4

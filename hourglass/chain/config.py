@@ -9,7 +9,7 @@ from pydantic import Field, ValidationError, field_validator, model_validator
 from hourglass.chain.endpoints.lag_limit import LagLimit
 from hourglass.chain.endpoints.urls import is_endpoint, socket_path
 from hourglass.reasons import Reason
-from hourglass.setting_types import FilePath, StrictModel, WrittenAddress, at_home
+from hourglass.settings.types import FilePath, StrictModel, WrittenAddress, at_home
 
 
 class HeadersConfig(StrictModel):

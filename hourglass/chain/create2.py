@@ -6,8 +6,8 @@ A repeated deployment finds the existing contract, and a lost address can be com
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
 from hourglass.chain.transactions.sender import TransactionSender
+from hourglass.common.keccak import keccak
 from hourglass.errors import ConfigError
-from hourglass.keccak import keccak
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import ADDRESS_BYTES, WORD_BYTES, Address
 

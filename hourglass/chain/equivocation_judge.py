@@ -8,8 +8,8 @@ from hourglass.certificate.slots import ContractKind, Slot
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
+from hourglass.common.keccak import keccak
 from hourglass.errors import RefusedError, RevertedError
-from hourglass.keccak import keccak
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, ChainTime
 

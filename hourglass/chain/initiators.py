@@ -4,11 +4,11 @@ from dataclasses import dataclass
 
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
-from hourglass.chain.deliveries.client import EvmDeliveries
 from hourglass.chain.fees.vault import FeeVault
-from hourglass.chain.schedules.client import EvmSchedules
 from hourglass.chain.starting_event import found_on
 from hourglass.errors import ChainError, RevertedError
+from hourglass.extensions.delivery.contracts.client import EvmDeliveries
+from hourglass.extensions.schedules.contracts.client import EvmSchedules
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, ExecutionId
 from hourglass.workflow.starting_event import StartingEvent

@@ -6,7 +6,7 @@ filter proves only that there is nothing.
 
 from functools import cache
 
-from hourglass.keccak import keccak
+from hourglass.common.keccak import keccak
 from hourglass.workflow.identifiers import Address
 
 BITS = 2_048

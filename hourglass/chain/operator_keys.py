@@ -24,8 +24,8 @@ from hourglass.chain.endpoints.opening import chain_id_of, open_endpoints
 from hourglass.chain.port import Block
 from hourglass.chain.tables.core_chain import open_core_endpoint
 from hourglass.chain.tables.eigenlayer import CORE_CONTRACTS
+from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError, ConfigError
-from hourglass.keccak import keccak
 from hourglass.reasons import Reason
 from hourglass.workflow.abi import encode
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, BlockNumber, OperatorSetId

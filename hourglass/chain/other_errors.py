@@ -6,9 +6,9 @@ from pathlib import Path
 from typing import Any
 
 from hourglass.chain.codec import SELECTOR_BYTES, Contract
-from hourglass.contract_addresses import PROJECT, project_folder
 from hourglass.errors import ConfigError
-from hourglass.foundry_output import foundry_output
+from hourglass.project.contract_addresses import PROJECT, project_folder
+from hourglass.project.foundry_output import foundry_output
 from hourglass.workflow.abi_signatures import FunctionSignature, function
 
 EIGENLAYER = """

@@ -19,8 +19,8 @@ from hourglass.chain.endpoints.new_blocks import Heads
 from hourglass.chain.endpoints.shared_reads import all_of
 from hourglass.chain.port import Block, Chain
 from hourglass.chain.watcher import RETRY_CEILING_S, E, Followed, HeadAdvanced, Reorged, watch
+from hourglass.common.logger import Logger
 from hourglass.errors import ChainError
-from hourglass.logger import Logger
 from hourglass.reasons import Reason
 from hourglass.workflow.history import RewindError
 from hourglass.workflow.identifiers import BlockNumber

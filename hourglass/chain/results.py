@@ -6,7 +6,7 @@ from functools import partial
 from hourglass.chain.codec import load_contract
 from hourglass.chain.endpoints.block_ranges import in_ranges, wide_ranges
 from hourglass.chain.port import Chain, ChainLog, PhaseView
-from hourglass.keccak import keccak
+from hourglass.common.keccak import keccak
 from hourglass.workflow.events import PhaseCompleted
 from hourglass.workflow.identifiers import ADDRESS_BYTES, Address, ExecutionId, PhaseIndex
 from hourglass.workflow.starting_event import COMPLETED, LOGGED_TOPICS, is_result, origin_topics

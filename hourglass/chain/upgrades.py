@@ -11,8 +11,8 @@ from hourglass.chain.create2 import address_of_creation
 from hourglass.chain.endpoints.block_ranges import in_ranges, wide_ranges
 from hourglass.chain.port import Block, ChainLog
 from hourglass.chain.transactions.storage_costs import guess_storage_prices
+from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError, RevertedError
-from hourglass.keccak import keccak
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import ADDRESS_BYTES, WORD_BYTES, ZERO_ADDRESS, Address, BlockNumber
 

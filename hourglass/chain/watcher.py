@@ -24,8 +24,8 @@ from hourglass.chain.followed_blocks import (
 from hourglass.chain.loop_time import loop_time
 from hourglass.chain.poll_schedule import PollSchedule
 from hourglass.chain.port import Block, LoggedEvent
+from hourglass.common.logger import Logger
 from hourglass.errors import ChainError
-from hourglass.logger import Logger
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import BlockNumber, ChainTime
 

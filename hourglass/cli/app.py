@@ -11,9 +11,9 @@ import typer
 
 from hourglass import __version__
 from hourglass.cli.commands import Root
-from hourglass.cli.exit_codes import Exit, exit_code
-from hourglass.cli.output import complain, print_anything
-from hourglass.cli.refusals import invalid_config
+from hourglass.cli.common.exit_codes import Exit, exit_code
+from hourglass.cli.common.output import complain, print_anything
+from hourglass.cli.common.refusals import invalid_config
 from hourglass.errors import HourglassError
 
 INTERRUPTED = 130
@@ -60,7 +60,7 @@ def _cause(error: Exception) -> Exception:
 
 def _tell_mined_calls() -> None:
     """Money may have been spent before a command fails."""
-    sending = sys.modules.get("hourglass.cli.sending")
+    sending = sys.modules.get("hourglass.cli.common.sending")
     if sending is not None and (told := sending.mined_calls_text()):
         typer.echo(told, err=True)
 

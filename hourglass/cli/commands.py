@@ -11,45 +11,45 @@ from typing import Any
 import typer
 from typer.core import TyperCommand, TyperGroup
 
-from hourglass.cli.help_pages import Command, Group
+from hourglass.cli.common.help_pages import Command, Group
 
 COMMANDS = {
-    "new": "project.new:new",
-    "status": "status:status",
-    "why": "why:why",
-    "stream": "stream:stream",
-    "health": "health:health",
-    "doctor": "doctor.app:doctor",
-    "logs": "execution_logs:logs",
-    "export": "export:export",
-    "debug": "debug:debug",
-    "replay": "replay:replay",
-    "sim": "sim:sim",
-    "dev": "local.dev:dev",
-    "demo": "local.demo:demo",
-    "agent": "agent:app",
-    "aggregator": "aggregator:app",
-    "bus": "bus.app:app",
-    "network": "network_init:app",
-    "performer": "performer:app",
-    "signer": "signer:app",
-    "operator": "score:app",
-    "workflow": "workflow.app:app",
-    "deploy": "deploy.app:app",
-    "consumer": "consumer.app:consumer",
-    "schedule": "schedule.app:app",
-    "fees": "fees:app",
-    "cover": "cover:app",
-    "keys": "keys.app:app",
-    "journal": "journal:app",
-    "evidence": "evidence:app",
-    "config": "config.app:app",
-    "trust": "trust:trust",
-    "alerts": "alerts:app",
-    "bench": "bench.app:app",
-    "devkit": "devkit.app:app",
+    "new": "hourglass.cli.project.new:new",
+    "status": "hourglass.cli.executions.status:status",
+    "why": "hourglass.cli.executions.why:why",
+    "stream": "hourglass.cli.executions.stream:stream",
+    "health": "hourglass.cli.nodes.health:health",
+    "doctor": "hourglass.cli.doctor.app:doctor",
+    "logs": "hourglass.cli.executions.execution_logs:logs",
+    "export": "hourglass.cli.executions.export:export",
+    "debug": "hourglass.cli.executions.debug:debug",
+    "replay": "hourglass.cli.executions.replay:replay",
+    "sim": "hourglass.devtools.simulator.command:sim",
+    "dev": "hourglass.cli.local.dev:dev",
+    "demo": "hourglass.cli.local.demo:demo",
+    "agent": "hourglass.cli.nodes.agent:app",
+    "aggregator": "hourglass.cli.nodes.aggregator:app",
+    "bus": "hourglass.cli.bus.app:app",
+    "network": "hourglass.cli.nodes.network_init:app",
+    "performer": "hourglass.cli.nodes.performer:app",
+    "signer": "hourglass.cli.nodes.signer:app",
+    "operator": "hourglass.cli.operators.score:app",
+    "workflow": "hourglass.cli.workflow.app:app",
+    "deploy": "hourglass.cli.deploy.app:app",
+    "consumer": "hourglass.cli.consumer.app:consumer",
+    "schedule": "hourglass.cli.schedule.app:app",
+    "fees": "hourglass.cli.fees.app:app",
+    "cover": "hourglass.cli.insurance.app:app",
+    "keys": "hourglass.cli.keys.app:app",
+    "journal": "hourglass.cli.nodes.journal:app",
+    "evidence": "hourglass.cli.operators.evidence:app",
+    "config": "hourglass.cli.config.app:app",
+    "trust": "hourglass.cli.project.trust:trust",
+    "alerts": "hourglass.cli.nodes.alerts:app",
+    "bench": "hourglass.devtools.bench.app:app",
+    "devkit": "hourglass.cli.devkit.app:app",
 }
-"""The commands in the order of `--help`: module and name within `hourglass.cli`."""
+"""The commands in the order of `--help`: module and attribute."""
 SUMMARIES = {
     "new": "Create a new service: a workflow, its contracts with source code, tests, and a schedule "
     "or trigger.",
@@ -117,10 +117,10 @@ class OnDemand(Mapping[str, Any]):
 @cache
 def _made(name: str, place: str) -> Any:
     # The list of commands loads none of what they share.
-    from hourglass.cli.context import with_options
+    from hourglass.cli.common.context import with_options
 
     module, _, attribute = place.partition(":")
-    found = getattr(import_module(f"hourglass.cli.{module}"), attribute)
+    found = getattr(import_module(module), attribute)
     alone = typer.Typer(rich_markup_mode="rich")
     if isinstance(found, typer.Typer):
         for command in found.registered_commands:

@@ -13,14 +13,11 @@ import structlog
 from hourglass.certificate.digests import definition_hash
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
-from hourglass.chain.deliveries.client import EvmDeliveries
-from hourglass.chain.deliveries.port import DeliveryArguments
 from hourglass.chain.endpoints.monotonic_reads import MonotonicReads
 from hourglass.chain.endpoints.new_blocks import Heads
 from hourglass.chain.endpoints.opening import require_web3
 from hourglass.chain.endpoints.rpc import Requests, RpcRefusedError
 from hourglass.chain.endpoints.urls import is_http, masked
-from hourglass.chain.reports.home import EvmReports
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.chain.transactions.spending import Spending
 from hourglass.client import registering
@@ -33,6 +30,9 @@ from hourglass.client.registering import Registration
 from hourglass.client.reports import SignedReport, signed_report
 from hourglass.client.streaming import Streamed, proofs
 from hourglass.errors import ChainError, ConfigError
+from hourglass.extensions.delivery.contracts.client import EvmDeliveries
+from hourglass.extensions.delivery.contracts.port import DeliveryArguments
+from hourglass.extensions.delivery.contracts.reports import EvmReports
 from hourglass.reasons import Reason
 from hourglass.records.sources import Sources
 from hourglass.workflow.authored_phase import Phase

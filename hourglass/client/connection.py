@@ -8,8 +8,8 @@ from typing import Any, TypeVar
 from hourglass.chain.client import EvmChain
 from hourglass.chain.endpoints.rpc import Requests
 from hourglass.chain.transactions.sender import TransactionSender
+from hourglass.common.logger import Logger
 from hourglass.errors import ChainError, ConfigError
-from hourglass.logger import Logger
 from hourglass.reasons import UNANSWERED, Reason
 from hourglass.records.sources import Sources
 

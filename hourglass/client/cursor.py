@@ -8,8 +8,8 @@ from base64 import urlsafe_b64decode, urlsafe_b64encode
 from dataclasses import dataclass, field
 from typing import Self
 
+from hourglass.common.keccak import keccak
 from hourglass.errors import ConfigError
-from hourglass.keccak import keccak
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import SETTLED_DEPTH, BlockNumber, ExecutionId
 

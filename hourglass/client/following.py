@@ -14,9 +14,9 @@ from hourglass.chain.watcher import HeadAdvanced, Reorged, watch
 from hourglass.client.connection import Connection
 from hourglass.client.cursor import Cursor
 from hourglass.client.execution import Execution, index_of
+from hourglass.common.keccak import keccak
+from hourglass.common.logger import Logger
 from hourglass.errors import ChainError, ConfigError
-from hourglass.keccak import keccak
-from hourglass.logger import Logger
 from hourglass.reasons import Reason
 from hourglass.workflow.authored_phase import Phase
 from hourglass.workflow.authoring import Workflow

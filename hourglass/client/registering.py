@@ -7,17 +7,17 @@ from hourglass.certificate.digests import definition_hash
 from hourglass.chain.calldata import calldata
 from hourglass.chain.calls import RegisterWorkflow
 from hourglass.chain.client import EvmChain
-from hourglass.chain.deliveries.client import EvmDeliveries
-from hourglass.chain.deliveries.consumers import name_consumers
 from hourglass.chain.fees.vault import FeeVault, Price
 from hourglass.chain.registration import match_storage, require_hash_storage
 from hourglass.chain.registration import register as register_next
-from hourglass.chain.reports.home import EvmReports
-from hourglass.chain.reports.naming import name_remote_consumers
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.client.paying import Tell, ignore_fee, pay
-from hourglass.contract_addresses import require_own_chain
 from hourglass.errors import ConfigError
+from hourglass.extensions.delivery.contracts.client import EvmDeliveries
+from hourglass.extensions.delivery.contracts.consumers import name_consumers
+from hourglass.extensions.delivery.contracts.remote_consumers import name_remote_consumers
+from hourglass.extensions.delivery.contracts.reports import EvmReports
+from hourglass.project.contract_addresses import require_own_chain
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
 from hourglass.workflow.events import WorkflowRegistered

@@ -3,8 +3,8 @@
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from hourglass.chain.deliveries.port import DeliveryArguments
 from hourglass.errors import ConfigError
+from hourglass.extensions.delivery.contracts.port import DeliveryArguments
 from hourglass.monitoring.status_client import ask_report
 from hourglass.reasons import Reason
 

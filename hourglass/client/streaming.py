@@ -18,8 +18,8 @@ from hourglass.certificate.stream_proofs import StreamProof, StreamSource
 from hourglass.chain.client import EvmChain
 from hourglass.chain.port import PhaseView
 from hourglass.client.connection import Connection
+from hourglass.common.logger import Logger
 from hourglass.errors import ConfigError, HourglassError, RefusedError
-from hourglass.logger import Logger
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.identifiers import Attempt, ChainTime, ExecutionId, PhaseIndex

@@ -15,8 +15,8 @@ from Crypto.Cipher import AES
 from Crypto.Protocol.KDF import scrypt
 from Crypto.Util import Counter
 
+from hourglass.common.keccak import keccak
 from hourglass.errors import ConfigError
-from hourglass.keccak import keccak
 from hourglass.reasons import Reason
 
 SCRYPT_N = 2**18

@@ -11,8 +11,8 @@ from Crypto.Cipher import AES
 from Crypto.Util.Padding import unpad
 
 from hourglass.certificate.ecdsa import address_of
+from hourglass.common.keccak import keccak
 from hourglass.errors import ConfigError
-from hourglass.keccak import keccak
 from hourglass.keystores.encryption import (
     CIPHER_KEY_BYTES,
     KEY_BYTES,

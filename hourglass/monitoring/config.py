@@ -6,7 +6,7 @@ from pydantic import Field, field_validator
 
 from hourglass.chain.endpoints.urls import is_http
 from hourglass.monitoring.alerts.rules import RULES
-from hourglass.setting_types import FilePath, StrictModel
+from hourglass.settings.types import FilePath, StrictModel
 
 
 class ApiConfig(StrictModel):

@@ -27,8 +27,8 @@ from hourglass.chain.endpoints.rpc import seconds_in
 from hourglass.monitoring.config import TracingConfig
 from hourglass.monitoring.tracing import SPAN_ID_BYTES, TRACE_ID_BYTES, Span, trace_id_of
 from hourglass.reasons import Fault, Reason
-from hourglass.redaction import redact
-from hourglass.secret_files import read_headers
+from hourglass.secrets.files import read_headers
+from hourglass.secrets.redaction import redact
 from hourglass.workflow.identifiers import ExecutionId
 
 QUEUE = 2_048

@@ -13,7 +13,7 @@ from hourglass.bus.port import Bus
 from hourglass.chain.port import Block, Chain
 from hourglass.errors import BusError, HourglassError
 from hourglass.reasons import Reason
-from hourglass.redaction import without_secrets
+from hourglass.secrets.redaction import without_secrets
 from messages.subjects import STREAMS
 
 ANSWER_S = 2.0

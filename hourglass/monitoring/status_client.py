@@ -5,8 +5,8 @@ import urllib.request
 from http.client import HTTPException
 from typing import Any
 
-from hourglass.chain.deliveries.port import DeliveryArguments
-from hourglass.http_fetch import fetch
+from hourglass.extensions.delivery.contracts.port import DeliveryArguments
+from hourglass.runtime.http_fetch import fetch
 from hourglass.workflow.identifiers import ExecutionId
 
 API_TIMEOUT_S = 2.0

@@ -26,7 +26,7 @@ from hourglass.monitoring.event_loop import LoopShare
 from hourglass.monitoring.metrics import CONTENT_TYPE, Exposition
 from hourglass.monitoring.readiness import Cached, report
 from hourglass.reasons import Reason
-from hourglass.redaction import redact_json
+from hourglass.secrets.redaction import redact_json
 
 RequestHandler = Callable[[web.Request], Awaitable[web.StreamResponse]]
 MAX_CONNECTIONS = 512

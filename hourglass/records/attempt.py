@@ -11,7 +11,6 @@ from hourglass.certificate.digests import message_hash
 from hourglass.certificate.slots import ContractKind, ObservationSlot
 from hourglass.certificate.stake_tally import quorum_reached
 from hourglass.records.attempt_events import Inputs
-from hourglass.workflow.ahead import FIRST_ROUND_AHEAD
 from hourglass.workflow.definition import PhaseDefinition
 from hourglass.workflow.execution import OPEN, PhaseStatus
 from hourglass.workflow.identifiers import (
@@ -26,6 +25,7 @@ from hourglass.workflow.identifiers import (
 )
 from hourglass.workflow.phases import PLANS, PhasePlan
 from hourglass.workflow.series import Series, TickSchedule, decode_series, tick_schedule_of
+from hourglass.workflow.speculation import FIRST_ROUND_AHEAD
 from hourglass.workflow.trigger_encoding import decode
 from hourglass.workflow.trigger_rules import decided
 

@@ -20,7 +20,6 @@ from hourglass.records.participation_record import is_ahead, slot_of
 from hourglass.records.read_position import ReadPosition, key_of
 from hourglass.records.result_text import hexadecimal, read
 from hourglass.records.status_answers import Snapshot, answers_in
-from hourglass.workflow.ahead import AHEAD_OF_START, round_name
 from hourglass.workflow.events import (
     PhaseCompleted,
     PhaseFailed,
@@ -30,6 +29,7 @@ from hourglass.workflow.events import (
     WorkflowRegistered,
 )
 from hourglass.workflow.identifiers import SETTLED_DEPTH, Address, BlockNumber, ExecutionId, PhaseIndex
+from hourglass.workflow.speculation import AHEAD_OF_START, round_name
 from messages.types import (
     Attestation,
     Observation,

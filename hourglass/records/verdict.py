@@ -19,9 +19,9 @@ from hourglass.records.answers import (
     Source,
 )
 from hourglass.records.attempt import PhaseAttempt
-from hourglass.workflow.ahead import FIRST_ROUND_AHEAD, round_name
 from hourglass.workflow.execution import PhaseStatus
 from hourglass.workflow.identifiers import Address, StakeWeight
+from hourglass.workflow.speculation import FIRST_ROUND_AHEAD, round_name
 
 ENDPOINT_IS_BEHIND = frozenset({Reason.UNKNOWN_EXECUTION.code, Reason.TASK_UNKNOWN.code})
 """What an operator says whose endpoint does not show yet what the chain has."""

@@ -10,7 +10,6 @@ from hourglass.certificate.ticks import CertifiedTick
 from hourglass.records.attempt_events import AttemptEvents, attempts_in
 from hourglass.records.participation_record import slot_of
 from hourglass.replay.recording import RecordedEvent, RecordedMessage, Recording
-from hourglass.workflow.ahead import FIRST_ROUND_AHEAD
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.events import (
     PhaseCompleted,
@@ -23,6 +22,7 @@ from hourglass.workflow.events import (
 from hourglass.workflow.execution import PhaseStatus
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, ChainTime, Tick
 from hourglass.workflow.series import TickValue, decode_series
+from hourglass.workflow.speculation import FIRST_ROUND_AHEAD
 from messages.types import SeriesProposal, TickCertificate
 
 ENDS = WorkflowCompleted | WorkflowFailed | WorkflowCancelled

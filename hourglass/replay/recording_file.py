@@ -11,8 +11,8 @@ from typing import Any
 
 import msgpack
 
+from hourglass.common.keccak import keccak
 from hourglass.errors import ConfigError, DecodeError, DefinitionError
-from hourglass.keccak import keccak
 from hourglass.reasons import Reason
 from hourglass.replay.attempts import check_recording
 from hourglass.replay.recording import RecordedEvent, RecordedMessage, Recording

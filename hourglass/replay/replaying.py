@@ -42,9 +42,9 @@ from hourglass.replay.findings import (
 )
 from hourglass.replay.operator_results import ReplayTools, result_in, was_proposed
 from hourglass.replay.recording import Recording
-from hourglass.workflow.ahead import FIRST_ROUND_AHEAD, round_name
 from hourglass.workflow.events import PhaseCompleted
 from hourglass.workflow.identifiers import Address, Digest
+from hourglass.workflow.speculation import FIRST_ROUND_AHEAD, round_name
 from messages.types import Attestation, Observation
 
 REDUCE_TIMEOUT_S = 10.0

@@ -22,10 +22,10 @@ from hourglass.certificate.ecdsa import address_of
 from hourglass.chain.calls import Account
 from hourglass.chain.endpoints.http import open_rpc
 from hourglass.errors import ConfigError
+from hourglass.project.trusted_files import require_own
 from hourglass.reasons import Reason
 from hourglass.testing.development_chain import ANSWER_S, DevelopmentChain
 from hourglass.testing.process_group import end_process, group_of_this_process
-from hourglass.trusted_files import require_own
 
 DEFAULT_CHAIN_ID = 31_337
 START_TIMEOUT_S = 60.0

@@ -19,9 +19,6 @@ from hourglass.certificate.slots import Slot
 from hourglass.chain.calls import Account, Call, ExecuteWorkflow, Receipt, SubmitPhaseResult
 from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ChainConfig
-from hourglass.chain.memory.chain import MemoryChain
-from hourglass.chain.memory.ledger import Ledger
-from hourglass.chain.memory.rules import MachineSettings
 from hourglass.chain.port import Chain, PhaseView
 from hourglass.chain.registration import register
 from hourglass.chain.transactions.sender import TransactionSender
@@ -33,6 +30,9 @@ from hourglass.testing.deployment import (
     republish,
 )
 from hourglass.testing.development_chain import DevelopmentChain
+from hourglass.testing.fakes.chain.chain import MemoryChain
+from hourglass.testing.fakes.chain.ledger import Ledger
+from hourglass.testing.fakes.chain.rules import MachineSettings
 from hourglass.workflow.definition import PhaseDefinition, PhaseOptions, WorkflowDefinition
 from hourglass.workflow.events import WorkflowExecutionStarted
 from hourglass.workflow.identifiers import (

@@ -13,8 +13,8 @@ from hourglass.chain.codec import load_contract
 from hourglass.chain.transactions.encoding import create_address, signed_transaction
 from hourglass.chain.transactions.plan import Transaction, TransactionPlan
 from hourglass.chain.transactions.storage_costs import StoragePrices, read_storage_prices
+from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError
-from hourglass.keccak import keccak
 from hourglass.reasons import Reason
 from hourglass.testing.development_chain import DevelopmentChain
 from hourglass.workflow.identifiers import ADDRESS_BYTES, WORD_BYTES, Address, ChainId, OperatorSetId

@@ -9,13 +9,13 @@ from agent.handlers import Handlers
 from agent.node_io import Connections
 from agent.signer.signer import Signer
 from aggregator import node as aggregator_node
-from hourglass.bus.memory import MemoryBus
 from hourglass.certificate.digests import definition_hash
 from hourglass.chain.calls import Account
-from hourglass.chain.memory.deliveries import MemoryDeliveries
-from hourglass.chain.memory.initiators import MemoryInitiators
-from hourglass.chain.memory.mailbox import MemoryMailbox
 from hourglass.testing.direct_performer import DirectPerformer
+from hourglass.testing.fakes.bus import MemoryBus
+from hourglass.testing.fakes.chain.deliveries import MemoryDeliveries
+from hourglass.testing.fakes.chain.initiators import MemoryInitiators
+from hourglass.testing.fakes.chain.mailbox import MemoryMailbox
 from hourglass.testing.memory_settings import agent_settings, aggregator_settings, memory_chain
 from hourglass.workflow.authoring import Workflow
 from hourglass.workflow.identifiers import OperatorSetId

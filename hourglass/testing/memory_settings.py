@@ -8,8 +8,8 @@ from agent.signer.signer import OperatorKeys
 from aggregator.config import AggregatorConfig
 from hourglass.certificate.ecdsa_table import EcdsaOperator
 from hourglass.certificate.operator_table import Operator
-from hourglass.chain.memory.delivery_rules import DELIVERIES
-from hourglass.chain.memory.task_rules import MAILBOX
+from hourglass.testing.fakes.chain.delivery_rules import DELIVERIES
+from hourglass.testing.fakes.chain.task_rules import MAILBOX
 from hourglass.workflow.identifiers import Address, ChainId, OperatorSetId, StakeWeight
 
 UNUSED = os.devnull

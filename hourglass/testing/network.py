@@ -26,29 +26,29 @@ from agent import node as agent_node
 from agent.journal.sqlite import Journal
 from agent.signer.signer import Signer
 from aggregator import node as aggregator_node
-from hourglass.bus.memory import Faults, MemoryHub
 from hourglass.certificate.digests import approval_digest
 from hourglass.certificate.ecdsa import address_of
 from hourglass.certificate.slots import phase_slot
 from hourglass.certificate.ticks import CertifiedTick
 from hourglass.chain.calls import Account, CancelExecution, ExecuteWorkflow, Trigger
-from hourglass.chain.deliveries.consumers import name_consumers
-from hourglass.chain.memory.calls import played_approval
-from hourglass.chain.memory.chain import MemoryChain
-from hourglass.chain.memory.deliveries import MemoryDeliveries
-from hourglass.chain.memory.ledger import Ledger
-from hourglass.chain.memory.mailbox import MemoryMailbox
-from hourglass.chain.memory.rules import MachineSettings
-from hourglass.chain.memory.schedule_state import SCHEDULES
-from hourglass.chain.memory.schedules import MemorySchedules
 from hourglass.chain.port import ExecutionView
 from hourglass.chain.registration import register
-from hourglass.chain.schedules.calls import creation
-from hourglass.chain.schedules.port import Limits, NotStarted, Occurrence
 from hourglass.chain.tasks.values import TaskHash, TaskStatus, TaskView
 from hourglass.chain.transactions.sender import TransactionSender
+from hourglass.extensions.delivery.contracts.consumers import name_consumers
+from hourglass.extensions.schedules.contracts.calls import creation
+from hourglass.extensions.schedules.contracts.port import Limits, NotStarted, Occurrence
 from hourglass.testing.consumers import Act, consumers_of
 from hourglass.testing.contract_answers import Plays, contracts_of
+from hourglass.testing.fakes.bus import Faults, MemoryHub
+from hourglass.testing.fakes.chain.calls import played_approval
+from hourglass.testing.fakes.chain.chain import MemoryChain
+from hourglass.testing.fakes.chain.deliveries import MemoryDeliveries
+from hourglass.testing.fakes.chain.ledger import Ledger
+from hourglass.testing.fakes.chain.mailbox import MemoryMailbox
+from hourglass.testing.fakes.chain.rules import MachineSettings
+from hourglass.testing.fakes.chain.schedule_state import SCHEDULES
+from hourglass.testing.fakes.chain.schedules import MemorySchedules
 from hourglass.testing.handlers import logged
 from hourglass.testing.memory_nodes import POLL_S, end_nodes, start_agent, start_aggregator
 from hourglass.testing.memory_settings import members_of

@@ -5,7 +5,7 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from typing import Any
 
-from hourglass.chain.reports.config import OtherChainConfig, WatchedChainConfig
+from hourglass.chain.destination_config import OtherChainConfig, WatchedChainConfig
 from hourglass.testing.anvil import Anvil
 from hourglass.testing.deployment import Deployment, DeploymentScript, SetName
 from hourglass.workflow.identifiers import Address

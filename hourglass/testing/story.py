@@ -14,9 +14,9 @@ from dataclasses import dataclass
 from math import ceil
 from typing import Any
 
-from hourglass.chain.deliveries.consumer_errors import error_text
 from hourglass.chain.endpoints.http import Rpc
 from hourglass.chain.endpoints.rpc import RpcRefusedError
+from hourglass.extensions.delivery.contracts.consumer_errors import error_text
 from hourglass.testing.anvil import Anvil
 from hourglass.workflow.abi_signatures import function as parsed
 from hourglass.workflow.chain_reads import ContractError

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from functools import lru_cache
 from typing import Any
 
-from hourglass.keccak import keccak
+from hourglass.common.keccak import keccak
 from hourglass.workflow.abi import AbiType, Argument, arguments_of, decode_loosely, encode, type_of
 
 SELECTOR_BYTES = 4

@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 
-from hourglass.keccak import keccak
+from hourglass.common.keccak import keccak
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex, Round, Tick
 
 WHOLE = Tick(0)

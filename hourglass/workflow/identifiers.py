@@ -3,7 +3,7 @@
 from functools import lru_cache
 from typing import NewType
 
-from hourglass.keccak import keccak
+from hourglass.common.keccak import keccak
 
 ADDRESS_BYTES = 20
 WORD_BYTES = 32

@@ -7,7 +7,7 @@ rows, the roots equal that library's.
 
 from collections.abc import Iterable, Sequence
 
-from hourglass.keccak import keccak
+from hourglass.common.keccak import keccak
 from hourglass.workflow.reducers import Weighed, any_stake_can, built_in, with_stake
 
 

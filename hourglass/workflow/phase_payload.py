@@ -10,7 +10,7 @@ describes the format for authors of performers.
 from collections.abc import Iterable
 from dataclasses import dataclass
 
-from hourglass.keccak import keccak
+from hourglass.common.keccak import keccak
 from hourglass.workflow import abi
 from hourglass.workflow.identifiers import Address, Attempt, ChainTime, ExecutionId, PhaseIndex, Tick
 from hourglass.workflow.phases import PhaseType

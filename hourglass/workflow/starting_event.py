@@ -9,7 +9,7 @@ phase). Readers get them from the state machine.
 from dataclasses import dataclass, replace
 from typing import Any, TypeVar
 
-from hourglass.keccak import keccak
+from hourglass.common.keccak import keccak
 from hourglass.workflow import abi, abi_signatures
 from hourglass.workflow.definition import MAX_PAYLOAD_BYTES, MAX_RESULT_BYTES
 from hourglass.workflow.identifiers import ADDRESS_BYTES, WORD_BYTES, ZERO_ADDRESS, Address

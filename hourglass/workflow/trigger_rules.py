@@ -18,7 +18,7 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from hourglass.keccak import keccak
+from hourglass.common.keccak import keccak
 from hourglass.workflow import abi
 from hourglass.workflow.approval_encoding import SIGNATURE_BYTES, is_approval, with_standard_v
 from hourglass.workflow.identifiers import WORD_BYTES, Address, Digest, PhaseIndex

@@ -14,25 +14,25 @@ import pytest
 from e2e import test_templates
 from integration.cli import test_change_account
 
+from aggregator.leader_rotation import Turns
 from aggregator.streams import Streamed
-from aggregator.turns import Turns
-from aggregator.work.stream_feeds import StreamFeedWork
 from hourglass import Consumer, moved_by
 from hourglass.certificate.digests import expiring_report_id, message_hash, report_id
+from hourglass.certificate.report_expiry import next_expiry
 from hourglass.certificate.slots import report_slot
 from hourglass.certificate.stream_proofs import StreamProof, StreamSource
 from hourglass.chain.codec import load_contract
 from hourglass.chain.create2 import address_of_creation, deploy_once
-from hourglass.chain.reports.expiry import next_expiry
-from hourglass.chain.reports.home import EvmReports
-from hourglass.chain.reports.port import DeliverReport
-from hourglass.chain.reports.remote import EvmRemoteDeliveries
 from hourglass.chain.transactions.batches import MOST_CALLS
 from hourglass.chain.transactions.measured_gas import certificate_allowance
-from hourglass.cli.bench import deliveries as bench_deliveries
-from hourglass.cli.bench import gas as bench_gas
 from hourglass.cli.consumer.deploying import STARTER_GAS
-from hourglass.keccak import keccak
+from hourglass.common.keccak import keccak
+from hourglass.devtools.bench import deliveries as bench_deliveries
+from hourglass.devtools.bench import gas as bench_gas
+from hourglass.extensions.delivery.contracts.remote_deliveries import EvmRemoteDeliveries
+from hourglass.extensions.delivery.contracts.reports import EvmReports
+from hourglass.extensions.delivery.contracts.reports_port import DeliverReport
+from hourglass.extensions.delivery.jobs.stream_feeds import StreamFeedWork
 from hourglass.testing.anvil import Anvil
 from hourglass.testing.chain_under_test import (
     FIRST,

@@ -13,7 +13,7 @@ from hourglass.chain.codec import load_contract
 from hourglass.chain.config import ChainConfig
 from hourglass.chain.gas_limits import GAS_CAP
 from hourglass.chain.transactions.sender import TransactionSender
-from hourglass.keccak import keccak
+from hourglass.common.keccak import keccak
 from hourglass.testing.anvil import Anvil
 from hourglass.testing.chain_under_test import phase
 from hourglass.testing.deployment import DEPLOY_GAS, LOCAL_AVS, SETUP_GAS, DeploymentScript

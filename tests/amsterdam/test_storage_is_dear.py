@@ -20,8 +20,8 @@ from hourglass.chain.transactions.measured_gas import (
     submission_gas,
 )
 from hourglass.chain.transactions.storage_costs import StoragePrices, read_storage_prices
-from hourglass.cli.bench import gas as bench_gas
 from hourglass.cli.workflow.network_checks import PlannedRegistration
+from hourglass.devtools.bench import gas as bench_gas
 from hourglass.errors import RevertedError
 from hourglass.reasons import Reason
 from hourglass.testing.anvil import Anvil

@@ -14,7 +14,7 @@ from console.browser import DESK, PHONE, chromium, launched
 from console.scene import HELD, Scene, scene
 from playwright.async_api import Browser
 
-from hourglass.cli.log_setup import set_up_logs
+from hourglass.cli.common.log_setup import set_up_logs
 
 FOLDER = Path(__file__).parents[2] / "docs" / "images"
 PAIRS = (b"ETH/USD", b"BTC/USD", b"LINK/USD", b"ETH/EUR", b"BTC/USD", b"ETH/USD")

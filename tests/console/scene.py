@@ -11,13 +11,13 @@ from aggregator.config import ConsoleConfig
 from aggregator.console.node_data import ConsoleData
 from aggregator.console.routes import Console
 from aggregator.metrics import COMMON
-from aggregator.reports_by_hand import ReportsByHand
 from aggregator.sources.phases import PhaseSource
 from hourglass import Context, Workflow, stake_weighted_median
-from hourglass.bus.memory import MemoryBus
+from hourglass.extensions.delivery.jobs.manual_reports import ReportsByHand
 from hourglass.monitoring.config import ApiConfig
 from hourglass.monitoring.metrics import Exposition
 from hourglass.monitoring.readiness import NodeDependencies, Readiness
+from hourglass.testing.fakes.bus import MemoryBus
 from hourglass.testing.network import MemoryNetwork, memory_network
 from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
 from hourglass.workflow.identifiers import ExecutionId

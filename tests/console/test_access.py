@@ -14,8 +14,8 @@ from aggregator.config import ConsoleConfig
 from aggregator.console.access import ConsoleAccess
 from aggregator.sources.phases import PhaseSource
 from hourglass.chain.block_time import REWIND
-from hourglass.chain.memory.ledger import BLOCK_TIME_S
 from hourglass.monitoring.status_client import ask_phases
+from hourglass.testing.fakes.chain.ledger import BLOCK_TIME_S
 from hourglass.workflow.identifiers import ExecutionId
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")

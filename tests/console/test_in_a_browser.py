@@ -12,8 +12,8 @@ from playwright.async_api import Browser, Page, Route, expect
 
 from aggregator.config import ConsoleConfig
 from hourglass import TaskContext, Workflow
-from hourglass.chain.memory.rules import refusal
 from hourglass.reasons import Reason
+from hourglass.testing.fakes.chain.rules import refusal
 from hourglass.testing.network import memory_network
 from hourglass.workflow.execution import PhaseStatus
 
@@ -208,7 +208,7 @@ async def test_a_phase_that_could_not_start_says_why_and_sends_nobody_to_look_fo
     def stale(*_: object) -> None:
         raise refusal("TableStale", 2, 1)
 
-    monkeypatch.setattr("hourglass.chain.memory.transitions.require_fresh", stale)
+    monkeypatch.setattr("hourglass.testing.fakes.chain.transitions.require_fresh", stale)
     shown.gate.set()
     await network.ended(execution)
     page = await visit(shown.page_of(execution))

@@ -8,7 +8,7 @@ import pytest
 from local_network_driver import WEIGHTS, WORKFLOWS, LocalNetworkDriver, Start, Witnessing, witnessing
 
 from hourglass.chain.client import EvmChain
-from hourglass.cli.network import load_network
+from hourglass.cli.common.network import load_network
 from hourglass.testing.deployment import SetName
 from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local
 

@@ -24,17 +24,17 @@ from hourglass.certificate.certificates import Certificate
 from hourglass.certificate.stream_proofs import StreamProof
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
-from hourglass.chain.reports.remote import open_remote
-from hourglass.chain.stream_feed import read_feed, updating
-from hourglass.cli.network import load_network
-from hourglass.cli.signals import until_told_to_stop
+from hourglass.cli.common.network import load_network
+from hourglass.cli.common.signals import until_told_to_stop
 from hourglass.client import Client
 from hourglass.errors import ChainError
+from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote
+from hourglass.extensions.delivery.contracts.stream_feed import read_feed, updating
+from hourglass.project.workflow_files import load_workflow
 from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local, temporary_folder
 from hourglass.testing.nats_server import free_port
 from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.identifiers import Address, ExecutionId
-from hourglass.workflow_files import load_workflow
 
 WORKFLOW = """\
 import os, time

@@ -12,15 +12,15 @@ from pathlib import Path
 from hourglass.chain.calls import RegisterWorkflow
 from hourglass.chain.client import EvmChain
 from hourglass.chain.port import ExecutionView
-from hourglass.cli.bench.network import WEIGHTS
-from hourglass.cli.bench.phase import WORKFLOW
-from hourglass.cli.network import load_network
-from hourglass.cli.sending import quiet_payer
+from hourglass.cli.common.network import load_network
+from hourglass.cli.common.sending import quiet_payer
 from hourglass.cli.workflow.executing import start_execution
+from hourglass.devtools.bench.network import WEIGHTS
+from hourglass.devtools.bench.phase import WORKFLOW
+from hourglass.project.workflow_files import load_workflow
 from hourglass.testing.local_network import LocalNetwork, NetworkPlan, OperatorPlan, start_local
 from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.identifiers import ExecutionId
-from hourglass.workflow_files import load_workflow
 
 EXECUTION_TIMEOUT_S = 60.0
 MAX_GROWTH_MB = 64

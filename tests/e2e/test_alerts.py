@@ -12,7 +12,7 @@ from webhook_receiver import TOKEN, Pager, open_pager
 
 from aggregator.metrics import ENOUGH
 from hourglass.chain.client import EvmChain
-from hourglass.cli.network import load_network
+from hourglass.cli.common.network import load_network
 from hourglass.testing.local_network import LocalNetwork, NetworkPlan, OperatorPlan, start_local
 
 pytestmark = pytest.mark.soak

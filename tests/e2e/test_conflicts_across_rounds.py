@@ -12,7 +12,6 @@ import yaml
 from local_network_driver import LocalNetworkDriver, Start
 
 from agent.config import AgentConfig
-from agent.journal.memory import MemoryJournal
 from agent.signer.keys import open_keys
 from agent.signer.signer import Signer
 from hourglass.bls.signatures import default_backend
@@ -21,10 +20,11 @@ from hourglass.bus.nats import NatsBus
 from hourglass.certificate.slots import Slot
 from hourglass.cli.config.loading import load_settings
 from hourglass.testing.deployment import republish
+from hourglass.testing.fakes.journal import MemoryJournal
 from hourglass.testing.local_network import LocalNode
-from hourglass.workflow.ahead import FIRST_ROUND_AHEAD
 from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.identifiers import ExecutionId, PhaseIndex, Round, Tick
+from hourglass.workflow.speculation import FIRST_ROUND_AHEAD
 from messages.subjects import subject_of
 from messages.wire import encode
 

@@ -11,10 +11,10 @@ from fee_vaults import open_vault_of_network
 from hourglass.chain.calls import ExecuteWorkflow
 from hourglass.chain.client import EvmChain
 from hourglass.chain.create2 import address_of_creation, deploy_once
-from hourglass.chain.execution_cover import EvmCover, released_contract, started_in
-from hourglass.cli.context import paying_account
-from hourglass.cli.network import load_network
-from hourglass.cli.sending import sender_of
+from hourglass.cli.common.context import paying_account
+from hourglass.cli.common.network import load_network
+from hourglass.cli.common.sending import sender_of
+from hourglass.extensions.insurance.contract import EvmCover, released_contract, started_in
 
 pytestmark = pytest.mark.soak
 

@@ -18,18 +18,18 @@ from typer.testing import CliRunner
 from aggregator.attempt.pacing import LOOKS
 from hourglass.chain.calls import CallContract, ExecuteWorkflow
 from hourglass.chain.client import EvmChain
-from hourglass.chain.deliveries.client import EvmDeliveries
-from hourglass.chain.deliveries.port import Delivered
 from hourglass.chain.registration import register
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.app import app
-from hourglass.cli.network import load_network
+from hourglass.cli.common.network import load_network
+from hourglass.extensions.delivery.contracts.client import EvmDeliveries
+from hourglass.extensions.delivery.contracts.port import Delivered
 from hourglass.monitoring.status_client import request
+from hourglass.project.workflow_files import load_workflow
 from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local
 from hourglass.workflow.events import WorkflowExecutionStarted
 from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId, PhaseIndex
-from hourglass.workflow_files import load_workflow
 
 pytestmark = pytest.mark.soak
 

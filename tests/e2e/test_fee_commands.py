@@ -14,8 +14,8 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.chain.transactions.account import load_account
 from hourglass.chain.transactions.account_config import KeyConfig
-from hourglass.cli.bench.deliveries import BARE
-from hourglass.cli.network import load_network
+from hourglass.cli.common.network import load_network
+from hourglass.devtools.bench.deliveries import BARE
 from hourglass.workflow.identifiers import Address, PhaseIndex
 
 pytestmark = pytest.mark.soak

@@ -9,7 +9,7 @@ from foreign_performer import command
 from local_network_driver import LocalNetworkDriver
 
 from hourglass.chain.client import EvmChain
-from hourglass.cli.network import load_network
+from hourglass.cli.common.network import load_network
 from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local
 from hourglass.testing.nats_server import free_port
 from hourglass.workflow.execution import ExecutionStatus

@@ -24,13 +24,13 @@ from webhook_receiver import TOKEN, Pager, open_pager
 from hourglass.bus.server_files import ServerFiles
 from hourglass.bus.topology import Server, Topology
 from hourglass.chain.client import EvmChain
+from hourglass.cli.common.network import load_network
 from hourglass.cli.config.models import NodeType, model_of
 from hourglass.cli.doctor.checks import examine
 from hourglass.cli.doctor.results import CheckStatus, grade
-from hourglass.cli.network import load_network
-from hourglass.http_fetch import fetch
 from hourglass.monitoring.status_client import ask_readiness
 from hourglass.reasons import Reason
+from hourglass.runtime.http_fetch import fetch
 from hourglass.testing.anvil import Anvil
 from hourglass.testing.deployment import DeploymentScript, replace_key
 from hourglass.testing.local_network import LocalNetwork, LocalNode, NetworkPlan, OperatorPlan, start_local

@@ -20,7 +20,7 @@ from local_network_driver import LocalNetworkDriver
 from hourglass.chain.calls import ExecuteWorkflow, SetBn254End
 from hourglass.chain.client import EvmChain
 from hourglass.chain.transactions.sender import TransactionSender
-from hourglass.cli.network import load_network
+from hourglass.cli.common.network import load_network
 from hourglass.errors import RevertedError
 from hourglass.testing.deployment import ECDSA_TABLE, PUBLISH_GAS_PER_OPERATOR, SETUP_GAS, DeploymentScript
 from hourglass.testing.local_network import LocalNode, NetworkPlan, OperatorPlan, start_local

@@ -18,11 +18,12 @@ from hourglass.chain.codec import load_contract
 from hourglass.chain.endpoints.block_ranges import in_ranges
 from hourglass.chain.port import ChainLog
 from hourglass.chain.registration import register
-from hourglass.chain.schedules.client import EvmSchedules, Limits
-from hourglass.chain.schedules.port import Occurrence, StartOccurrence
 from hourglass.chain.transactions.sender import TransactionSender
-from hourglass.cli.network import load_network
+from hourglass.cli.common.network import load_network
 from hourglass.cli.schedule.written import run_written
+from hourglass.extensions.schedules.contracts.client import EvmSchedules, Limits
+from hourglass.extensions.schedules.contracts.port import Occurrence, StartOccurrence
+from hourglass.project.workflow_files import load_workflow
 from hourglass.testing.local_network import LocalNetwork, NetworkPlan, OperatorPlan, start_local
 from hourglass.workflow.events import WorkflowExecutionStarted
 from hourglass.workflow.execution import ExecutionStatus
@@ -32,7 +33,6 @@ from hourglass.workflow.schedules import schedule
 from hourglass.workflow.starting_event import StartingEvent
 from hourglass.workflow.trigger_conditions import ChainEvent
 from hourglass.workflow.triggers import chain_event
-from hourglass.workflow_files import load_workflow
 
 pytestmark = pytest.mark.soak
 

@@ -10,19 +10,20 @@ from event_emitter import deploy_emitter, numbers
 from local_network_driver import WORKFLOWS, LocalNetworkDriver
 from released_schedules import deploy_released_schedules
 
-from aggregator.work.schedule_payments import MOST_UNPAID
 from hourglass.chain.calls import CallContract, ExecuteWorkflow
 from hourglass.chain.client import EvmChain
-from hourglass.chain.deliveries.client import open_deliveries
 from hourglass.chain.registration import register
-from hourglass.chain.schedules.client import EvmSchedules, Limits
-from hourglass.chain.schedules.port import EventSchedule, Occurrence, StartOccurrence
-from hourglass.chain.schedules.status_reader import inquire
 from hourglass.chain.transactions.plan import Transaction, TransactionPlan
 from hourglass.chain.transactions.sender import TransactionSender
-from hourglass.cli.network import load_network
+from hourglass.cli.common.network import load_network
 from hourglass.cli.schedule.written import run_written
-from hourglass.keccak import keccak
+from hourglass.common.keccak import keccak
+from hourglass.extensions.delivery.contracts.client import open_deliveries
+from hourglass.extensions.schedules.contracts.client import EvmSchedules, Limits
+from hourglass.extensions.schedules.contracts.port import EventSchedule, Occurrence, StartOccurrence
+from hourglass.extensions.schedules.contracts.status_reader import inquire
+from hourglass.extensions.schedules.jobs.payments import MOST_UNPAID
+from hourglass.project.workflow_files import load_workflow
 from hourglass.reasons import Reason
 from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local
 from hourglass.workflow.events import WorkflowExecutionStarted
@@ -32,7 +33,6 @@ from hourglass.workflow.schedules import schedule
 from hourglass.workflow.starting_event import StartingEvent
 from hourglass.workflow.trigger_conditions import ChainEvent
 from hourglass.workflow.triggers import chain_event
-from hourglass.workflow_files import load_workflow
 
 SHORT = f"{WORKFLOWS / 'short_moved.py'}:moved"
 AUDIT = f"{WORKFLOWS / 'audit.py'}:audit"

@@ -21,25 +21,25 @@ from hourglass.chain.calls import CallContract, ExecuteWorkflow
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
 from hourglass.chain.create2 import address_of_creation, deploy_once
-from hourglass.chain.deliveries.client import open_deliveries
-from hourglass.chain.deliveries.port import DeliveryArguments
-from hourglass.chain.reports.home import open_reports
-from hourglass.chain.reports.remote import EvmRemoteDeliveries, open_remote
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.app import app
-from hourglass.cli.network import load_network
+from hourglass.cli.common.network import load_network
 from hourglass.client import Client
 from hourglass.client.registering import register
-from hourglass.http_fetch import fetch
+from hourglass.extensions.delivery.contracts.client import open_deliveries
+from hourglass.extensions.delivery.contracts.port import DeliveryArguments
+from hourglass.extensions.delivery.contracts.remote_deliveries import EvmRemoteDeliveries, open_remote
+from hourglass.extensions.delivery.contracts.reports import open_reports
 from hourglass.monitoring.status_client import ask_remote_deliveries, ask_report
+from hourglass.project.workflow_files import load_workflow
 from hourglass.reasons import Reason
+from hourglass.runtime.http_fetch import fetch
 from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local
 from hourglass.testing.second_chain import SecondChain
 from hourglass.workflow.definition import UNTIL_FINALIZED
 from hourglass.workflow.events import WorkflowExecutionStarted
 from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex, WorkflowId
-from hourglass.workflow_files import load_workflow
 from messages.subjects import RESPONSES, subject_of
 from messages.types import Refusal, ReportRequest
 from messages.wire import decode, encode

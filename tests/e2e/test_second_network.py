@@ -11,7 +11,7 @@ import yaml
 from commands import PATIENCE_S, run
 
 from hourglass.cli.local.dev import feeds, network_plan
-from hourglass.contract_addresses import LOCAL_CHAIN, write_addresses
+from hourglass.project.contract_addresses import LOCAL_CHAIN, write_addresses
 from hourglass.testing.local_network import LocalNetwork, start_local
 from hourglass.workflow.identifiers import Address
 

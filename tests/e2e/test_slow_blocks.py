@@ -14,17 +14,17 @@ from local_network_driver import LocalNetworkDriver
 from hourglass.chain.calls import ExecuteWorkflow
 from hourglass.chain.client import EvmChain
 from hourglass.chain.transactions.sender import TransactionSender
+from hourglass.cli.common.network import load_network
 from hourglass.cli.local.dev import feeds, network_plan
 from hourglass.cli.local.project import LocalProject
-from hourglass.cli.network import load_network
-from hourglass.contract_addresses import read_addresses
+from hourglass.project.contract_addresses import read_addresses
+from hourglass.project.workflow_files import load_workflow
 from hourglass.testing.anvil import Anvil
 from hourglass.testing.local_network import LocalNetwork, start_local
 from hourglass.testing.story import LocalChain
 from hourglass.workflow.events import WorkflowExecutionStarted
 from hourglass.workflow.identifiers import ExecutionId
 from hourglass.workflow.series import decode_series
-from hourglass.workflow_files import load_workflow
 
 BLOCK_S = 12
 REPLACED, MISSED = 1, 2

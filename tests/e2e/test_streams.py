@@ -13,13 +13,13 @@ from local_network_driver import LocalNetworkDriver, Start, Witnessing
 
 from hourglass.chain.calls import CallContract
 from hourglass.chain.codec import load_contract
-from hourglass.chain.stream_feed import read_feed
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.client import Client, Streamed
+from hourglass.extensions.delivery.contracts.stream_feed import read_feed
+from hourglass.project.workflow_files import load_workflow
 from hourglass.workflow.aggregator_order import submission_order
 from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.identifiers import Address
-from hourglass.workflow_files import load_workflow
 
 LONGEST_GAP_S = 20
 """A machine that is busy with other tests misses some ticks."""

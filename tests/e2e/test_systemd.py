@@ -13,7 +13,7 @@ from local_network_driver import LocalNetworkDriver, Start
 from served_signer import move_keys_out, secrets_of
 from systemd_machine import Machine, booted
 
-from hourglass.cli.exit_codes import Exit
+from hourglass.cli.common.exit_codes import Exit
 from hourglass.workflow.execution import ExecutionStatus
 
 pytestmark = [pytest.mark.soak, pytest.mark.timeout(300)]

@@ -14,21 +14,21 @@ from hourglass.chain.calls import CallContract, ExecuteWorkflow
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
 from hourglass.chain.registration import register
-from hourglass.chain.schedules.client import EvmSchedules, Limits
-from hourglass.chain.schedules.port import Occurrence
 from hourglass.chain.starting_event import found_on
 from hourglass.chain.transactions.sender import TransactionSender
-from hourglass.cli.network import load_network
-from hourglass.cli.network_config import NetworkConfig
+from hourglass.cli.common.network import load_network
+from hourglass.cli.common.network_config import NetworkConfig
 from hourglass.cli.schedule.written import run_written
-from hourglass.keccak import keccak
+from hourglass.common.keccak import keccak
+from hourglass.extensions.schedules.contracts.client import EvmSchedules, Limits
+from hourglass.extensions.schedules.contracts.port import Occurrence
+from hourglass.project.workflow_files import load_workflow
 from hourglass.testing.local_network import LocalNetwork, NetworkPlan, OperatorPlan, start_local
 from hourglass.workflow.events import PhaseCompleted
 from hourglass.workflow.execution import PhaseStatus
 from hourglass.workflow.identifiers import Address
 from hourglass.workflow.starting_event import COMPLETED, StartingEvent, origin_topics
 from hourglass.workflow.triggers import chain_event
-from hourglass.workflow_files import load_workflow
 from messages.subjects import RESPONSES
 from messages.types import Refusal
 from messages.wire import decode

@@ -23,7 +23,7 @@ from hourglass.certificate.ecdsa import address_of
 from hourglass.chain.calls import Account, ExecuteWorkflow
 from hourglass.chain.client import EvmChain
 from hourglass.chain.transactions.sender import TransactionSender
-from hourglass.cli.network import load_network
+from hourglass.cli.common.network import load_network
 from hourglass.testing.anvil import find_anvil
 from hourglass.testing.nats_server import find_nats_server
 from hourglass.testing.process_group import group_of_this_process

@@ -25,12 +25,12 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import Contract, load_contract
 from hourglass.chain.endpoints.http import Rpc
 from hourglass.chain.endpoints.keep_alive import HttpAnswer, KeptConnections
-from hourglass.chain.memory.logs import raw_event
 from hourglass.chain.port import Block
 from hourglass.chain.tasks.mailbox import EvmTaskMailbox
 from hourglass.chain.tasks.values import TaskHash
 from hourglass.chain.transactions.simulation import simulate
 from hourglass.errors import ChainError
+from hourglass.testing.fakes.chain.logs import raw_event
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.events import PhaseCompleted, PhaseFailed, WorkflowEvent, WorkflowExecutionStarted
 from hourglass.workflow.identifiers import BlockNumber, PhaseIndex, Round, TxHash, WorkflowId

@@ -15,11 +15,11 @@ from pydantic import BaseModel
 
 from agent.config import AgentConfig, SignerConfig
 from aggregator.config import AggregatorConfig
+from hourglass.cli.common.network_config import NetworkConfig
 from hourglass.cli.config.given_settings import GivenSettings
 from hourglass.cli.config.loading import check_settings, given_by_text
 from hourglass.cli.devkit.call import read_call
 from hourglass.cli.devkit.context import read_context
-from hourglass.cli.network_config import NetworkConfig
 from hourglass.errors import ConfigError
 from hourglass.keystores.bn254 import Bn254Keystore, read_keystore, write_keystore
 from hourglass.keystores.ethereum import read_ethereum_keystore, write_ethereum_keystore

@@ -18,8 +18,8 @@ from golden.stored import DATA, StoredBus, aggregator, chain
 
 from hourglass.bus.nats import NatsBus
 from hourglass.cli.app import main
-from hourglass.cli.output import ANY_WIDTH
-from hourglass.cli.screen import out
+from hourglass.cli.common.output import ANY_WIDTH
+from hourglass.cli.common.screen import out
 from hourglass.monitoring import status_client
 
 EXPECTED = Path(__file__).parent / "expected"

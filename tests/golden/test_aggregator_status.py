@@ -22,7 +22,7 @@ from aggregator.attempt.events import (
 from aggregator.attempt.session import PhaseSession
 from aggregator.attempt.snapshot import snapshot
 from aggregator.attempt.terms import AttemptTerms
-from aggregator.turns import Pace
+from aggregator.leader_rotation import Pace
 from hourglass.certificate.certificates import certify
 from hourglass.certificate.digests import SignedObservation, observation_digest
 from hourglass.certificate.ecdsa import sign_digest

@@ -10,11 +10,11 @@ from shared_chain import SharedChain
 from hourglass import Consumer, Context, Workflow
 from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ChainConfig
-from hourglass.chain.deliveries.consumers import deliveries_for, name_consumers
 from hourglass.chain.registration import register
-from hourglass.chain.reports.naming import name_remote_consumers, reports_for
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.errors import ConfigError, DefinitionError
+from hourglass.extensions.delivery.contracts.consumers import deliveries_for, name_consumers
+from hourglass.extensions.delivery.contracts.remote_consumers import name_remote_consumers, reports_for
 from hourglass.workflow.definition import UNTIL_FINALIZED
 from hourglass.workflow.identifiers import Address, ChainId, PhaseIndex
 
@@ -97,7 +97,7 @@ async def test_consumers_on_other_chains_are_named_here_and_follow_the_definitio
                 GUARD, chain_id=8_453, confirmations=0
             )
             # On a public chain the default is finality, and an explicit number is kept.
-            monkeypatch.setattr("hourglass.chain.reports.naming.LOCAL_CHAIN", 0)
+            monkeypatch.setattr("hourglass.extensions.delivery.contracts.remote_consumers.LOCAL_CHAIN", 0)
             for given, stored in ((None, UNTIL_FINALIZED), (64, 64), (0, 0)):
                 await named(oracle(Consumer(GUARD, chain_id=8_453, confirmations=given), None).compile())
                 found = await reports.consumer_of(workflow_id, PhaseIndex(0), ChainId(8_453))

@@ -4,8 +4,8 @@ import asyncio
 
 from aiohttp import ClientSession
 
-from hourglass.cli.bench.console import measured_stops, pages_of_largest, steps
-from hourglass.cli.bench.largest_execution import remember_largest
+from hourglass.devtools.bench.console import measured_stops, pages_of_largest, steps
+from hourglass.devtools.bench.largest_execution import remember_largest
 from hourglass.testing.network import memory_network
 
 OPERATORS = 256

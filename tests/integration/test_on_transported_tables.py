@@ -16,12 +16,12 @@ from agent.signer.signer import OperatorKeys, Signer
 from aggregator import node as aggregator_node
 from hourglass import Context, Workflow
 from hourglass.bls.signatures import LocalBlsSigner, default_backend
-from hourglass.bus.memory import Faults, MemoryBus, MemoryHub
 from hourglass.certificate.digests import definition_hash
 from hourglass.chain.calls import ExecuteWorkflow, RegisterWorkflow
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.testing.anvil import Anvil
 from hourglass.testing.direct_performer import DirectPerformer
+from hourglass.testing.fakes.bus import Faults, MemoryBus, MemoryHub
 from hourglass.testing.memory_settings import agent_settings, aggregator_settings
 from hourglass.workflow.events import WorkflowExecutionStarted, WorkflowRegistered
 from hourglass.workflow.execution import PhaseStatus

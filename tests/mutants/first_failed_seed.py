@@ -5,8 +5,8 @@ The plan is that of `hourglass sim --operators 5 --phases 6`.
 
 import sys
 
-from hourglass.testing.simulation.campaign import run_seeds
-from hourglass.testing.simulation.plan import Plan
+from hourglass.devtools.simulator.campaign import run_seeds
+from hourglass.devtools.simulator.plan import Plan
 
 if __name__ == "__main__":
     first, count = map(int, sys.argv[1:3])

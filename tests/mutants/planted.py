@@ -19,12 +19,12 @@ COLLECTION, SESSION, DRIVER = (
     "aggregator/attempt/session.py",
     "aggregator/session_driver.py",
 )
-KIND_OF_WORK, TIMEOUTS = "aggregator/work/kind.py", "aggregator/work/timeouts.py"
+KIND_OF_WORK, TIMEOUTS = "aggregator/work/base.py", "aggregator/work/timeouts.py"
 NONCES, TRANSACTIONS = "hourglass/chain/transactions/nonces.py", "hourglass/chain/transactions/pricing.py"
 SUBJECTS, PERMISSIONS = "messages/subjects.py", "hourglass/bus/permissions.py"
 ACCESS, RENDERING = "aggregator/console/access.py", "aggregator/console/rendering.py"
 EXECUTION_LIST = "aggregator/console/execution_list.py"
-EXIT_CODES = "hourglass/cli/exit_codes.py"
+EXIT_CODES = "hourglass/cli/common/exit_codes.py"
 
 
 @dataclass(frozen=True, slots=True)
@@ -404,14 +404,14 @@ MUTANTS = (
     Mutant(
         "spoilers of reports are trusted again",
         "one operator with bad signatures holds up all results for other chains",
-        "aggregator/report_signatures.py",
+        "hourglass/extensions/delivery/jobs/report_signatures.py",
         "        asked.spoilers.update(made.operators)\n",
         "",
     ),
     Mutant(
         "a chain that refuses makes consumers fail",
         "results are given up while a stake table is replaced there",
-        "hourglass/chain/reports/remote.py",
+        "hourglass/extensions/delivery/contracts/remote_deliveries.py",
         "            if isinstance(found, DeliveryRefusal) and found.reason is not Reason.CONSUMER_FAILED:",
         "            if isinstance(found, DeliveryRefusal) and found.reason is None:",
     ),

@@ -14,8 +14,8 @@ from ponos.rfc9380 import sign_rfc9380, verify_rfc9380
 
 from hourglass.bls.curve import Backend, G1Point, G2Point
 from hourglass.bls.signatures import SecretKey
+from hourglass.common.keccak import keccak
 from hourglass.errors import DecodeError
-from hourglass.keccak import keccak
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import WORD_BYTES, Address, Digest, OperatorSetId
 

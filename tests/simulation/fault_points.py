@@ -7,10 +7,10 @@ points. Everything else follows the same seed.
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 
-from hourglass.testing.simulation.crashes import CrashPoint
-from hourglass.testing.simulation.network import SimulatedNetwork
-from hourglass.testing.simulation.plan import NONE, FaultKind, Plan
-from hourglass.testing.simulation.simulate import SeedResult, play, until_delivered, until_ended, until_served
+from hourglass.devtools.simulator.crashes import CrashPoint
+from hourglass.devtools.simulator.network import SimulatedNetwork
+from hourglass.devtools.simulator.plan import NONE, FaultKind, Plan
+from hourglass.devtools.simulator.simulate import SeedResult, play, until_delivered, until_ended, until_served
 
 EVENTS = 3
 """The number of transactions with events for schedules."""

@@ -7,9 +7,9 @@ from typing import Any, get_args
 import msgpack
 import pytest
 
-from hourglass.testing.simulation import workloads
-from hourglass.testing.simulation.adversary.moves import Move, Mutator, Play
-from hourglass.testing.simulation.adversary.schema import (
+from hourglass.devtools.simulator import workloads
+from hourglass.devtools.simulator.adversary.moves import Move, Mutator, Play
+from hourglass.devtools.simulator.adversary.schema import (
     Absent,
     Binary,
     Choice,
@@ -22,8 +22,8 @@ from hourglass.testing.simulation.adversary.schema import (
     layout_of,
     message_layout,
 )
-from hourglass.testing.simulation.plan import FaultKind, Plan, liars, lying_aggregators, stakes
-from hourglass.testing.simulation.simulate import simulate
+from hourglass.devtools.simulator.plan import FaultKind, Plan, liars, lying_aggregators, stakes
+from hourglass.devtools.simulator.simulate import simulate
 from messages.fields import UINT32_FIELD, WORD, Shape, listed, optional, row
 from messages.types import TickCertificate
 from messages.wire import TABLES, Message

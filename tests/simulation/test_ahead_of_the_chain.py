@@ -8,13 +8,13 @@ import pytest
 from agent.checks import AggregatorMessage, Objection
 from agent.node_io import NodeIO
 from hourglass.certificate.slots import ObservationSlot
-from hourglass.chain.memory.chain import MemoryChain
-from hourglass.chain.memory.ledger import Ledger
+from hourglass.devtools.simulator import network as world
+from hourglass.devtools.simulator.network import SimulatedNetwork, account
+from hourglass.devtools.simulator.plan import Plan, stakes
+from hourglass.devtools.simulator.simulate import SeedResult, play
 from hourglass.reasons import Reason
-from hourglass.testing.simulation import network as world
-from hourglass.testing.simulation.network import SimulatedNetwork, account
-from hourglass.testing.simulation.plan import Plan, stakes
-from hourglass.testing.simulation.simulate import SeedResult, play
+from hourglass.testing.fakes.chain.chain import MemoryChain
+from hourglass.testing.fakes.chain.ledger import Ledger
 from hourglass.workflow.events import PhaseCompleted, PhaseStarted, WorkflowExecutionStarted
 from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.identifiers import Address

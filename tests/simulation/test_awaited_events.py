@@ -8,7 +8,7 @@ from typing import Any
 from effort import PATIENCE
 
 from hourglass import Context, Workflow, any_of, chain_event
-from hourglass.chain.memory.chain import MemoryChain
+from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.testing.network import MemoryNetwork, memory_network
 from hourglass.workflow.execution import PhaseStatus
 from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId

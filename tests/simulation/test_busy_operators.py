@@ -18,8 +18,8 @@ from aggregator.attempt.events import (
 from aggregator.attempt.session import PhaseSession
 from aggregator.attempt.terms import AttemptTerms
 from aggregator.attempt.timings import StepTimes
+from aggregator.leader_rotation import Pace
 from aggregator.session_driver import Driver, Edges
-from aggregator.turns import Pace
 from hourglass.chain.calls import Call
 from hourglass.reasons import Reason
 from hourglass.testing.virtual_time import run_simulated

@@ -10,7 +10,7 @@ from functools import cache
 import pytest
 from simulation.fault_points import FaultPoint, FaultPointSweep
 
-from hourglass.testing.simulation.crashes import AGENT_STEPS, AGGREGATOR_STEPS, CrashPoint
+from hourglass.devtools.simulator.crashes import AGENT_STEPS, AGGREGATOR_STEPS, CrashPoint
 
 AGENT, AGGREGATORS = "agent 0", ("aggregator 0", "aggregator 1")
 WORKFLOWS = {0: "five types", 1: "agree then act", 2: "two curves", 3: "update then validate"}

@@ -21,7 +21,7 @@ from hourglass import (
     stake_weighted_median,
     total,
 )
-from hourglass.bus.memory import Faults
+from hourglass.testing.fakes.bus import Faults
 from hourglass.testing.network import MemoryNetwork, memory_network
 from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex, Tick

@@ -7,10 +7,10 @@ import pytest
 from effort import PATIENCE
 
 from hourglass import Context, Workflow
-from hourglass.bus.memory import MemoryBus
 from hourglass.certificate.slots import ObservationSlot
 from hourglass.certificate.ticks import CertifiedTick
 from hourglass.chain.port import ExecutionView
+from hourglass.testing.fakes.bus import MemoryBus
 from hourglass.testing.network import MemoryNetwork, memory_network
 from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.identifiers import (

@@ -7,8 +7,8 @@ import pytest
 from hourglass import Context, Workflow
 from hourglass.certificate.certificates import Certificate
 from hourglass.chain.calls import SubmitPhaseResult
-from hourglass.chain.memory import chain as memory
 from hourglass.testing import memory_nodes
+from hourglass.testing.fakes.chain import chain as memory
 from hourglass.testing.network import MemoryNetwork, memory_network
 from hourglass.workflow.identifiers import Address
 

@@ -8,19 +8,19 @@ from typing import Any, cast
 import pytest
 from effort import PATIENCE
 
-from aggregator import turns
+from aggregator import leader_rotation as turns
 from aggregator.attempt.session import PhaseSession
 from aggregator.work import phases
 from hourglass import Context, Reducer, Weighed, Workflow, stake_weighted_median
-from hourglass.bus.memory import Faults
 from hourglass.certificate.certification import AnyTable
 from hourglass.chain import watcher
 from hourglass.chain.calls import Call, CheckPhaseTimeout
-from hourglass.chain.memory.chain import MemoryChain
 from hourglass.chain.port import Block, LoggedEvent, PhaseView
 from hourglass.chain.transactions.nonces import NonceTracker
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
+from hourglass.testing.fakes.bus import Faults
+from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.testing.memory_nodes import PACE
 from hourglass.testing.network import memory_network
 from hourglass.workflow.authored_phase import Phase

@@ -2,8 +2,8 @@
 
 import pytest
 
-from hourglass.cli.bench import stream_memory
-from hourglass.cli.bench.memory import measure
+from hourglass.devtools.bench import stream_memory
+from hourglass.devtools.bench.memory import measure
 
 
 @pytest.mark.soak

@@ -5,13 +5,13 @@ from typing import Any
 
 import pytest
 
-from hourglass.chain.memory import delivery_rules
-from hourglass.chain.memory.cover_rules import CoverCall
-from hourglass.chain.schedules.port import NotStarted
-from hourglass.chain.schedules.restarts import EventRestarts
+from hourglass.devtools.simulator.plan import OPPOSING, FaultKind, Plan, schedule
+from hourglass.devtools.simulator.simulate import STORM_S, simulate
+from hourglass.extensions.schedules.contracts.port import NotStarted
+from hourglass.extensions.schedules.contracts.restarts import EventRestarts
 from hourglass.reasons import Reason
-from hourglass.testing.simulation.plan import OPPOSING, FaultKind, Plan, schedule
-from hourglass.testing.simulation.simulate import STORM_S, simulate
+from hourglass.testing.fakes.chain import delivery_rules
+from hourglass.testing.fakes.chain.cover_rules import CoverCall
 
 OPPONENTS = OPPOSING | {FaultKind.SCHEDULES}
 

@@ -11,12 +11,12 @@ import pytest
 from agent.causes import CauseChecks
 from agent.checks import Evidence
 from hourglass.certificate.slots import ContractKind
-from hourglass.testing.simulation import workloads
-from hourglass.testing.simulation.adversary import aggregator
-from hourglass.testing.simulation.network import SimulatedNetwork
-from hourglass.testing.simulation.oracle.signatures import Oracle, Signed, kind_of
-from hourglass.testing.simulation.plan import NONE, FaultKind, Plan, lying_aggregators
-from hourglass.testing.simulation.simulate import play, simulate, until_ended
+from hourglass.devtools.simulator import workloads
+from hourglass.devtools.simulator.adversary import aggregator
+from hourglass.devtools.simulator.network import SimulatedNetwork
+from hourglass.devtools.simulator.oracle.signatures import Oracle, Signed, kind_of
+from hourglass.devtools.simulator.plan import NONE, FaultKind, Plan, lying_aggregators
+from hourglass.devtools.simulator.simulate import play, simulate, until_ended
 from hourglass.workflow.identifiers import OperatorSetId, Round
 from messages.types import Attestation
 

@@ -8,7 +8,7 @@ import pytest
 from effort import PATIENCE
 
 from hourglass import ChainReadError, Context, ContractError, Workflow, always, at_time, chain_event, median
-from hourglass.chain.memory.ledger import GENESIS_TIME
+from hourglass.testing.fakes.chain.ledger import GENESIS_TIME
 from hourglass.testing.handlers import context_for
 from hourglass.testing.network import memory_network
 from hourglass.workflow.abi_signatures import event

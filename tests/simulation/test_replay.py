@@ -9,8 +9,7 @@ from simulation.test_five_types import WEIGHTS, oracle, pass_hour, until
 
 from agent.handlers import Handlers
 from hourglass import Context, Weighed, Workflow, always, chain_event, reducer, stake_weighted_median
-from hourglass.bus.memory import MemoryBus
-from hourglass.cli.recorder import record
+from hourglass.cli.executions.recorder import record
 from hourglass.replay.findings import ReplayedAttempt, ReplayFinding, ReplayVerdict
 from hourglass.replay.new_code import rerun
 from hourglass.replay.operator_results import ReplayTools
@@ -19,6 +18,7 @@ from hourglass.replay.recording import RecordedMessage, Recording
 from hourglass.replay.recording_file import decode_recording, encode_recording
 from hourglass.replay.replaying import replay, replay_definition
 from hourglass.testing.direct_performer import DirectPerformer
+from hourglass.testing.fakes.bus import MemoryBus
 from hourglass.testing.network import MemoryNetwork, memory_network
 from hourglass.workflow.abi_signatures import event
 from hourglass.workflow.execution import PhaseStatus

@@ -5,7 +5,7 @@ import asyncio
 import aiohttp
 
 from hourglass import Context, Workflow
-from hourglass.chain.deliveries.port import DeliveryArguments
+from hourglass.extensions.delivery.contracts.port import DeliveryArguments
 from hourglass.monitoring.status_client import ask_report
 from hourglass.testing.network import memory_network
 from hourglass.workflow.identifiers import ExecutionId, PhaseIndex

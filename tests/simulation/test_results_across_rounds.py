@@ -5,15 +5,15 @@ import asyncio
 import pytest
 
 from hourglass.certificate.slots import ObservationSlot
-from hourglass.chain.memory.chain import MemoryChain
-from hourglass.chain.memory.ledger import Ledger
-from hourglass.testing.simulation import network as world
-from hourglass.testing.simulation.network import SimulatedNetwork, account
-from hourglass.testing.simulation.plan import Plan, stakes
-from hourglass.testing.simulation.simulate import play
-from hourglass.workflow.ahead import FIRST_ROUND_AHEAD
+from hourglass.devtools.simulator import network as world
+from hourglass.devtools.simulator.network import SimulatedNetwork, account
+from hourglass.devtools.simulator.plan import Plan, stakes
+from hourglass.devtools.simulator.simulate import play
+from hourglass.testing.fakes.chain.chain import MemoryChain
+from hourglass.testing.fakes.chain.ledger import Ledger
 from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.identifiers import Attempt, Digest, ExecutionId, PhaseIndex, Tick
+from hourglass.workflow.speculation import FIRST_ROUND_AHEAD
 from messages.types import Attestation
 
 BLOCK_S = 12

@@ -10,7 +10,7 @@ import samples
 from agent.expired_requests import EXPIRED_S, is_expired
 from agent.slot_reader import SlotReader
 from hourglass import Context, Workflow
-from hourglass.bus.memory import MemoryBus
+from hourglass.testing.fakes.bus import MemoryBus
 from hourglass.testing.network import memory_network
 from hourglass.workflow.series import MAX_TICKS
 

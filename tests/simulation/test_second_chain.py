@@ -6,12 +6,12 @@ from typing import Any
 import pytest
 
 from hourglass.chain.codec import load_contract
-from hourglass.chain.memory import chain as memory_chain
-from hourglass.chain.memory.report_rules import report_on
-from hourglass.chain.memory.rules import ContractState
-from hourglass.testing.simulation import second_chain
-from hourglass.testing.simulation.plan import ALL, Plan, lying_aggregators
-from hourglass.testing.simulation.simulate import simulate
+from hourglass.devtools.simulator import second_chain
+from hourglass.devtools.simulator.plan import ALL, Plan, lying_aggregators
+from hourglass.devtools.simulator.simulate import simulate
+from hourglass.testing.fakes.chain import chain as memory_chain
+from hourglass.testing.fakes.chain.report_rules import report_on
+from hourglass.testing.fakes.chain.rules import ContractState
 
 PLAN = Plan(operators=4, phases=6, other_chain=True)
 LIED_TO = tuple(seed for seed in range(40) if lying_aggregators(PLAN, seed))

@@ -3,9 +3,9 @@
 import pytest
 
 from aggregator.sources.phases import PhaseSource
-from hourglass.testing.simulation.network import BLOCK_S, PACE, SimulatedNetwork
-from hourglass.testing.simulation.plan import Plan
-from hourglass.testing.simulation.simulate import play, until_ended
+from hourglass.devtools.simulator.network import BLOCK_S, PACE, SimulatedNetwork
+from hourglass.devtools.simulator.plan import Plan
+from hourglass.devtools.simulator.simulate import play, until_ended
 from hourglass.workflow.definition import PhaseDefinition
 from hourglass.workflow.events import PhaseCompleted, PhaseStarted
 from hourglass.workflow.execution import ExecutionStatus

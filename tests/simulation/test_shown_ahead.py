@@ -14,9 +14,9 @@ from hourglass.records.event_log import EventLog
 from hourglass.records.phase_rows import phase_rows
 from hourglass.replay.findings import ReplayVerdict
 from hourglass.testing.network import ADMIN, MemoryNetwork, memory_network
-from hourglass.workflow.ahead import FIRST_ROUND_AHEAD
 from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.identifiers import ExecutionId
+from hourglass.workflow.speculation import FIRST_ROUND_AHEAD
 
 BLOCK_S = 12
 OF_EARLIER_RELEASE = 4

@@ -5,11 +5,11 @@ from typing import Any
 import pytest
 
 from agent.node_io import NodeIO
-from hourglass.chain.schedules.events import LoggedSchedules
-from hourglass.chain.schedules.port import Happened
-from hourglass.testing.simulation.network import BLOCK_S, SimulatedNetwork
-from hourglass.testing.simulation.plan import ALL, FaultKind, Plan, schedule
-from hourglass.testing.simulation.simulate import play, simulate, until_ended
+from hourglass.devtools.simulator.network import BLOCK_S, SimulatedNetwork
+from hourglass.devtools.simulator.plan import ALL, FaultKind, Plan, schedule
+from hourglass.devtools.simulator.simulate import play, simulate, until_ended
+from hourglass.extensions.schedules.contracts.events import LoggedSchedules
+from hourglass.extensions.schedules.contracts.port import Happened
 from hourglass.workflow.events import PhaseCompleted
 
 CALM = frozenset({FaultKind.SCHEDULES})

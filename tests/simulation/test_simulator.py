@@ -16,7 +16,7 @@ from hypothesis import strategies as st
 from typer.testing import CliRunner
 
 from hourglass.cli.app import app
-from hourglass.testing.simulation.campaign import (
+from hourglass.devtools.simulator.campaign import (
     MAX_RUNS,
     CampaignTotals,
     replay_command,
@@ -24,20 +24,20 @@ from hourglass.testing.simulation.campaign import (
     shortened,
     shrink,
 )
-from hourglass.testing.simulation.consumers import Consumers
-from hourglass.testing.simulation.crashes import Disk
-from hourglass.testing.simulation.invariants import InvariantChecker
-from hourglass.testing.simulation.network import BLOCK_S, SimulatedNetwork
-from hourglass.testing.simulation.plan import ALL, NONE, STANDING, FaultKind, InjectedFault, Plan, schedule
-from hourglass.testing.simulation.simulate import play, simulate, until_ended
+from hourglass.devtools.simulator.consumers import Consumers
+from hourglass.devtools.simulator.crashes import Disk
+from hourglass.devtools.simulator.invariants import InvariantChecker
+from hourglass.devtools.simulator.network import BLOCK_S, SimulatedNetwork
+from hourglass.devtools.simulator.plan import ALL, NONE, STANDING, FaultKind, InjectedFault, Plan, schedule
+from hourglass.devtools.simulator.simulate import play, simulate, until_ended
 from hourglass.workflow.events import PhaseCompleted
 from hourglass.workflow.identifiers import Digest, Round
 
 SMALL = Plan(operators=4, aggregators=2, phases=4)
 SEEDS, CHUNK = share(300), 5
 TRACED = """
-from hourglass.testing.simulation.plan import Plan
-from hourglass.testing.simulation.simulate import simulate
+from hourglass.devtools.simulator.plan import Plan
+from hourglass.devtools.simulator.simulate import simulate
 print(simulate(Plan(operators=4, aggregators=2, phases=4), 17).trace_digest)
 """
 

@@ -5,10 +5,11 @@ import asyncio
 import pytest
 from simulation.injected.earlier_release import make_earlier
 
-from hourglass.bus.memory import MemoryBus
 from hourglass.chain.calls import Call
-from hourglass.chain.memory.chain import MemoryChain
-from hourglass.chain.memory.ledger import Ledger
+from hourglass.devtools.simulator import network
+from hourglass.devtools.simulator.network import SimulatedNetwork
+from hourglass.devtools.simulator.plan import Plan
+from hourglass.devtools.simulator.simulate import play, simulate, until_ended
 from hourglass.reasons import Reason
 from hourglass.records.attempt import PhaseAttempt
 from hourglass.records.bus import participation_in
@@ -18,10 +19,9 @@ from hourglass.records.explanation import Explanation, explain_attempt
 from hourglass.records.scores import scores_of
 from hourglass.records.sources import Sources
 from hourglass.records.standings import JudgedAttempt, Standing, judge_all
-from hourglass.testing.simulation import network
-from hourglass.testing.simulation.network import SimulatedNetwork
-from hourglass.testing.simulation.plan import Plan
-from hourglass.testing.simulation.simulate import play, simulate, until_ended
+from hourglass.testing.fakes.bus import MemoryBus
+from hourglass.testing.fakes.chain.chain import MemoryChain
+from hourglass.testing.fakes.chain.ledger import Ledger
 from hourglass.workflow.identifiers import Address
 
 BLOCK_S = 12

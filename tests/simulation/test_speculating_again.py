@@ -10,17 +10,17 @@ from structlog.testing import CapturingLogger
 
 from agent.duty import AggregatorMessage, Duty
 from aggregator.attempt import session
-from aggregator.work import ahead
+from aggregator.work import speculation as ahead
 from hourglass import Context, Workflow, stake_weighted_median
-from hourglass.chain.memory.chain import MemoryChain
-from hourglass.chain.memory.ledger import Ledger
-from hourglass.testing.simulation import network as world
-from hourglass.testing.simulation import workflows
-from hourglass.testing.simulation.network import SimulatedNetwork
-from hourglass.testing.simulation.oracle import signatures
-from hourglass.testing.simulation.plan import Plan, stakes
-from hourglass.testing.simulation.simulate import play
-from hourglass.testing.simulation.workflows import ON_BN254, ON_ECDSA, seen_by, true_value
+from hourglass.devtools.simulator import network as world
+from hourglass.devtools.simulator import workflows
+from hourglass.devtools.simulator.network import SimulatedNetwork
+from hourglass.devtools.simulator.oracle import signatures
+from hourglass.devtools.simulator.plan import Plan, stakes
+from hourglass.devtools.simulator.simulate import play
+from hourglass.devtools.simulator.workflows import ON_BN254, ON_ECDSA, seen_by, true_value
+from hourglass.testing.fakes.chain.chain import MemoryChain
+from hourglass.testing.fakes.chain.ledger import Ledger
 from hourglass.workflow.events import PhaseCompleted, PhaseStarted
 from hourglass.workflow.identifiers import ExecutionId
 from messages.types import PhaseRequest

@@ -5,8 +5,8 @@ from pathlib import Path
 
 import hourglass
 from hourglass import Context, Phase, Workflow
+from hourglass.project.workflow_files import load_workflow
 from hourglass.testing.network import memory_network
-from hourglass.workflow_files import load_workflow
 
 BLANK = Path(hourglass.__file__).parent / "templates" / "blank" / "workflow.py"
 ETHER = 10**18

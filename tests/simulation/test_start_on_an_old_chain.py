@@ -8,9 +8,9 @@ from dataclasses import dataclass
 import pytest
 
 from aggregator.sources.phases import PhaseSource
-from hourglass.chain.memory.chain import MemoryChain
-from hourglass.cli.bench.long_chain import CountingChain, LongLedger, aggregator_on
+from hourglass.devtools.bench.long_chain import CountingChain, LongLedger, aggregator_on
 from hourglass.testing.chain_under_test import FIRST, SECOND, STRANGER, ChainUnderTest, chain_in_memory, phase
+from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.history import History

@@ -5,10 +5,10 @@ from collections.abc import Awaitable, Callable, Iterator
 
 import pytest
 
-from hourglass.testing.simulation import workflows
-from hourglass.testing.simulation.network import SimulatedNetwork
-from hourglass.testing.simulation.plan import NONE, Plan
-from hourglass.testing.simulation.simulate import play, until_ended
+from hourglass.devtools.simulator import workflows
+from hourglass.devtools.simulator.network import SimulatedNetwork
+from hourglass.devtools.simulator.plan import NONE, Plan
+from hourglass.devtools.simulator.simulate import play, until_ended
 from hourglass.workflow.authoring import Workflow
 from hourglass.workflow.context import Context
 from hourglass.workflow.events import PhaseCompleted

@@ -5,10 +5,10 @@ import asyncio
 import pytest
 
 from hourglass import Context, TaskContext, Workflow
-from hourglass.bus.memory import Faults
-from hourglass.chain.memory.mailbox import MemoryMailbox
 from hourglass.chain.tasks.port import LoggedTaskEvent
 from hourglass.chain.tasks.values import TaskStatus, TaskVerified
+from hourglass.testing.fakes.bus import Faults
+from hourglass.testing.fakes.chain.mailbox import MemoryMailbox
 from hourglass.testing.network import MemoryNetwork, memory_network
 from hourglass.workflow.identifiers import BlockNumber
 

@@ -8,10 +8,10 @@ from effort import PATIENCE
 from forged_requests import publish, request_for, started_in, with_unsigned_certificate
 
 from hourglass import Context, Workflow, stake_weighted_median
-from hourglass.bus.memory import MemoryBus
 from hourglass.certificate.phase_certificates import PhaseCertificate
 from hourglass.chain.calls import ExecuteWorkflow
 from hourglass.chain.transactions.sender import TransactionSender
+from hourglass.testing.fakes.bus import MemoryBus
 from hourglass.testing.network import ADMIN, memory_network
 from hourglass.testing.node_files import new_account
 from hourglass.workflow.execution import ExecutionStatus, PhaseStatus

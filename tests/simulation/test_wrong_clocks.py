@@ -4,12 +4,12 @@ from collections.abc import Iterator, Mapping
 
 import pytest
 
-from hourglass.testing.simulation import network as world
-from hourglass.testing.simulation import workflows
-from hourglass.testing.simulation.network import SimulatedNetwork
-from hourglass.testing.simulation.node import SimulatedNode
-from hourglass.testing.simulation.plan import NONE, Plan
-from hourglass.testing.simulation.simulate import play, until_ended
+from hourglass.devtools.simulator import network as world
+from hourglass.devtools.simulator import workflows
+from hourglass.devtools.simulator.network import SimulatedNetwork
+from hourglass.devtools.simulator.node import SimulatedNode
+from hourglass.devtools.simulator.plan import NONE, Plan
+from hourglass.devtools.simulator.simulate import play, until_ended
 from hourglass.workflow.events import PhaseCompleted
 from hourglass.workflow.identifiers import PhaseIndex
 from hourglass.workflow.series import Series, decode_series

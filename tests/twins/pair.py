@@ -17,16 +17,16 @@ from hourglass.chain.calldata import calldata, value_of
 from hourglass.chain.calls import Account, Call, RegisterWorkflow
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import Contract, load_contract
-from hourglass.chain.memory.chain import MemoryChain
-from hourglass.chain.memory.ledger import Ledger, Mined
-from hourglass.chain.memory.logs import raw_log
-from hourglass.chain.memory.rules import MachineSettings
 from hourglass.chain.port import Block
 from hourglass.chain.transactions.plan import TransactionPlan
 from hourglass.errors import RevertedError
 from hourglass.testing.anvil import Anvil
 from hourglass.testing.chain_under_test import MEMBERS, STRANGER, registrations, rows
 from hourglass.testing.deployment import Deployment, deploy_local
+from hourglass.testing.fakes.chain.chain import MemoryChain
+from hourglass.testing.fakes.chain.ledger import Ledger, Mined
+from hourglass.testing.fakes.chain.logs import raw_log
+from hourglass.testing.fakes.chain.rules import MachineSettings
 from hourglass.workflow.events import WorkflowEvent
 from hourglass.workflow.identifiers import (
     BlockNumber,

@@ -5,16 +5,16 @@ from pathlib import Path
 import pytest
 
 from hourglass.cli.project.contracts import creation_of
-from hourglass.contract_addresses import (
+from hourglass.errors import ConfigError, DefinitionError
+from hourglass.project.contract_addresses import (
     CHAIN,
     LOCAL_CHAIN,
     read_addresses,
     require_own_chain,
     write_addresses,
 )
-from hourglass.errors import ConfigError, DefinitionError
+from hourglass.project.workflow_files import load_workflow
 from hourglass.workflow.identifiers import Address
-from hourglass.workflow_files import load_workflow
 
 FEED, OTHER = Address(b"\x01" * 20), Address(b"\x02" * 20)
 WORKFLOW = """

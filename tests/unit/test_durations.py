@@ -12,10 +12,10 @@ from pydantic import ValidationError
 from aggregator.config import PaceConfig
 from hourglass import moved_by
 from hourglass.cli.app import app
-from hourglass.cli.arguments import span_of
+from hourglass.cli.common.arguments import span_of
+from hourglass.cli.common.duration_options import parse_seconds
 from hourglass.cli.config.models import SettingsKind
 from hourglass.cli.config.schema import schema_of
-from hourglass.cli.duration_options import parse_seconds
 from hourglass.errors import ConfigError, DefinitionError
 from hourglass.monitoring.alerts.rules import RULES
 from hourglass.monitoring.config import AlertsConfig

@@ -12,9 +12,9 @@ from urllib.request import Request
 
 import pytest
 
-from hourglass import http_fetch
-from hourglass.http_fetch import fetch
 from hourglass.monitoring.status_client import ask_readiness, ask_status
+from hourglass.runtime import http_fetch
+from hourglass.runtime.http_fetch import fetch
 
 TOKEN = "a token of the reader's"
 

@@ -12,11 +12,11 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from hourglass.errors import HandlerError
-from hourglass.known_secrets import KNOWN, Secret
 from hourglass.reasons import Reason
-from hourglass.redaction import redact, redact_json, require_no_secret, truncate, without_secrets
-from hourglass.secret_files import read_headers, read_open, read_password, remember_environment
-from hourglass.secret_settings import secrets_in_command
+from hourglass.secrets.files import read_headers, read_open, read_password, remember_environment
+from hourglass.secrets.known import KNOWN, Secret
+from hourglass.secrets.redaction import redact, redact_json, require_no_secret, truncate, without_secrets
+from hourglass.secrets.settings import secrets_in_command
 
 KEY, OTHER_KEY = "7be04d1a93c6f258", "Zk3Qw9Lm2Xv8Rt5Y"
 PRIVATE_KEY = bytes.fromhex("0c9f27a1e85b3d64f0127cc95a38be4d61f7083ab2d95ec4173f6a80db2c49e5")

@@ -3,7 +3,7 @@
 import pytest
 
 from hourglass.chain.decoding import in_words
-from hourglass.redaction import without_secrets
+from hourglass.secrets.redaction import without_secrets
 
 
 @pytest.mark.parametrize(

@@ -8,11 +8,11 @@ from typing import Any
 import pytest
 import samples
 
-from hourglass import shared_pairings
 from hourglass.bls.signatures import sign
 from hourglass.certificate.certification import AnyCertificate, BadSignatures, certify_together, verify_any
 from hourglass.certificate.ticks import are_all_signed
-from hourglass.shared_pairings import SharedChecks
+from hourglass.runtime import batch_verifier as shared_pairings
+from hourglass.runtime.batch_verifier import SharedChecks
 from hourglass.workflow.identifiers import MessageHash
 
 

@@ -13,7 +13,6 @@ from structlog.testing import capture_logs
 
 from agent.config import SignerConfig
 from agent.signer.keys import open_keys
-from hourglass import slow_keystores
 from hourglass.bls.signatures import SecretKey, default_backend
 from hourglass.chain.transactions.account import load_account
 from hourglass.chain.transactions.account_config import KeyConfig
@@ -21,6 +20,7 @@ from hourglass.cli.keys.files import read_key
 from hourglass.keystores import encryption
 from hourglass.keystores.bn254 import write_keystore
 from hourglass.keystores.ethereum import write_ethereum_keystore
+from hourglass.secrets import slow_keystores
 
 QUICK = 16
 SALT, IV = bytes(32), bytes(16)

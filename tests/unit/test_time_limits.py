@@ -2,8 +2,8 @@
 
 import asyncio
 
+from hourglass.runtime.timeouts import TimeLimits
 from hourglass.testing.virtual_time import run_simulated
-from hourglass.time_limits import TimeLimits
 
 
 def test_each_answer_that_does_not_come_is_given_up_at_its_own_time() -> None:

@@ -8,10 +8,10 @@ import pytest
 
 from hourglass.cli.project.settings import find_project
 from hourglass.errors import ConfigError
+from hourglass.project.trusted_files import is_trusted, trust
+from hourglass.project.workflow_files import load_file
 from hourglass.reasons import Reason
 from hourglass.testing.anvil import find_anvil
-from hourglass.trusted_files import is_trusted, trust
-from hourglass.workflow_files import load_file
 
 CODE = "from hourglass import contract_address\nvault = contract_address('Vault')\n"
 VAULT = "0x" + "22" * 20
@@ -48,7 +48,7 @@ def test_a_project_of_another_user_is_not_run_until_it_is_allowed_once(
         find_project()
     refused(caught, shared, allow=shared)
     monkeypatch.setattr(
-        "hourglass.trusted_files.is_own", lambda path: True
+        "hourglass.project.trusted_files.is_own", lambda path: True
     )  # of the list, which this user writes
     trust(shared)
     assert find_project() == shared
@@ -59,7 +59,7 @@ def test_root_runs_what_belongs_to_root_or_to_who_called_sudo(
 ) -> None:
     (below / "hourglass.yaml").write_text("")
     owner = below.stat().st_uid
-    monkeypatch.setattr("hourglass.trusted_files.ROOT", 54_321)
+    monkeypatch.setattr("hourglass.project.trusted_files.ROOT", 54_321)
     somebody_else(monkeypatch, 54_321)
     with pytest.raises(ConfigError):
         find_project()
@@ -87,7 +87,7 @@ def test_an_anvil_of_another_user_is_not_run(below: Path, monkeypatch: pytest.Mo
 @pytest.fixture
 def code(below: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     """A file that asks for an address, which is in a folder above. No later test has asked for it."""
-    monkeypatch.setattr("hourglass.contract_addresses._given", {})
+    monkeypatch.setattr("hourglass.project.contract_addresses._given", {})
     (below / "code.py").write_text(CODE)
     (below.parent / "hourglass.yaml").write_text("")
     (below.parent / "addresses.json").write_text(f'{{"31337": {{"Vault": "{VAULT}"}}}}')

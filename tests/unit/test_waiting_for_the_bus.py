@@ -5,10 +5,10 @@ import asyncio
 import pytest
 
 from hourglass.bus.connect_retries import until_streams
-from hourglass.bus.memory import MemoryBus, MemoryHub
 from hourglass.bus.port import StreamSpec
 from hourglass.errors import BusError
 from hourglass.reasons import Reason
+from hourglass.testing.fakes.bus import MemoryBus, MemoryHub
 from hourglass.testing.virtual_time import run_simulated
 
 SPEC = (StreamSpec("PHASES", ("phase.>",), 60, 1_000, 100),)

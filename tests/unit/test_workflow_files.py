@@ -8,12 +8,12 @@ from pathlib import Path
 import pytest
 
 from hourglass.errors import ConfigError, DefinitionError
+from hourglass.project.workflow_files import load_workflow
 from hourglass.reasons import Reason
-from hourglass.workflow_files import load_workflow
 
 FOR_HANDLERS = """
 import sys
-from hourglass.workflow_files import load_for_handlers
+from hourglass.project.workflow_files import load_for_handlers
 print(load_for_handlers(sys.argv[1]).name)
 """
 HEAD = "from hourglass import Context, Workflow\n"

@@ -21,7 +21,7 @@ from hourglass.chain.endpoints.rpc import RateLimitedError, RpcRefusedError, ans
 from hourglass.chain.endpoints.urls import masked, said_by
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
-from hourglass.redaction import truncate
+from hourglass.secrets.redaction import truncate
 
 if TYPE_CHECKING:
     from hourglass.chain.endpoints.aiohttp_session import LibrarySession

@@ -14,8 +14,8 @@ from hourglass.chain.endpoints.rpc import RateLimitedError, Requests, RpcRefused
 from hourglass.chain.endpoints.shared_reads import RecentRead
 from hourglass.chain.endpoints.urls import masked
 from hourglass.chain.loop_time import loop_time
+from hourglass.common.logger import Logger
 from hourglass.errors import ChainError
-from hourglass.logger import Logger
 from hourglass.reasons import Reason
 
 LATEST, PENDING, RECEIPT = "latest", "pending", "eth_getTransactionReceipt"

@@ -11,8 +11,8 @@ from dataclasses import dataclass, field
 from itertools import cycle
 
 from hourglass.chain.loop_time import loop_time
+from hourglass.common.logger import Logger
 from hourglass.errors import ChainError
-from hourglass.logger import Logger
 from hourglass.workflow.identifiers import BlockNumber
 
 SELDOM_S = 30.0

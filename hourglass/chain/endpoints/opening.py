@@ -13,7 +13,7 @@ from hourglass.chain.endpoints.rpc import Requests, RpcRefusedError
 from hourglass.chain.endpoints.urls import is_http, masked
 from hourglass.errors import ChainError, ConfigError
 from hourglass.reasons import Reason
-from hourglass.secret_files import read_headers
+from hourglass.secrets.files import read_headers
 from hourglass.workflow.identifiers import ChainId
 
 

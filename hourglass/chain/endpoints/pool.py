@@ -36,8 +36,8 @@ from hourglass.chain.endpoints.provider_errors import OUT_OF_GAS, holds_it_alrea
 from hourglass.chain.endpoints.rpc import Requests, RpcRefusedError
 from hourglass.chain.endpoints.urls import masked
 from hourglass.chain.loop_time import loop_time
+from hourglass.common.logger import Logger
 from hourglass.errors import ChainError
-from hourglass.logger import Logger
 from hourglass.reasons import UNANSWERED, Reason
 
 FIRST_REST_S = 1.0

@@ -9,8 +9,8 @@ from hourglass.bls.signatures import default_backend
 from hourglass.certificate.certificates import is_one_key
 from hourglass.certificate.operator_table import Operator, OperatorTable
 from hourglass.chain.codec import Contract, load_contract
+from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError, PointError
-from hourglass.keccak import keccak
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import WORD_BYTES, OperatorSetId, ReferenceTimestamp
 

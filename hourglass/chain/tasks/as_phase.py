@@ -8,7 +8,7 @@ from hourglass.certificate.digests import inputs_hash
 from hourglass.certificate.slots import ObservationSlot, task_slot
 from hourglass.chain.port import PhaseView
 from hourglass.chain.tasks.values import TaskCreated, TaskStatus, TaskView
-from hourglass.keccak import keccak
+from hourglass.common.keccak import keccak
 from hourglass.workflow.definition import PhaseDefinition
 from hourglass.workflow.events import PhaseStarted
 from hourglass.workflow.execution import ExecutionStatus, PhaseStatus

@@ -11,8 +11,8 @@ from hourglass.chain.calls import Account, SigningAccount
 from hourglass.chain.transactions.account_config import KeyConfig, Web3SignerConfig
 from hourglass.errors import ConfigError
 from hourglass.reasons import Reason
-from hourglass.secret_files import read_password, read_sealed, remember_key, text_in
-from hourglass.slow_keystores import opening
+from hourglass.secrets.files import read_password, read_sealed, remember_key, text_in
+from hourglass.secrets.slow_keystores import opening
 from hourglass.workflow.identifiers import WORD_BYTES
 
 if TYPE_CHECKING:

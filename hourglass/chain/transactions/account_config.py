@@ -4,7 +4,7 @@ from urllib.parse import urlsplit
 
 from pydantic import Field, field_validator, model_validator
 
-from hourglass.setting_types import FilePath, StrictModel, WrittenAddress
+from hourglass.settings.types import FilePath, StrictModel, WrittenAddress
 
 
 class Web3SignerConfig(StrictModel):

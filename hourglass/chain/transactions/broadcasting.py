@@ -5,7 +5,6 @@ from dataclasses import dataclass, replace
 
 from hourglass.chain.calls import Batch, Call, CallContract, FeeQuote, SigningAccount
 from hourglass.chain.contract_errors import DECIDED
-from hourglass.chain.deliveries.port import DeliverResult
 from hourglass.chain.endpoints.provider_errors import least_tip_wei
 from hourglass.chain.loop_time import loop_time
 from hourglass.chain.port import Chain
@@ -19,8 +18,9 @@ from hourglass.chain.transactions.nonces import (
 from hourglass.chain.transactions.plan import TransactionPlan
 from hourglass.chain.transactions.pricing import Cause, as_refunded, bumped, outbidding, plan, worst_cost
 from hourglass.chain.transactions.spending import WEI_PER_GWEI, Spending, is_refunded
+from hourglass.common.logger import Logger
 from hourglass.errors import ChainError, RevertedError
-from hourglass.logger import Logger
+from hourglass.extensions.delivery.contracts.port import DeliverResult
 from hourglass.reasons import UNANSWERED, Reason
 from hourglass.workflow.identifiers import TxHash
 

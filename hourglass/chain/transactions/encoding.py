@@ -7,7 +7,7 @@ from typing import TypeAlias
 
 from hourglass.certificate.ecdsa import V_OFFSET, sign_digest
 from hourglass.chain.transactions.plan import Transaction
-from hourglass.keccak import keccak
+from hourglass.common.keccak import keccak
 from hourglass.workflow.identifiers import ADDRESS_BYTES, WORD_BYTES, Address, Digest
 
 DYNAMIC_FEE = b"\x02"

@@ -24,12 +24,12 @@ from hourglass.chain.calls import (
     SubmitPhaseResult,
     SubmitTaskResult,
 )
-from hourglass.chain.deliveries.port import DeliverResult
-from hourglass.chain.schedules.port import StartOccurrence
 from hourglass.chain.transactions.batches import brings, part_of
 from hourglass.chain.transactions.plan import TransactionPlan
 from hourglass.chain.transactions.pricing import Cause, worst_cost
 from hourglass.errors import ChainError
+from hourglass.extensions.delivery.contracts.port import DeliverResult
+from hourglass.extensions.schedules.contracts.port import StartOccurrence
 from hourglass.workflow.identifiers import TxHash
 
 MAX_MINED = 256

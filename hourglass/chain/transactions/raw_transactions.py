@@ -13,9 +13,9 @@ from hourglass.chain.endpoints.provider_errors import holds_it_already
 from hourglass.chain.endpoints.rpc import RpcRefusedError
 from hourglass.chain.endpoints.shared_reads import JointReads
 from hourglass.chain.view_calls import ContractCalls, as_bytes, as_number
+from hourglass.common.keccak import keccak
+from hourglass.common.logger import Logger
 from hourglass.errors import ChainError, RevertedError, SignerError
-from hourglass.keccak import keccak
-from hourglass.logger import Logger
 from hourglass.reasons import UNANSWERED
 from hourglass.workflow.identifiers import Address, TxHash
 

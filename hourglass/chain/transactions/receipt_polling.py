@@ -9,8 +9,8 @@ from hourglass.chain.endpoints.shared_reads import JointReads
 from hourglass.chain.loop_time import loop_time
 from hourglass.chain.transactions.broadcasting import Broadcaster
 from hourglass.chain.transactions.nonces import NonceAction, Outcome, TrackedNonce
+from hourglass.common.logger import Logger
 from hourglass.errors import ChainError
-from hourglass.logger import Logger
 from hourglass.reasons import Reason
 
 RECEIPT_POLL_S = 0.004

@@ -4,13 +4,13 @@ from collections import deque
 from dataclasses import dataclass, field
 
 from hourglass.chain.calls import Call, FeeQuote, Receipt
-from hourglass.chain.deliveries.port import DeliverResult
 from hourglass.chain.loop_time import loop_time
-from hourglass.chain.reports.port import DeliverReport
-from hourglass.chain.schedules.port import StartOccurrence
 from hourglass.chain.transactions.nonces import NonceTracker, SentTransaction, TrackedNonce
 from hourglass.chain.transactions.pricing import Cause
 from hourglass.errors import ChainError
+from hourglass.extensions.delivery.contracts.port import DeliverResult
+from hourglass.extensions.delivery.contracts.reports_port import DeliverReport
+from hourglass.extensions.schedules.contracts.port import StartOccurrence
 from hourglass.reasons import Reason
 
 WEI_PER_GWEI = 10**9

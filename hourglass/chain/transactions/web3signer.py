@@ -18,11 +18,11 @@ from hourglass.certificate.ecdsa import recover_signer
 from hourglass.chain.endpoints.aiohttp_session import body_of
 from hourglass.chain.transactions.account_config import Web3SignerConfig
 from hourglass.chain.transactions.plan import Transaction
+from hourglass.common.keccak import keccak
 from hourglass.errors import SignerError
-from hourglass.keccak import keccak
 from hourglass.reasons import Reason
-from hourglass.redaction import truncate
-from hourglass.secret_files import client_tls
+from hourglass.secrets.files import client_tls
+from hourglass.secrets.redaction import truncate
 from hourglass.workflow.identifiers import Address, Digest
 
 MAX_ANSWER_BYTES = 1024 * 1024

@@ -13,11 +13,11 @@ from hourglass.bus.topology import MONITOR_PORT, Topology
 from hourglass.cli.bus.members import NamedMembers, find_members
 from hourglass.cli.bus.renewing import renew
 from hourglass.cli.bus.saved_options import load_options, save_options
-from hourglass.cli.context import Context
+from hourglass.cli.common.context import Context
+from hourglass.cli.common.output import Format, Output, show, show_one
+from hourglass.cli.common.progress import working
+from hourglass.cli.common.refusals import invalid_config, unknown_name
 from hourglass.cli.keys.files import write_new
-from hourglass.cli.output import Format, Output, show, show_one
-from hourglass.cli.progress import working
-from hourglass.cli.refusals import invalid_config, unknown_name
 
 app = typer.Typer()
 app.command()(renew)

@@ -8,8 +8,8 @@ from hourglass.bus.node_keys import check_public_key
 from hourglass.bus.secured_bus import BusMember
 from hourglass.chain.client import EvmChain
 from hourglass.chain.tables.operator_sets import operator_set_state
-from hourglass.cli.arguments import address_of, operator_set_of
-from hourglass.cli.refusals import invalid_config, unknown_name
+from hourglass.cli.common.arguments import address_of, operator_set_of
+from hourglass.cli.common.refusals import invalid_config, unknown_name
 from hourglass.errors import ConfigError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address, OperatorSetId

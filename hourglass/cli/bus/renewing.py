@@ -17,9 +17,9 @@ from hourglass.bus.shown_certificate import certificate_end
 from hourglass.bus.tls_certificates import end_of
 from hourglass.bus.topology import Server
 from hourglass.cli.bus.saved_options import load_options
-from hourglass.cli.output import Format, Output, clock, show
-from hourglass.cli.progress import working
-from hourglass.cli.refusals import invalid_config
+from hourglass.cli.common.output import Format, Output, clock, show
+from hourglass.cli.common.progress import working
+from hourglass.cli.common.refusals import invalid_config
 from hourglass.errors import BusError
 from hourglass.reasons import Reason
 

@@ -11,8 +11,8 @@ from pydantic import ValidationError
 
 from hourglass.bus.server_files import write
 from hourglass.bus.topology import EVERYWHERE, MONITOR_PORT, PORT, Leaf, Server, Topology
-from hourglass.cli.refusals import invalid_config, unknown_name
-from hourglass.setting_types import StrictModel
+from hourglass.cli.common.refusals import invalid_config, unknown_name
+from hourglass.settings.types import StrictModel
 
 FILE = "init.yaml"
 LOOPBACK, BY_HOST = "127.0.0.1", "by host"

@@ -9,13 +9,13 @@ import typer
 from rich.table import Column, Table
 from rich.text import Text
 
-from hourglass.cli.arguments import ConfigFile
+from hourglass.cli.common.arguments import ConfigFile
+from hourglass.cli.common.output import ANY_WIDTH, Format, Output
+from hourglass.cli.common.screen import Screen, note, out
 from hourglass.cli.config.loading import check_settings, given_to_node
 from hourglass.cli.config.models import NodeType, SettingsKind, model_of
 from hourglass.cli.config.origins import DEFAULT, explained
 from hourglass.cli.config.schema import schema_of
-from hourglass.cli.output import ANY_WIDTH, Format, Output
-from hourglass.cli.screen import Screen, note, out
 
 WORDS = {"null": "none", "[]": "empty", "{}": "empty"}
 

@@ -8,13 +8,13 @@ from typing import TypeVar
 
 from pydantic import BaseModel, ValidationError
 
+from hourglass.cli.common.refusals import invalid_config
 from hourglass.cli.config.given_settings import GivenSettings, Line
 from hourglass.cli.config.model_fields import name_of, values_in
 from hourglass.cli.config.yaml_text import YamlText, YamlTextError
-from hourglass.cli.refusals import invalid_config
+from hourglass.common.logger import Logger
 from hourglass.errors import ConfigError
-from hourglass.logger import Logger
-from hourglass.secret_files import decoded
+from hourglass.secrets.files import decoded
 
 Model = TypeVar("Model", bound=BaseModel)
 

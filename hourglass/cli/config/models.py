@@ -28,7 +28,7 @@ MODELS = {
     "agent": ("agent.config", "AgentConfig"),
     "aggregator": ("aggregator.config", "AggregatorConfig"),
     "signer": ("agent.config", "SignerConfig"),
-    "network": ("hourglass.cli.network_config", "NetworkConfig"),
+    "network": ("hourglass.cli.common.network_config", "NetworkConfig"),
     "project": ("hourglass.cli.project.settings", "ProjectConfig"),
 }
 """Each kind's module and model. They are imported when needed, since they import half of the program."""

@@ -11,7 +11,7 @@ from pydantic.json_schema import GenerateJsonSchema, JsonSchemaValue
 from pydantic_core import core_schema
 
 from hourglass.cli.config.models import SettingsKind, model_of
-from hourglass.setting_types import StrictModel
+from hourglass.settings.types import StrictModel
 
 
 def schema_of(kind: SettingsKind) -> dict[str, Any]:
@@ -23,7 +23,7 @@ def schema_of(kind: SettingsKind) -> dict[str, Any]:
 def words_of(model: type[BaseModel]) -> dict[str, str]:
     """A description of each setting in a section whose name does not explain it."""
     from aggregator.config import PaceConfig
-    from aggregator.turns import Pace
+    from aggregator.leader_rotation import Pace
 
     if model is PaceConfig:
         # It only carries Pace's values, which are documented there.

@@ -8,14 +8,14 @@ import typer
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
 from hourglass.chain.quorum_limits import DAY_S
-from hourglass.chain.reports.remote import EvmRemoteDeliveries
-from hourglass.cli.arguments import address_of
+from hourglass.cli.common.arguments import address_of
+from hourglass.cli.common.context import Context
+from hourglass.cli.common.output import Format, Output, clock, show_one
+from hourglass.cli.common.progress import working
+from hourglass.cli.common.refusals import unknown_name
 from hourglass.cli.consumer.deploying import ether_missing, permission_missing
-from hourglass.cli.context import Context
-from hourglass.cli.output import Format, Output, clock, show_one
-from hourglass.cli.progress import working
-from hourglass.cli.refusals import unknown_name
 from hourglass.errors import ChainError, RevertedError
+from hourglass.extensions.delivery.contracts.remote_deliveries import EvmRemoteDeliveries
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address, OperatorSetId
 

@@ -6,21 +6,21 @@ from shlex import quote
 
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
-from hourglass.chain.deliveries.client import EvmDeliveries
-from hourglass.chain.deliveries.consumer_errors import error_text
 from hourglass.chain.endpoints.rpc import RpcRefusedError
 from hourglass.chain.fees.tokens import ETHER, currency_of
 from hourglass.chain.fees.vault import FeeVault
-from hourglass.cli.context import Context
-from hourglass.cli.output import Format, clock, show_one
-from hourglass.cli.refusals import invalid_config
-from hourglass.cli.screen import note
-from hourglass.cli.sending import Payer
+from hourglass.cli.common.context import Context
+from hourglass.cli.common.output import Format, clock, show_one
+from hourglass.cli.common.refusals import invalid_config
+from hourglass.cli.common.screen import note
+from hourglass.cli.common.sending import Payer
 from hourglass.errors import ChainError, ConfigError
+from hourglass.extensions.delivery.contracts.client import EvmDeliveries
+from hourglass.extensions.delivery.contracts.consumer_errors import error_text
+from hourglass.project.workflow_files import load_workflow
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.identifiers import Address, PhaseIndex
-from hourglass.workflow_files import load_workflow
 
 OWN_FUNCTION = {"PriceFeed": "decimals", "FixedCall": "target", "WorkflowStarter": "nextWorkflow"}
 """Tells one kind of consumer from the others."""

@@ -6,13 +6,13 @@ from typing import Annotated, Any
 import typer
 
 from hourglass.chain.codec import load_contract
-from hourglass.chain.execution_cover import creation
 from hourglass.chain.fees.tokens import currency_of
 from hourglass.chain.fees.vault import FeeVault
-from hourglass.cli.context import Context
-from hourglass.cli.output import Format, Output, show_one
-from hourglass.cli.refusals import invalid_config
-from hourglass.cli.screen import note
+from hourglass.cli.common.context import Context
+from hourglass.cli.common.output import Format, Output, show_one
+from hourglass.cli.common.refusals import invalid_config
+from hourglass.cli.common.screen import note
+from hourglass.extensions.insurance.contract import creation
 
 
 async def load_pricer(

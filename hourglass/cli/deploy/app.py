@@ -8,12 +8,14 @@ import typer
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
 from hourglass.chain.config import ChainConfig
-from hourglass.chain.deliveries.client import EvmDeliveries, open_deliveries
-from hourglass.chain.deliveries.consumers import require_deliveries
-from hourglass.chain.schedules.client import EvmSchedules, open_schedules
-from hourglass.cli.abi_values import calldata_of
-from hourglass.cli.arguments import DeployOnChain, FeedDescription, address_of, registered_workflow
-from hourglass.cli.completion import workflows
+from hourglass.cli.common.abi_values import calldata_of
+from hourglass.cli.common.arguments import DeployOnChain, FeedDescription, address_of, registered_workflow
+from hourglass.cli.common.completion import workflows
+from hourglass.cli.common.context import Context
+from hourglass.cli.common.output import Format, Output, show, show_one
+from hourglass.cli.common.progress import during
+from hourglass.cli.common.refusals import invalid_config, unknown_name
+from hourglass.cli.common.screen import note
 from hourglass.cli.consumer.deploying import (
     ConsumedWorkflow,
     ConsumerDeployer,
@@ -21,18 +23,16 @@ from hourglass.cli.consumer.deploying import (
     fee_of,
     permission_missing,
 )
-from hourglass.cli.context import Context
 from hourglass.cli.deploy.adapters import execution_cover, load_pricer
 from hourglass.cli.deploy.other_chains import remote_deliveries, reports, stand_in
 from hourglass.cli.deploy.stream_feed import stream_feed
 from hourglass.cli.deploy.upgrade import upgrade
-from hourglass.cli.output import Format, Output, show, show_one
-from hourglass.cli.progress import during
 from hourglass.cli.project.changes import changed_contracts, in_words
 from hourglass.cli.project.contracts import deploy_contracts
 from hourglass.cli.project.settings import require_project
-from hourglass.cli.refusals import invalid_config, unknown_name
-from hourglass.cli.screen import note
+from hourglass.extensions.delivery.contracts.client import EvmDeliveries, open_deliveries
+from hourglass.extensions.delivery.contracts.consumers import require_deliveries
+from hourglass.extensions.schedules.contracts.client import EvmSchedules, open_schedules
 
 app = typer.Typer()
 

@@ -2,8 +2,8 @@
 
 from hourglass.certificate.operator_set_checks import OperatorSetState
 from hourglass.chain.quorum_limits import MAX_TABLE_AGE_S, default_min_stake
-from hourglass.cli.arguments import span_of
-from hourglass.cli.refusals import invalid_config
+from hourglass.cli.common.arguments import span_of
+from hourglass.cli.common.refusals import invalid_config
 
 MIN_TABLE_AGE_S = 60
 """Less is a missing unit: "10" for "10d"."""

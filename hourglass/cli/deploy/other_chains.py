@@ -7,23 +7,23 @@ import typer
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
 from hourglass.chain.config import EndpointConfig
-from hourglass.chain.deliveries.consumers import require_deliveries
+from hourglass.chain.destination_config import OtherChainConfig
 from hourglass.chain.endpoints.advice import advised
 from hourglass.chain.endpoints.opening import chain_id_of, open_endpoint
 from hourglass.chain.endpoints.urls import is_endpoint, masked
 from hourglass.chain.quorum_limits import DAY_S, DEFAULT_TABLE_AGE_S
-from hourglass.chain.reports.config import OtherChainConfig
-from hourglass.chain.reports.home import open_reports
-from hourglass.chain.reports.port import RemoteLimits
-from hourglass.chain.reports.remote import open_remote
 from hourglass.chain.tables.operator_sets import operator_set_state
-from hourglass.cli.arguments import address_of
-from hourglass.cli.context import Context
+from hourglass.cli.common.arguments import address_of
+from hourglass.cli.common.context import Context
+from hourglass.cli.common.output import Format, Output, show_one
+from hourglass.cli.common.refusals import invalid_config
+from hourglass.cli.common.screen import note
+from hourglass.cli.common.sending import Payer, payer_with
 from hourglass.cli.deploy.limits import choose_min_stake, parse_table_age
-from hourglass.cli.output import Format, Output, show_one
-from hourglass.cli.refusals import invalid_config
-from hourglass.cli.screen import note
-from hourglass.cli.sending import Payer, payer_with
+from hourglass.extensions.delivery.contracts.consumers import require_deliveries
+from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote
+from hourglass.extensions.delivery.contracts.reports import open_reports
+from hourglass.extensions.delivery.contracts.reports_port import RemoteLimits
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, OperatorSetId
 from hourglass.workflow.phase_arguments import basis_points
 

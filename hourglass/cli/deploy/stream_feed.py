@@ -8,7 +8,7 @@ from hourglass.certificate.operator_set_checks import OperatorSetState
 from hourglass.chain.codec import load_contract
 from hourglass.chain.quorum_limits import DAY_S, DEFAULT_TABLE_AGE_S, MAX_TABLE_AGE_S
 from hourglass.chain.tables.operator_sets import operator_set_state
-from hourglass.cli.arguments import (
+from hourglass.cli.common.arguments import (
     DeployOnChain,
     FeedDescription,
     RegisteredWorkflowArgument,
@@ -18,14 +18,14 @@ from hourglass.cli.arguments import (
     payload_of,
     phase_of,
 )
-from hourglass.cli.context import Context
+from hourglass.cli.common.context import Context
+from hourglass.cli.common.duration_options import duration_option
+from hourglass.cli.common.output import Format, Output, show_one
+from hourglass.cli.common.refusals import invalid_config
+from hourglass.cli.common.screen import note
 from hourglass.cli.deploy.limits import choose_min_stake, parse_table_age
 from hourglass.cli.deploy.other_chains import require_verifier, verifier_of
-from hourglass.cli.duration_options import duration_option
-from hourglass.cli.output import Format, Output, show_one
-from hourglass.cli.refusals import invalid_config
-from hourglass.cli.screen import note
-from hourglass.keccak import keccak
+from hourglass.common.keccak import keccak
 from hourglass.workflow.definition import PhaseDefinition, WorkflowDefinition
 from hourglass.workflow.identifiers import WORD_BYTES, ChainTime, PhaseIndex
 

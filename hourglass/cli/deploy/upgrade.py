@@ -8,14 +8,14 @@ import typer
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
 from hourglass.chain.upgrades import Implementation, UpgradePlan, plan_upgrade, present_implementation
-from hourglass.cli.arguments import address_of
-from hourglass.cli.confirmation import Yes, require_consent
-from hourglass.cli.context import Context
-from hourglass.cli.output import Format, Output, show_one
-from hourglass.cli.progress import during
-from hourglass.cli.refusals import invalid_config
-from hourglass.cli.screen import note
-from hourglass.cli.sending import Payer
+from hourglass.cli.common.arguments import address_of
+from hourglass.cli.common.confirmation import Yes, require_consent
+from hourglass.cli.common.context import Context
+from hourglass.cli.common.output import Format, Output, show_one
+from hourglass.cli.common.progress import during
+from hourglass.cli.common.refusals import invalid_config
+from hourglass.cli.common.screen import note
+from hourglass.cli.common.sending import Payer
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address

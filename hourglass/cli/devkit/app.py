@@ -11,6 +11,8 @@ from typing import Annotated, Any
 
 import typer
 
+from hourglass.cli.common.refusals import invalid_config
+from hourglass.cli.common.screen import note
 from hourglass.cli.devkit import deployment, releasing, supervisor
 from hourglass.cli.devkit.call import CommandCall, read_call
 from hourglass.cli.devkit.context import chain_of, load_devkit_settings, read_context, settings_named
@@ -18,8 +20,6 @@ from hourglass.cli.devkit.context import operator_registrations as registrations
 from hourglass.cli.devkit.context import operator_sets as sets_of
 from hourglass.cli.devkit.network import write_network
 from hourglass.cli.devkit.tasks import perform
-from hourglass.cli.refusals import invalid_config
-from hourglass.cli.screen import note
 
 app = typer.Typer()
 

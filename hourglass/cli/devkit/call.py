@@ -4,8 +4,8 @@ import json
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from hourglass.cli.abi_values import encode_value
-from hourglass.cli.refusals import invalid_config
+from hourglass.cli.common.abi_values import encode_value
+from hourglass.cli.common.refusals import invalid_config
 
 
 @dataclass(frozen=True, slots=True)

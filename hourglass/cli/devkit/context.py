@@ -7,10 +7,10 @@ from typing import Any, Literal
 import yaml
 from pydantic import BaseModel, ConfigDict, Field, SecretStr, ValidationError, model_validator
 
+from hourglass.cli.common.refusals import invalid_config
 from hourglass.cli.config.loading import load_settings
-from hourglass.cli.refusals import invalid_config
-from hourglass.setting_types import StrictModel, WrittenAddress
-from hourglass.trusted_files import require_own
+from hourglass.project.trusted_files import require_own
+from hourglass.settings.types import StrictModel, WrittenAddress
 from hourglass.workflow.abi import encode
 from hourglass.workflow.identifiers import Address
 

@@ -8,6 +8,8 @@ from hourglass.bls.signatures import default_backend, sign
 from hourglass.certificate.digests import key_registration_digest
 from hourglass.certificate.ecdsa import address_of
 from hourglass.chain.codec import load_contract
+from hourglass.cli.common.refusals import invalid_config
+from hourglass.cli.common.screen import note
 from hourglass.cli.devkit.context import (
     DELIVERIES,
     SCHEDULES,
@@ -19,8 +21,6 @@ from hourglass.cli.devkit.context import (
 from hourglass.cli.devkit.keystores import bls_secret, ecdsa_secret
 from hourglass.cli.devkit.mailbox import eigenlayer_mailbox, own_mailbox
 from hourglass.cli.devkit.wallet import Wallet, refuse_known_accounts, secret_of
-from hourglass.cli.refusals import invalid_config
-from hourglass.cli.screen import note
 from hourglass.workflow.identifiers import Address, OperatorSetId
 
 ABIS = Path("contracts/abi")

@@ -4,12 +4,12 @@ from pathlib import Path
 from typing import Literal
 
 from hourglass.bls.signatures import SecretKey, default_backend
+from hourglass.cli.common.refusals import unusable_key
 from hourglass.cli.devkit.context import DevkitOperator
-from hourglass.cli.refusals import unusable_key
 from hourglass.keystores.bn254 import read_keystore
 from hourglass.keystores.ethereum import read_ethereum_keystore
-from hourglass.secret_files import read_sealed
-from hourglass.slow_keystores import opening
+from hourglass.secrets.files import read_sealed
+from hourglass.secrets.slow_keystores import opening
 
 
 def keystore_of(

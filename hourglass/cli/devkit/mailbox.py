@@ -2,9 +2,9 @@
 
 from hourglass.certificate.operator_table import CurveType
 from hourglass.chain.codec import load_contract
+from hourglass.cli.common.screen import note
 from hourglass.cli.devkit.context import DevkitContext, ProjectSettings
 from hourglass.cli.devkit.wallet import Wallet
-from hourglass.cli.screen import note
 from hourglass.testing.task_mailbox import MAILBOX, TaskTerms
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, BasisPoints
 

@@ -6,12 +6,12 @@ from typing import Any
 
 import yaml
 
+from hourglass.cli.common.network import NEAR_BY
 from hourglass.cli.devkit.context import DELIVERIES, SCHEDULES, TASK_MAILBOX, DevkitContext, ProjectSettings
 from hourglass.cli.devkit.wallet import secret_of
-from hourglass.cli.network import NEAR_BY
 from hourglass.errors import ConfigError
-from hourglass.secret_files import write_secret
-from hourglass.trusted_files import trust
+from hourglass.project.trusted_files import trust
+from hourglass.secrets.files import write_secret
 from hourglass.workflow.identifiers import Address
 
 RUN = Path(".hourglass/run")

@@ -12,12 +12,12 @@ from typing import Any
 
 import yaml
 
+from hourglass.cli.common.refusals import invalid_config
+from hourglass.cli.common.screen import note
 from hourglass.cli.devkit.context import ProjectSettings
 from hourglass.cli.devkit.deployment import MACHINE, write_abi
-from hourglass.cli.refusals import invalid_config
-from hourglass.cli.screen import note
-from hourglass.contract_addresses import CHAIN
-from hourglass.workflow_files import load_workflow
+from hourglass.project.contract_addresses import CHAIN
+from hourglass.project.workflow_files import load_workflow
 
 PLATFORMS = "linux/amd64,linux/arm64"
 BUILDER = "multiarch"

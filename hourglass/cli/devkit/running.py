@@ -8,14 +8,14 @@ from typing import Any, Literal
 import yaml
 
 from hourglass.chain.client import EvmChain
+from hourglass.cli.common.network import load_network
+from hourglass.cli.common.refusals import invalid_config
+from hourglass.cli.common.screen import note
 from hourglass.cli.devkit.context import TASK_MAILBOX, DevkitContext, DevkitOperator, ProjectSettings
 from hourglass.cli.devkit.keystores import keystore_of
 from hourglass.cli.devkit.network import RUN, chain_settings, write_network
 from hourglass.cli.devkit.wallet import secret_of
-from hourglass.cli.network import load_network
-from hourglass.cli.refusals import invalid_config
-from hourglass.cli.screen import note
-from hourglass.secret_files import write_secret
+from hourglass.secrets.files import write_secret
 from hourglass.testing.nats_server import NatsServer
 from hourglass.testing.node_processes import NodeProcess
 

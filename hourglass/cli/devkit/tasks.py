@@ -5,12 +5,12 @@ from typing import Any
 
 from hourglass.chain.codec import load_contract
 from hourglass.chain.decoding import named
+from hourglass.cli.common.exit_codes import Exit
+from hourglass.cli.common.refusals import invalid_config
+from hourglass.cli.common.screen import note
 from hourglass.cli.devkit.context import TASK_MAILBOX, DevkitContext, ProjectSettings
 from hourglass.cli.devkit.mailbox import TERMS
 from hourglass.cli.devkit.wallet import Wallet
-from hourglass.cli.exit_codes import Exit
-from hourglass.cli.refusals import invalid_config
-from hourglass.cli.screen import note
 from hourglass.testing.task_mailbox import MAILBOX
 from hourglass.workflow.identifiers import Address
 

@@ -17,10 +17,10 @@ from hourglass.chain.endpoints.lag import is_for_development
 from hourglass.chain.endpoints.monotonic_reads import MonotonicReads
 from hourglass.chain.endpoints.rpc import Requests
 from hourglass.chain.transactions.sender import TransactionSender
-from hourglass.cli.arguments import hexadecimal
+from hourglass.cli.common.arguments import hexadecimal
+from hourglass.cli.common.refusals import invalid_config, unusable_key
+from hourglass.cli.common.screen import note
 from hourglass.cli.devkit.context import DevkitChain
-from hourglass.cli.refusals import invalid_config, unusable_key
-from hourglass.cli.screen import note
 from hourglass.workflow.identifiers import WORD_BYTES, ZERO_ADDRESS, Address, ChainId
 
 

@@ -15,15 +15,15 @@ from rich.table import Column, Table
 from rich.text import Text
 
 import hourglass
-from hourglass.cli.arguments import ConfigFile, address_of
+from hourglass.cli.common.arguments import ConfigFile, address_of
+from hourglass.cli.common.exit_codes import Exit
+from hourglass.cli.common.network import NetworkOption, load_network
+from hourglass.cli.common.output import ANY_WIDTH, Format, Output
+from hourglass.cli.common.progress import working
+from hourglass.cli.common.refusals import invalid_config
+from hourglass.cli.common.screen import Screen, out
 from hourglass.cli.config.models import NodeType, model_of
 from hourglass.cli.doctor.results import CheckResult, CheckStatus, Grade, grade, stops
-from hourglass.cli.exit_codes import Exit
-from hourglass.cli.network import NetworkOption, load_network
-from hourglass.cli.output import ANY_WIDTH, Format, Output
-from hourglass.cli.progress import working
-from hourglass.cli.refusals import invalid_config
-from hourglass.cli.screen import Screen, out
 
 STYLES = {
     CheckStatus.PASSES: "green",
@@ -111,10 +111,10 @@ def foreign_packages() -> list[CheckResult]:
 
 
 async def _examine(node: NodeType, config: ConfigFile) -> list[CheckResult]:
+    from hourglass.cli.common.log_setup import set_up_logs
     from hourglass.cli.config.loading import check_settings, given_to_node
     from hourglass.cli.doctor.checks import examine
-    from hourglass.cli.log_setup import set_up_logs
-    from hourglass.cli.node_start import keep_memory_closed
+    from hourglass.cli.nodes.node_start import keep_memory_closed
 
     set_up_logs(logging.CRITICAL)
     keep_memory_closed()

@@ -10,17 +10,17 @@ from hourglass.chain import decoding
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import Contract, load_contract
 from hourglass.chain.config import ChainConfig
+from hourglass.chain.destination_config import WatchedChainConfig
 from hourglass.chain.endpoints.block_ranges import in_ranges, wide_ranges
-from hourglass.chain.reports.config import WatchedChainConfig
-from hourglass.chain.reports.remote import open_remote
 from hourglass.chain.tables.operator_sets import max_table_age
 from hourglass.chain.upgrades import VERSIONS
+from hourglass.cli.common.network_config import NetworkConfig
 from hourglass.cli.doctor.released_contracts import NO_TABLE_AGE, OLD_STATE_MACHINE, Flaw, identify
 from hourglass.cli.doctor.resources import NodeResources
 from hourglass.cli.doctor.results import CheckResult, passes, unclear, warns
-from hourglass.cli.network_config import NetworkConfig
-from hourglass.contract_addresses import project_folder, read_addresses
 from hourglass.errors import ChainError, HourglassError, RevertedError
+from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote
+from hourglass.project.contract_addresses import project_folder, read_addresses
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, BlockNumber, PhaseIndex, WorkflowId
 

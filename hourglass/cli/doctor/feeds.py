@@ -7,13 +7,13 @@ from typing import Any
 
 from aggregator.config import AggregatorConfig
 from hourglass.chain.client import EvmChain
-from hourglass.chain.reports.port import RemoteLimits
-from hourglass.chain.reports.remote import open_remote
 from hourglass.cli.doctor.contracts import find_consumers, optional_view
 from hourglass.cli.doctor.resources import NodeResources
 from hourglass.cli.doctor.results import CheckResult, CheckStatus
 from hourglass.cli.doctor.verifier_tables import TrustedSet, check_trusted_set
 from hourglass.errors import HourglassError
+from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote
+from hourglass.extensions.delivery.contracts.reports_port import RemoteLimits
 from hourglass.workflow.identifiers import Address, OperatorSetId
 
 

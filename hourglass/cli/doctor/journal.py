@@ -8,9 +8,9 @@ from pathlib import Path
 from agent.journal.reader import JournalSeen, look_at_journal
 from agent.signer.key_lock import held_since
 from aggregator.config import AggregatorConfig
+from hourglass.cli.common.output import clock
 from hourglass.cli.doctor.resources import Keys, NodeResources, OpenedResource
 from hourglass.cli.doctor.results import CheckResult, CheckStatus, fails, passes, stops, warns
-from hourglass.cli.output import clock
 from hourglass.errors import HourglassError, SignerError
 from hourglass.reasons import Reason
 

@@ -13,7 +13,7 @@ from aggregator.console.access import ConsoleAccess
 from hourglass.cli.config.loading import files_named
 from hourglass.cli.doctor.resources import NodeResources, OnNetwork
 from hourglass.cli.doctor.results import CheckResult, CheckStatus, passes, stops, warns
-from hourglass.cli.node_start import closing, exposed_secrets
+from hourglass.cli.nodes.node_start import closing, exposed_secrets
 from hourglass.errors import ConfigError
 from hourglass.monitoring.alerts.webhook import Webhook
 from hourglass.reasons import Reason

@@ -7,9 +7,7 @@ from dataclasses import replace
 from aggregator.config import AggregatorConfig
 from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ChainConfig
-from hourglass.chain.reports.config import OtherChainConfig, WatchedChainConfig
-from hourglass.chain.reports.home import open_reports
-from hourglass.chain.reports.remote import EvmRemoteDeliveries, open_remote
+from hourglass.chain.destination_config import OtherChainConfig, WatchedChainConfig
 from hourglass.chain.transactions.account import open_account
 from hourglass.cli.doctor.account import account_result, cost_of_result
 from hourglass.cli.doctor.chain import check_endpoints
@@ -17,6 +15,8 @@ from hourglass.cli.doctor.resources import NodeResources
 from hourglass.cli.doctor.results import CheckResult, CheckStatus, fails
 from hourglass.cli.doctor.verifier_tables import TrustedSet, check_trusted_set
 from hourglass.errors import HourglassError
+from hourglass.extensions.delivery.contracts.remote_deliveries import EvmRemoteDeliveries, open_remote
+from hourglass.extensions.delivery.contracts.reports import open_reports
 from hourglass.reasons import Reason
 
 

@@ -5,9 +5,9 @@ from collections.abc import AsyncIterator
 
 from agent.config import AgentConfig
 from agent.performers.config import PerformerConfig
+from hourglass.cli.common.refusals import invalid_config
 from hourglass.cli.doctor.resources import NodeResources
 from hourglass.cli.doctor.results import CheckResult, fails, passes
-from hourglass.cli.refusals import invalid_config
 from hourglass.reasons import Reason
 
 

@@ -12,10 +12,12 @@ import typer
 
 from hourglass.bls.signatures import LocalBlsSigner, SecretKey, default_backend
 from hourglass.certificate.key_registration import KeyRegistration, bn254_registration, ecdsa_registration
-from hourglass.cli.arguments import address_of
+from hourglass.cli.common.arguments import address_of
+from hourglass.cli.common.confirmation import Yes
+from hourglass.cli.common.context import Context
+from hourglass.cli.common.output import Format, Output, show, show_one
+from hourglass.cli.common.refusals import invalid_config, unusable_key
 from hourglass.cli.config.loading import load_node_settings
-from hourglass.cli.confirmation import Yes
-from hourglass.cli.context import Context
 from hourglass.cli.keys.files import (
     KeyPair,
     KeystoreFormat,
@@ -28,12 +30,10 @@ from hourglass.cli.keys.files import (
     sealed,
     write_new,
 )
-from hourglass.cli.output import Format, Output, show, show_one
-from hourglass.cli.refusals import invalid_config, unusable_key
 from hourglass.errors import ConfigError
 from hourglass.keystores.encryption import parse
 from hourglass.reasons import Reason
-from hourglass.secret_files import read_open, read_sealed, text_in
+from hourglass.secrets.files import read_open, read_sealed, text_in
 from hourglass.workflow.identifiers import Address, ChainId, OperatorSetId
 
 app = typer.Typer()

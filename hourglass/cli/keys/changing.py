@@ -12,13 +12,13 @@ from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
 from hourglass.chain.operator_keys import KeyChangeStep, OperatorKeys, OperatorKeyState, open_operator_keys
 from hourglass.chain.tables.operator_sets import operator_set_state
-from hourglass.cli.arguments import operator_set_of
-from hourglass.cli.confirmation import require_consent
-from hourglass.cli.context import Context
-from hourglass.cli.output import Format, clock, show_one
-from hourglass.cli.progress import during
-from hourglass.cli.refusals import unusable_key
-from hourglass.cli.sending import sender_of
+from hourglass.cli.common.arguments import operator_set_of
+from hourglass.cli.common.confirmation import require_consent
+from hourglass.cli.common.context import Context
+from hourglass.cli.common.output import Format, clock, show_one
+from hourglass.cli.common.progress import during
+from hourglass.cli.common.refusals import unusable_key
+from hourglass.cli.common.sending import sender_of
 
 DAY_S = 86_400
 

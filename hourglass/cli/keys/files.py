@@ -10,8 +10,8 @@ from hourglass.bls.curve import SUBGROUP_ORDER
 from hourglass.bls.signatures import ENTROPY_BYTES, SecretKey, default_backend
 from hourglass.certificate.ecdsa import address_of
 from hourglass.chain.calls import Account
-from hourglass.cli.progress import working
-from hourglass.cli.refusals import invalid_config, unusable_key
+from hourglass.cli.common.progress import working
+from hourglass.cli.common.refusals import invalid_config, unusable_key
 from hourglass.errors import ConfigError
 from hourglass.keystores.bn254 import Bn254Keystore, kind_of, read_keystore, scalar_in, write_keystore
 from hourglass.keystores.encryption import IV_BYTES, SALT_BYTES, parse
@@ -21,8 +21,8 @@ from hourglass.keystores.ethereum import (
     secret_in,
     write_ethereum_keystore,
 )
-from hourglass.secret_files import POSIX, read_sealed
-from hourglass.slow_keystores import opening
+from hourglass.secrets.files import POSIX, read_sealed
+from hourglass.secrets.slow_keystores import opening
 from hourglass.workflow.identifiers import WORD_BYTES
 
 KeyPair = SecretKey | Account

@@ -14,8 +14,8 @@ from typing import TYPE_CHECKING, Any, BinaryIO
 
 from rich.markup import escape
 
-from hourglass.cli.screen import marked, out
-from hourglass.workflow_files import load_workflow
+from hourglass.cli.common.screen import marked, out
+from hourglass.project.workflow_files import load_workflow
 
 if TYPE_CHECKING:
     from hourglass.testing.local_network import LocalNetwork, LocalNode

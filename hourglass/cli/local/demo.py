@@ -13,6 +13,10 @@ from rich.console import Group
 from rich.live import Live
 from rich.markup import escape
 
+from hourglass.cli.common.network import load_network
+from hourglass.cli.common.screen import marked, out
+from hourglass.cli.common.signals import until_told_to_stop
+from hourglass.cli.executions.status import ask_aggregators
 from hourglass.cli.local.demo_progress import ExecutionProgress, progress_lines
 from hourglass.cli.local.dev import (
     GRACE_S,
@@ -24,20 +28,16 @@ from hourglass.cli.local.dev import (
     refuse_a_second_network,
 )
 from hourglass.cli.local.project import LocalProject
-from hourglass.cli.network import load_network
 from hourglass.cli.project.new import beginning, templates, write_project
-from hourglass.cli.screen import marked, out
-from hourglass.cli.signals import until_told_to_stop
-from hourglass.cli.status import ask_aggregators
+from hourglass.project.workflow_files import load_workflow
 from hourglass.records.event_log import EventLog
 from hourglass.records.phase_rows import phase_rows
 from hourglass.testing.forked_nodes import preload
 from hourglass.workflow.execution import ExecutionState, ExecutionStatus
 from hourglass.workflow.identifiers import ExecutionId
-from hourglass.workflow_files import load_workflow
 
 if TYPE_CHECKING:
-    from hourglass.cli.network_config import NetworkConfig
+    from hourglass.cli.common.network_config import NetworkConfig
     from hourglass.testing.local_network import LocalNetwork, NetworkPlan
     from hourglass.workflow.authoring import Workflow
 

@@ -12,16 +12,16 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from hourglass.cli.arguments import assignments
-from hourglass.cli.duration_options import duration_option
+from hourglass.cli.common.arguments import assignments
+from hourglass.cli.common.duration_options import duration_option
+from hourglass.cli.common.network import NEAR_BY, load_network
+from hourglass.cli.common.refusals import invalid_config, unknown_name
+from hourglass.cli.common.screen import err, marked, note, out
+from hourglass.cli.common.signals import until_told_to_stop
 from hourglass.cli.local.code_changes import CodeChanges
 from hourglass.cli.local.project import LocalProject
-from hourglass.cli.network import NEAR_BY, load_network
-from hourglass.cli.refusals import invalid_config, unknown_name
-from hourglass.cli.screen import err, marked, note, out
-from hourglass.cli.signals import until_told_to_stop
+from hourglass.project.workflow_files import load_workflow
 from hourglass.testing.forked_nodes import preload
-from hourglass.workflow_files import load_workflow
 
 if TYPE_CHECKING:
     from hourglass.testing.deployment import SetName

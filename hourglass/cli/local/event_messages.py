@@ -9,13 +9,13 @@ from typing import Any
 from rich.markup import escape
 
 from hourglass.chain.client import EvmChain
-from hourglass.chain.deliveries.client import open_deliveries
-from hourglass.chain.deliveries.port import ConsumerSet, Delivered
 from hourglass.chain.past_events import AllEvents
 from hourglass.chain.watcher import HeadAdvanced, Reorged, watch
-from hourglass.cli.delivery_states import ask_of_deliveries
-from hourglass.cli.network_config import NetworkConfig
-from hourglass.cli.output import readable
+from hourglass.cli.common.network_config import NetworkConfig
+from hourglass.cli.common.output import readable
+from hourglass.cli.executions.delivery_states import ask_of_deliveries
+from hourglass.extensions.delivery.contracts.client import open_deliveries
+from hourglass.extensions.delivery.contracts.port import ConsumerSet, Delivered
 from hourglass.workflow.definition import Consumer, WorkflowDefinition
 from hourglass.workflow.events import PhaseCompleted, WorkflowExecutionStarted, WorkflowFailed
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex, WorkflowId

@@ -9,10 +9,10 @@ from typing import TYPE_CHECKING
 
 from rich.markup import escape
 
-from hourglass.contract_addresses import PROJECT, read_addresses
 from hourglass.errors import ConfigError, HourglassError
+from hourglass.project.contract_addresses import PROJECT, read_addresses
+from hourglass.project.workflow_files import load_file, mistake_in
 from hourglass.reasons import Reason
-from hourglass.workflow_files import load_file, mistake_in
 
 if TYPE_CHECKING:
     from hourglass.testing.local_network import LocalNetwork

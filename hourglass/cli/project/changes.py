@@ -8,8 +8,14 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.create2 import address_of_creation
 from hourglass.cli.project.contracts import creation_of, salt_of
 from hourglass.cli.project.settings import load_project
-from hourglass.contract_addresses import ADDRESSES, LOCAL_CHAIN, PROJECT, contracts_asked_for, read_addresses
 from hourglass.errors import ConfigError
+from hourglass.project.contract_addresses import (
+    ADDRESSES,
+    LOCAL_CHAIN,
+    PROJECT,
+    contracts_asked_for,
+    read_addresses,
+)
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.definition_warnings import Finding, Severity
 from hourglass.workflow.identifiers import Address

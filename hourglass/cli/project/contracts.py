@@ -12,12 +12,12 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ChainConfig
 from hourglass.chain.create2 import address_of_creation, deploy_once
 from hourglass.chain.transactions.sender import TransactionSender
-from hourglass.cli.abi_values import value_in
+from hourglass.cli.common.abi_values import value_in
+from hourglass.cli.common.refusals import invalid_config
 from hourglass.cli.project.artifacts import compiled_contract
 from hourglass.cli.project.settings import load_project
-from hourglass.cli.refusals import invalid_config
-from hourglass.contract_addresses import ADDRESSES, LOCAL_CHAIN, read_addresses, write_addresses
-from hourglass.keccak import keccak
+from hourglass.common.keccak import keccak
+from hourglass.project.contract_addresses import ADDRESSES, LOCAL_CHAIN, read_addresses, write_addresses
 from hourglass.workflow.abi import AbiType, type_of
 from hourglass.workflow.identifiers import Address
 

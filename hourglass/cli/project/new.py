@@ -8,9 +8,9 @@ from typing import Annotated
 
 import typer
 
-from hourglass.cli.refusals import invalid_config, unknown_name
-from hourglass.cli.screen import out
-from hourglass.contract_addresses import PROJECT
+from hourglass.cli.common.refusals import invalid_config, unknown_name
+from hourglass.cli.common.screen import out
+from hourglass.project.contract_addresses import PROJECT
 
 TEMPLATES = Path(__file__).resolve().parents[2] / "templates"
 """One folder per template; the files beside them are part of every project."""

@@ -9,12 +9,12 @@ from typing import Annotated, Any
 
 from pydantic import Field
 
+from hourglass.cli.common.refusals import invalid_config
 from hourglass.cli.config.loading import check_settings, given_by_file
-from hourglass.cli.refusals import invalid_config
-from hourglass.contract_addresses import ADDRESSES, PROJECT, asked, project_folder
-from hourglass.secret_files import decoded
-from hourglass.setting_types import StrictModel
-from hourglass.trusted_files import require_own
+from hourglass.project.contract_addresses import ADDRESSES, PROJECT, asked, project_folder
+from hourglass.project.trusted_files import require_own
+from hourglass.secrets.files import decoded
+from hourglass.settings.types import StrictModel
 
 Code = Annotated[tuple[Any, ...], Field(min_length=1)]
 

@@ -4,10 +4,10 @@ from dataclasses import dataclass
 from typing import Any
 
 from hourglass.chain.calls import Receipt
-from hourglass.chain.schedules.client import EvmSchedules, open_schedules
-from hourglass.cli.arguments import address_of
-from hourglass.cli.sending import Payer
+from hourglass.cli.common.arguments import address_of
+from hourglass.cli.common.sending import Payer
 from hourglass.errors import ConfigError
+from hourglass.extensions.schedules.contracts.client import EvmSchedules, open_schedules
 from hourglass.reasons import Reason
 
 

@@ -6,25 +6,25 @@ from typing import Annotated
 import typer
 
 from hourglass.chain.calls import CallContract
-from hourglass.chain.deliveries.client import open_deliveries
-from hourglass.chain.deliveries.consumers import require_deliveries
 from hourglass.chain.fees.tokens import ETHER
-from hourglass.chain.schedules.port import Limits
-from hourglass.chain.schedules.status import WEI_PER_GWEI
-from hourglass.chain.schedules.status_reader import inquire
-from hourglass.cli.arguments import CreatorOption, address_of, payload_of
-from hourglass.cli.context import AccountContext, Context
-from hourglass.cli.output import Format, Output, show, show_one
-from hourglass.cli.progress import during
-from hourglass.cli.refusals import invalid_config
+from hourglass.cli.common.arguments import CreatorOption, address_of, payload_of
+from hourglass.cli.common.context import AccountContext, Context
+from hourglass.cli.common.output import Format, Output, show, show_one
+from hourglass.cli.common.progress import during
+from hourglass.cli.common.refusals import invalid_config
+from hourglass.cli.common.screen import note
 from hourglass.cli.schedule.account import with_schedules
 from hourglass.cli.schedule.creating import ScheduleCreator, Starts, limits_of
 from hourglass.cli.schedule.money import print_shortages_of
 from hourglass.cli.schedule.rows import details, row, state, warn
-from hourglass.cli.screen import note
+from hourglass.extensions.delivery.contracts.client import open_deliveries
+from hourglass.extensions.delivery.contracts.consumers import require_deliveries
+from hourglass.extensions.schedules.contracts.port import Limits
+from hourglass.extensions.schedules.contracts.status import WEI_PER_GWEI
+from hourglass.extensions.schedules.contracts.status_reader import inquire
+from hourglass.project.workflow_files import load_workflow
 from hourglass.workflow.events import WorkflowExecutionStarted
 from hourglass.workflow.schedules import schedule
-from hourglass.workflow_files import load_workflow
 
 app = typer.Typer()
 

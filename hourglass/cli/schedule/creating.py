@@ -8,19 +8,19 @@ from typing import Any
 
 from hourglass.chain.calls import CallContract
 from hourglass.chain.codec import load_contract
-from hourglass.chain.deliveries.client import open_deliveries
 from hourglass.chain.fees.tokens import ETHER
-from hourglass.chain.schedules.calls import schedule_of
-from hourglass.chain.schedules.port import Limits, Overview
-from hourglass.chain.schedules.status import WEI_PER_GWEI, ether, is_active
-from hourglass.cli.network_config import NetworkConfig
-from hourglass.cli.refusals import invalid_config, unknown_name
+from hourglass.cli.common.network_config import NetworkConfig
+from hourglass.cli.common.refusals import invalid_config, unknown_name
+from hourglass.cli.common.screen import note
 from hourglass.cli.schedule.account import ScheduleAccount
 from hourglass.cli.schedule.money import print_shortages
 from hourglass.cli.schedule.rows import row
-from hourglass.cli.screen import note
-from hourglass.contract_addresses import require_own_chain
 from hourglass.errors import ConfigError, RevertedError
+from hourglass.extensions.delivery.contracts.client import open_deliveries
+from hourglass.extensions.schedules.contracts.calls import schedule_of
+from hourglass.extensions.schedules.contracts.port import Limits, Overview
+from hourglass.extensions.schedules.contracts.status import WEI_PER_GWEI, ether, is_active
+from hourglass.project.contract_addresses import require_own_chain
 from hourglass.reasons import Reason
 from hourglass.workflow.authoring import Workflow
 from hourglass.workflow.definition import RegisteredWorkflow

@@ -5,12 +5,12 @@ from contextlib import suppress
 
 from hourglass.chain.client import EvmChain
 from hourglass.chain.fees.vault import FeeVault
-from hourglass.chain.schedules.overviews import START_GAS
-from hourglass.chain.schedules.port import Limits
-from hourglass.chain.schedules.status import WEI_PER_GWEI, ether
+from hourglass.cli.common.screen import note
 from hourglass.cli.schedule.account import ScheduleAccount
-from hourglass.cli.screen import note
 from hourglass.errors import RevertedError
+from hourglass.extensions.schedules.contracts.overviews import START_GAS
+from hourglass.extensions.schedules.contracts.port import Limits
+from hourglass.extensions.schedules.contracts.status import WEI_PER_GWEI, ether
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.identifiers import Address
 from hourglass.workflow.schedules import Schedule, due_per_day

@@ -5,11 +5,11 @@ from datetime import UTC, datetime
 from typing import Any
 
 from hourglass.chain.fees.tokens import ETHER
-from hourglass.chain.schedules.client import ScheduleView
-from hourglass.chain.schedules.port import Overview, Run
-from hourglass.chain.schedules.status import LAST_S, is_active, runs_dry
-from hourglass.chain.schedules.status_reader import Found
-from hourglass.cli.screen import note
+from hourglass.cli.common.screen import note
+from hourglass.extensions.schedules.contracts.client import ScheduleView
+from hourglass.extensions.schedules.contracts.port import Overview, Run
+from hourglass.extensions.schedules.contracts.status import LAST_S, is_active, runs_dry
+from hourglass.extensions.schedules.contracts.status_reader import Found
 from hourglass.workflow.schedules import ALL_RUNS
 
 DATE = len("2026-12-31")

@@ -2,13 +2,13 @@
 
 from typing import Any
 
-from hourglass.chain.deliveries.consumers import deliveries_for
-from hourglass.chain.reports.naming import reports_for
-from hourglass.cli.network_config import NetworkConfig
+from hourglass.cli.common.network_config import NetworkConfig
+from hourglass.cli.common.sending import quiet_payer
 from hourglass.cli.schedule.account import with_schedules
 from hourglass.cli.schedule.creating import ScheduleCreator, Starts, limits_of
-from hourglass.cli.sending import quiet_payer
 from hourglass.client.registering import register
+from hourglass.extensions.delivery.contracts.consumers import deliveries_for
+from hourglass.extensions.delivery.contracts.remote_consumers import reports_for
 from hourglass.workflow.authoring import Workflow
 
 

@@ -9,7 +9,7 @@ from typing import Annotated
 
 import typer
 
-from hourglass.cli.arguments import (
+from hourglass.cli.common.arguments import (
     CreatorOption,
     ExecutionArgument,
     PhaseName,
@@ -19,12 +19,12 @@ from hourglass.cli.arguments import (
     execution_of,
     payload_of,
 )
-from hourglass.cli.context import AccountContext, Context
-from hourglass.cli.duration_options import duration_option
-from hourglass.cli.output import Format, Output, show_one
-from hourglass.cli.progress import during
-from hourglass.cli.refusals import invalid_config
-from hourglass.cli.screen import note
+from hourglass.cli.common.context import AccountContext, Context
+from hourglass.cli.common.duration_options import duration_option
+from hourglass.cli.common.output import Format, Output, show_one
+from hourglass.cli.common.progress import during
+from hourglass.cli.common.refusals import invalid_config
+from hourglass.cli.common.screen import note
 from hourglass.cli.workflow.graph import graph
 from hourglass.cli.workflow.validate import validate
 from hourglass.errors import HourglassError
@@ -57,14 +57,14 @@ async def register(
     First warns of likely mistakes; `workflow validate` does so without registering, and also checks operator sets.
     Afterwards warns if too few operators serve it. Pays the fee vault's price, if there is a vault.
     """
-    from hourglass.chain.deliveries.consumers import deliveries_for
-    from hourglass.chain.reports.naming import reports_for
-    from hourglass.cli.covered_start import print_fee
+    from hourglass.cli.insurance.executions import print_fee
     from hourglass.cli.project.changes import review_contracts
     from hourglass.cli.workflow.review import offline_findings, tell
     from hourglass.cli.workflow.serving_operators import served
     from hourglass.client.registering import register
-    from hourglass.workflow_files import load_workflow
+    from hourglass.extensions.delivery.contracts.consumers import deliveries_for
+    from hourglass.extensions.delivery.contracts.remote_consumers import reports_for
+    from hourglass.project.workflow_files import load_workflow
 
     # Before the workflow, whose contracts are on this network's chain.
     network = context.network
@@ -123,8 +123,8 @@ async def execute(
     Shows and pays the fee vault's price, if there is a vault. Exits with 1 if the execution fails or is cancelled, and
     with 4 if it does not end in time.
     """
-    from hourglass.cli.covered_start import start_covered
-    from hourglass.cli.fees import wei_of
+    from hourglass.cli.fees.app import wei_of
+    from hourglass.cli.insurance.executions import start_covered
     from hourglass.cli.workflow.executing import newest, start_execution, wait_for_end
 
     payload, cover_wei = payload_of(input), 0 if cover is None else wei_of(cover)

@@ -5,20 +5,20 @@ from typing import Any
 
 import typer
 
-from hourglass.chain.deliveries.client import EvmDeliveries
-from hourglass.chain.deliveries.consumers import require_deliveries
-from hourglass.chain.deliveries.port import DeliveryArguments, DeliveryRefusal, Refused
-from hourglass.chain.reports.home import open_reports
-from hourglass.chain.reports.port import is_settled
-from hourglass.chain.reports.remote import EvmRemoteDeliveries
-from hourglass.cli.arguments import executed_workflow, phase_of
-from hourglass.cli.context import Context
-from hourglass.cli.exit_codes import Exit
-from hourglass.cli.network import token_of
-from hourglass.cli.progress import during, working
-from hourglass.cli.screen import note
+from hourglass.cli.common.arguments import executed_workflow, phase_of
+from hourglass.cli.common.context import Context
+from hourglass.cli.common.exit_codes import Exit
+from hourglass.cli.common.network import token_of
+from hourglass.cli.common.progress import during, working
+from hourglass.cli.common.screen import note
 from hourglass.client.reports import signed_report
 from hourglass.errors import ConfigError
+from hourglass.extensions.delivery.contracts.client import EvmDeliveries
+from hourglass.extensions.delivery.contracts.consumers import require_deliveries
+from hourglass.extensions.delivery.contracts.port import DeliveryArguments, DeliveryRefusal, Refused
+from hourglass.extensions.delivery.contracts.remote_deliveries import EvmRemoteDeliveries
+from hourglass.extensions.delivery.contracts.reports import open_reports
+from hourglass.extensions.delivery.contracts.reports_port import is_settled
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address, ExecutionId, WorkflowId
 

@@ -7,13 +7,13 @@ from functools import partial
 from hourglass.chain.client import EvmChain
 from hourglass.chain.port import ExecutionView
 from hourglass.chain.results import result_of
-from hourglass.cli.covered_start import print_fee
-from hourglass.cli.exit_codes import Exit
-from hourglass.cli.output import Format, readable, show_one
-from hourglass.cli.progress import working
-from hourglass.cli.refusals import unknown_name
-from hourglass.cli.screen import note
-from hourglass.cli.sending import Payer
+from hourglass.cli.common.exit_codes import Exit
+from hourglass.cli.common.output import Format, readable, show_one
+from hourglass.cli.common.progress import working
+from hourglass.cli.common.refusals import unknown_name
+from hourglass.cli.common.screen import note
+from hourglass.cli.common.sending import Payer
+from hourglass.cli.insurance.executions import print_fee
 from hourglass.client.connection import Connection
 from hourglass.client.execution import start, until_ended
 from hourglass.workflow.definition import RegisteredWorkflow

@@ -6,12 +6,12 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from hourglass.cli.arguments import CreatorOption
-from hourglass.cli.context import Context
-from hourglass.cli.network import load_network
-from hourglass.cli.output import harmless
-from hourglass.cli.progress import working
-from hourglass.cli.refusals import invalid_config
+from hourglass.cli.common.arguments import CreatorOption
+from hourglass.cli.common.context import Context
+from hourglass.cli.common.network import load_network
+from hourglass.cli.common.output import harmless
+from hourglass.cli.common.progress import working
+from hourglass.cli.common.refusals import invalid_config
 
 if TYPE_CHECKING:
     from hourglass.workflow.definition import WorkflowDefinition
@@ -40,9 +40,9 @@ async def graph(
     creator: CreatorOption = None,
 ) -> None:
     """Draw a workflow: its phases with their settings, dependencies and fallbacks."""
+    from hourglass.project.workflow_files import load_workflow
     from hourglass.workflow.drawing.diagram import mermaid
     from hourglass.workflow.drawing.svg import svg
-    from hourglass.workflow_files import load_workflow
 
     if ":" in workflow or workflow.endswith(".py"):
         if context.named is not None:

@@ -7,7 +7,6 @@ from hourglass.certificate.ecdsa_table import EcdsaOperatorTable
 from hourglass.certificate.operator_set_checks import check_operator_sets
 from hourglass.chain.calls import Call, ExecuteWorkflow, RegisterWorkflow, StoreHashesOnly
 from hourglass.chain.client import EvmChain
-from hourglass.chain.deliveries.consumers import naming
 from hourglass.chain.fees.tokens import Currency, approvals, balance_of, currency_of
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.chain.registration import NO_WORKFLOW
@@ -23,6 +22,7 @@ from hourglass.chain.transactions.simulation import simulate
 from hourglass.chain.transactions.storage_costs import StoragePrices, guess_storage_prices
 from hourglass.cli.workflow.approver_checks import check_approvers
 from hourglass.errors import RevertedError
+from hourglass.extensions.delivery.contracts.consumers import naming
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.definition_warnings import Finding, Severity

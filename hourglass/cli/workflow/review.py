@@ -10,19 +10,20 @@ from rich.table import Table
 from rich.text import Text
 
 from hourglass.chain.client import EvmChain
-from hourglass.chain.deliveries.consumers import deliveries_for
-from hourglass.chain.deliveries.receivers import REMEDY
 from hourglass.chain.registration import require_hash_storage
-from hourglass.chain.reports.naming import reports_for
-from hourglass.cli.arguments import address_of
-from hourglass.cli.context import paying_account
-from hourglass.cli.network_config import NetworkConfig
+from hourglass.cli.common.arguments import address_of
+from hourglass.cli.common.context import paying_account
+from hourglass.cli.common.network_config import NetworkConfig
+from hourglass.cli.common.screen import err, marked, out
 from hourglass.cli.project.changes import review_contracts
 from hourglass.cli.project.settings import unknown_contracts
-from hourglass.cli.screen import err, marked, out
 from hourglass.cli.workflow.network_checks import Costs, PlannedRegistration, RegistrationReview
 from hourglass.cli.workflow.serving_operators import served
 from hourglass.errors import ConfigError, DefinitionError
+from hourglass.extensions.delivery.contracts.consumers import deliveries_for
+from hourglass.extensions.delivery.contracts.receivers import REMEDY
+from hourglass.extensions.delivery.contracts.remote_consumers import reports_for
+from hourglass.project.workflow_files import load_workflow
 from hourglass.workflow.authoring import Workflow
 from hourglass.workflow.code_review.review import review_code
 from hourglass.workflow.definition import TriggerMode, WorkflowDefinition
@@ -30,7 +31,6 @@ from hourglass.workflow.definition_warnings import Finding, Severity, review
 from hourglass.workflow.drawing.diagram import HASH_ONLY
 from hourglass.workflow.identifiers import Address, PhaseIndex
 from hourglass.workflow.stake_tolerance import MovedBy, StakeTolerance, stake_tolerance
-from hourglass.workflow_files import load_workflow
 
 MARKS = {"error": "[red]✗[/red]", "warning": "[yellow]![/yellow]", "fine": "[green]✓[/green]"}
 NO_SOURCE = "Only the state machine's own trigger sources can trigger it: name yours with --trigger-source."

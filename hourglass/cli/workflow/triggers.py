@@ -17,22 +17,22 @@ from hourglass.chain.calls import CancelExecution, Trigger
 from hourglass.chain.client import EvmChain
 from hourglass.chain.endpoints.block_ranges import in_ranges
 from hourglass.chain.port import PhaseView
-from hourglass.cli.arguments import data_of, executed_workflow, phase_of
-from hourglass.cli.context import Context
-from hourglass.cli.covered_start import cancelling_covered
-from hourglass.cli.network import token_of
-from hourglass.cli.network_config import NetworkConfig
-from hourglass.cli.progress import during
-from hourglass.cli.refusals import invalid_config
-from hourglass.cli.screen import note
-from hourglass.cli.sending import Payer
-from hourglass.cli.status import ask_for_approvals
+from hourglass.cli.common.arguments import data_of, executed_workflow, phase_of
+from hourglass.cli.common.context import Context
+from hourglass.cli.common.network import token_of
+from hourglass.cli.common.network_config import NetworkConfig
+from hourglass.cli.common.progress import during
+from hourglass.cli.common.refusals import invalid_config
+from hourglass.cli.common.screen import note
+from hourglass.cli.common.sending import Payer
+from hourglass.cli.executions.status import ask_for_approvals
+from hourglass.cli.insurance.executions import cancelling_covered
 from hourglass.cli.workflow.approver_checks import KEYS_ONLY, supports_contract_approvals
 from hourglass.errors import ConfigError, RevertedError
 from hourglass.monitoring.status_client import send_approval
 from hourglass.reasons import Reason
 from hourglass.records.approvals import approvals_of, given_in
-from hourglass.secret_files import decoded
+from hourglass.secrets.files import decoded
 from hourglass.workflow.approval_encoding import (
     APPROVAL_GAS,
     contract_approval,

@@ -5,11 +5,11 @@ from typing import Annotated
 
 import typer
 
-from hourglass.cli.arguments import Spec, address_of
-from hourglass.cli.exit_codes import Exit
-from hourglass.cli.network import NetworkOrNone, load_network_if_any
-from hourglass.cli.output import Format, Output
-from hourglass.cli.progress import during
+from hourglass.cli.common.arguments import Spec, address_of
+from hourglass.cli.common.exit_codes import Exit
+from hourglass.cli.common.network import NetworkOrNone, load_network_if_any
+from hourglass.cli.common.output import Format, Output
+from hourglass.cli.common.progress import during
 
 
 async def validate(

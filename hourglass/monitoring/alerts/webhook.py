@@ -11,8 +11,8 @@ from hourglass.chain.endpoints.urls import masked
 from hourglass.errors import ConfigError, WebhookError
 from hourglass.monitoring.config import AlertsConfig
 from hourglass.reasons import Reason
-from hourglass.redaction import redact_json
-from hourglass.secret_files import read_open
+from hourglass.secrets.files import read_open
+from hourglass.secrets.redaction import redact_json
 
 ANSWER_S = 10.0
 TOO_MANY_REQUESTS = 429

@@ -6,7 +6,7 @@
                                     report ◀── judge ◀── facts
 
 `plan`, `story`, `facts` and `judge` are pure: the schedule follows from the seed, the verdict from the facts. The
-simulator (`hourglass.testing.simulation`) checks the same promises over thousands of seeds on virtual time; here they
+simulator (`hourglass.devtools.simulator`) checks the same promises over thousands of seeds on virtual time; here they
 are checked on the programs as they are run.
 
 python -m e2e.chaos --seconds 600 --seed 0 --report FILE

@@ -11,7 +11,7 @@ from e2e.chaos.plan import ALL, FaultKind, Plan
 from e2e.chaos.report import page, summary
 from e2e.chaos.run import Outcome, run
 
-from hourglass.cli.signals import until_told_to_stop
+from hourglass.cli.common.signals import until_told_to_stop
 
 
 def main() -> int:

@@ -14,7 +14,7 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.port import LoggedEvent
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.chain.watcher import Reorged, watch
-from hourglass.cli.network import load_network
+from hourglass.cli.common.network import load_network
 from hourglass.errors import ChainError
 from hourglass.workflow.events import (
     WorkflowCompleted,

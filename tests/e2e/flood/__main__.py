@@ -7,7 +7,7 @@ import sys
 from e2e.flood.run import flooded
 from rich.console import Console
 
-from hourglass.cli.signals import until_told_to_stop
+from hourglass.cli.common.signals import until_told_to_stop
 
 
 def main() -> int:

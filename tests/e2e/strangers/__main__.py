@@ -14,7 +14,7 @@ from e2e.strangers.service import ETHER, EVERY_S, Service, running
 from rich.console import Console
 from rich.table import Table
 
-from hourglass.cli.signals import until_told_to_stop
+from hourglass.cli.common.signals import until_told_to_stop
 
 CALM_S = 60.0
 """After the last attack, so that all that is due is done."""

@@ -11,13 +11,13 @@ from event_emitter import numbers
 
 from hourglass.chain.calls import Account, Call, ExecuteWorkflow, Receipt
 from hourglass.chain.codec import load_contract
-from hourglass.chain.deliveries.port import DeliveryArguments, DeliveryRefusal
-from hourglass.chain.execution_cover import from_account, started_in
-from hourglass.chain.schedules.port import Limits, NotStarted, Occurrence
 from hourglass.chain.transactions.plan import Transaction, TransactionPlan
 from hourglass.chain.transactions.sender import TransactionSender
+from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError
-from hourglass.keccak import keccak
+from hourglass.extensions.delivery.contracts.port import DeliveryArguments, DeliveryRefusal
+from hourglass.extensions.insurance.contract import from_account, started_in
+from hourglass.extensions.schedules.contracts.port import Limits, NotStarted, Occurrence
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex
 from hourglass.workflow.starting_event import StartingEvent
 from hourglass.workflow.trigger_conditions import ChainEvent

@@ -19,20 +19,20 @@ from local_network_driver import WORKFLOWS, LocalNetworkDriver
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
-from hourglass.chain.deliveries.client import EvmDeliveries
-from hourglass.chain.execution_cover import EvmCover, creation
 from hourglass.chain.registration import register
-from hourglass.chain.schedules.client import EvmSchedules, Limits
 from hourglass.chain.transactions.sender import TransactionSender
-from hourglass.cli.network import load_network
-from hourglass.keccak import keccak
+from hourglass.cli.common.network import load_network
+from hourglass.common.keccak import keccak
+from hourglass.extensions.delivery.contracts.client import EvmDeliveries
+from hourglass.extensions.insurance.contract import EvmCover, creation
+from hourglass.extensions.schedules.contracts.client import EvmSchedules, Limits
+from hourglass.project.workflow_files import load_workflow
 from hourglass.testing.local_network import LocalNetwork, NetworkPlan, OperatorPlan, start_local
 from hourglass.workflow.events import WorkflowExecutionStarted
 from hourglass.workflow.identifiers import Address, BlockNumber, PhaseIndex, WorkflowId
 from hourglass.workflow.schedules import schedule
 from hourglass.workflow.trigger_conditions import ChainEvent
 from hourglass.workflow.triggers import chain_event
-from hourglass.workflow_files import load_workflow
 
 FILE = WORKFLOWS / "attacked.py"
 NAMES = ("prices", "moved", "covered")

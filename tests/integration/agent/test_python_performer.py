@@ -19,7 +19,7 @@ from structlog.testing import capture_logs
 from agent.performers.port import Reduction, Work
 from agent.performers.python import PythonPerformer
 from agent.performers.python_worker import THREADS
-from hourglass.cli.exit_codes import Exit, exit_code
+from hourglass.cli.common.exit_codes import Exit, exit_code
 from hourglass.errors import ConfigError, HandlerError
 from hourglass.reasons import Reason
 from hourglass.workflow.chain_reads import SeenEvent

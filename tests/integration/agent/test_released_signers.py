@@ -21,8 +21,8 @@ from agent.signer.config import RemoteSignerConfig
 from hourglass.errors import SignerError
 from hourglass.reasons import Reason
 from hourglass.testing.process_group import group_of_this_process
-from hourglass.workflow.ahead import FIRST_ROUND_AHEAD
 from hourglass.workflow.identifiers import ChainTime, Round, Tick
+from hourglass.workflow.speculation import FIRST_ROUND_AHEAD
 
 ROOT = Path(__file__).parents[3]
 TICK_CONFLICT, PHASE_CONFLICT = (3, (0, 1)), (0, (FIRST_ROUND_AHEAD, 0))
@@ -45,7 +45,7 @@ sys.path[:0] = ["tests", "tests/unit/agent"]
 import samples
 from duty_driver import Operator
 from test_duty_ahead import AHEAD, BEGAN, LATER, foretold, started
-from agent.journal.memory import MemoryJournal
+from hourglass.testing.fakes.journal import MemoryJournal
 from agent.signer.signer import Signer
 
 def signer(vouched_at):

@@ -22,7 +22,6 @@ from hypothesis import strategies as st
 import agent.signer.server
 from agent.config import SignerConfig
 from agent.journal.interchange import decode_journal, encode_journal, merge, page_of
-from agent.journal.memory import MemoryJournal
 from agent.journal.sqlite import Journal
 from agent.signer.client import RemoteSigner
 from agent.signer.config import RemoteSignerConfig
@@ -38,6 +37,7 @@ from hourglass.certificate.slots import ContractKind, Slot, task_slot
 from hourglass.chain.calls import Account
 from hourglass.errors import ConfigError, SignerError
 from hourglass.reasons import Reason
+from hourglass.testing.fakes.journal import MemoryJournal
 from hourglass.workflow.identifiers import (
     Address,
     Attempt,

@@ -11,12 +11,12 @@ import pytest
 from effort import PATIENCE
 
 from hourglass.bus.config import BusConfig
-from hourglass.bus.memory import MemoryBus, MemoryHub
 from hourglass.bus.nats import NatsBus
 from hourglass.bus.nats_client import mask
 from hourglass.bus.port import Bus, ConsumerState, Delivery, StreamReader, StreamSpec, matches
 from hourglass.errors import BusError
 from hourglass.reasons import Reason
+from hourglass.testing.fakes.bus import MemoryBus, MemoryHub
 from hourglass.testing.nats_server import NatsServer
 
 STREAM = StreamSpec("WORK", ("work.>",), 3_600, 1 << 26, 65_536)
@@ -347,7 +347,7 @@ async def test_only_messages_from_before_the_subscription_have_a_backlog_age(ser
 async def test_what_was_not_acknowledged_comes_again_to_the_memory_s_consumer(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    monkeypatch.setattr("hourglass.bus.memory.ACK_WAIT_S", 0.05)
+    monkeypatch.setattr("hourglass.testing.fakes.bus.ACK_WAIT_S", 0.05)
     bus = MemoryBus(MemoryHub())
     await bus.ensure_streams((STREAM,))
     async with reading(bus, "one", ack=False) as reader:

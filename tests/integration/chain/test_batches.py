@@ -7,7 +7,6 @@ from dataclasses import replace
 from hourglass.certificate.certificates import Certificate
 from hourglass.certificate.phase_certificates import PhaseCertificate
 from hourglass.chain.calls import Batch, Receipt, SubmitPhaseResult
-from hourglass.chain.memory.chain import MemoryChain
 from hourglass.chain.transactions.batches import part_of
 from hourglass.chain.transactions.plan import TransactionPlan
 from hourglass.chain.transactions.pricing import Cause
@@ -24,8 +23,9 @@ from hourglass.testing.chain_under_test import (
     certified,
     chain_in_memory,
 )
-from hourglass.workflow.ahead import FIRST_ROUND_AHEAD
+from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.workflow.events import PhaseCompleted, WorkflowCompleted
+from hourglass.workflow.speculation import FIRST_ROUND_AHEAD
 
 FEE_WEI, TIP_WEI = 10**11, 10**9
 

@@ -10,10 +10,8 @@ from shared_chain import SharedChain
 from hourglass.chain.calls import CallContract, ExecuteWorkflow
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
-from hourglass.chain.memory.chain import MemoryChain
-from hourglass.chain.memory.cover_state import COVER, account_of
+from hourglass.common.keccak import keccak
 from hourglass.errors import RevertedError
-from hourglass.keccak import keccak
 from hourglass.testing.chain_under_test import (
     FIRST,
     ONE_PHASE,
@@ -22,6 +20,8 @@ from hourglass.testing.chain_under_test import (
     chain_in_memory,
     chain_with_contracts,
 )
+from hourglass.testing.fakes.chain.chain import MemoryChain
+from hourglass.testing.fakes.chain.cover_state import COVER, account_of
 from hourglass.workflow.events import WorkflowExecutionStarted
 from hourglass.workflow.identifiers import Address, ExecutionId, WorkflowId
 

@@ -10,12 +10,12 @@ from shared_chain import SharedChain
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ChainConfig
-from hourglass.chain.deliveries.client import EvmDeliveries, open_deliveries
-from hourglass.chain.deliveries.port import DeliverResult, DeliveryArguments
 from hourglass.chain.transactions.pricing import as_refunded, plan, worst_cost
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.chain.transactions.spending import Budget, Spending
 from hourglass.errors import ChainError
+from hourglass.extensions.delivery.contracts.client import EvmDeliveries, open_deliveries
+from hourglass.extensions.delivery.contracts.port import DeliverResult, DeliveryArguments
 from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import (
     FIRST,

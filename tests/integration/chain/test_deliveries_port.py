@@ -11,8 +11,12 @@ from shared_chain import SharedChain
 from hourglass.chain.calls import Account, Receipt
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
-from hourglass.chain.deliveries.client import EvmDeliveries
-from hourglass.chain.deliveries.port import (
+from hourglass.chain.past_events import AllEvents
+from hourglass.chain.transactions.plan import TransactionPlan
+from hourglass.chain.transactions.sender import TransactionSender
+from hourglass.errors import ChainError, RevertedError
+from hourglass.extensions.delivery.contracts.client import EvmDeliveries
+from hourglass.extensions.delivery.contracts.port import (
     ConsumerSet,
     Delivered,
     DeliverResult,
@@ -20,13 +24,6 @@ from hourglass.chain.deliveries.port import (
     DeliveryRefusal,
     Refused,
 )
-from hourglass.chain.memory.chain import MemoryChain
-from hourglass.chain.memory.consumers import ConsumerReverted, Judge, MemoryConsumer, ReportedResult, accept
-from hourglass.chain.memory.deliveries import MemoryDeliveries
-from hourglass.chain.past_events import AllEvents
-from hourglass.chain.transactions.plan import TransactionPlan
-from hourglass.chain.transactions.sender import TransactionSender
-from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import (
     FIRST,
@@ -38,6 +35,15 @@ from hourglass.testing.chain_under_test import (
     chain_in_memory,
     chain_with_contracts,
 )
+from hourglass.testing.fakes.chain.chain import MemoryChain
+from hourglass.testing.fakes.chain.consumers import (
+    ConsumerReverted,
+    Judge,
+    MemoryConsumer,
+    ReportedResult,
+    accept,
+)
+from hourglass.testing.fakes.chain.deliveries import MemoryDeliveries
 from hourglass.workflow.definition import Consumer
 from hourglass.workflow.events import (
     PhaseCompleted,

@@ -15,15 +15,15 @@ from transported_tables import WHICH, Member, Transported, keys, operator
 from hourglass.chain.calls import CallContract, RegisterWorkflow
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
-from hourglass.chain.reports.config import OtherChainConfig
-from hourglass.chain.reports.remote import open_remote
+from hourglass.chain.destination_config import OtherChainConfig
 from hourglass.chain.transactions.sender import TransactionSender
-from hourglass.cli.context import Context
+from hourglass.cli.common.context import Context
 from hourglass.cli.doctor.feeds import feeds_take_values
 from hourglass.cli.doctor.other_chains import other_chains_take_results
 from hourglass.cli.doctor.resources import NodeResources, OpenedResource
 from hourglass.cli.doctor.results import CheckResult, CheckStatus
 from hourglass.errors import ChainError, HourglassError
+from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote
 from hourglass.reasons import Reason
 from hourglass.testing.anvil import Anvil
 from hourglass.testing.chain_under_test import ONE_PHASE

@@ -10,9 +10,14 @@ from shared_chain import SharedChain
 from hourglass.chain.calls import Account
 from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ChainConfig
-from hourglass.chain.deliveries.client import EvmDeliveries, open_deliveries
-from hourglass.chain.deliveries.port import DeliverResult, DeliveryArguments, DeliveryRefusal, Refused
 from hourglass.chain.transactions.sender import TransactionSender
+from hourglass.extensions.delivery.contracts.client import EvmDeliveries, open_deliveries
+from hourglass.extensions.delivery.contracts.port import (
+    DeliverResult,
+    DeliveryArguments,
+    DeliveryRefusal,
+    Refused,
+)
 from hourglass.testing.chain_under_test import (
     FIRST,
     ONE_PHASE,

@@ -8,8 +8,8 @@ from shared_chain import SharedChain
 
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
-from hourglass.chain.schedules.client import EvmSchedules, Limits
 from hourglass.chain.transactions.sender import TransactionSender
+from hourglass.extensions.schedules.contracts.client import EvmSchedules, Limits
 from hourglass.testing.chain_under_test import ONE_PHASE, STRANGER, chain_with_contracts
 from hourglass.workflow.identifiers import Address
 from hourglass.workflow.schedules import schedule

@@ -9,14 +9,14 @@ from hourglass import Context, Workflow
 from hourglass.chain.calls import CallContract, ExecuteWorkflow
 from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ChainConfig
-from hourglass.chain.deliveries.client import open_deliveries
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.chain.initiators import EvmInitiators
 from hourglass.chain.registration import register
-from hourglass.chain.schedules.calls import start
-from hourglass.chain.schedules.client import Limits, open_schedules
-from hourglass.chain.schedules.port import Occurrence
 from hourglass.chain.transactions.sender import TransactionSender
+from hourglass.extensions.delivery.contracts.client import open_deliveries
+from hourglass.extensions.schedules.contracts.calls import start
+from hourglass.extensions.schedules.contracts.client import Limits, open_schedules
+from hourglass.extensions.schedules.contracts.port import Occurrence
 from hourglass.testing.chain_under_test import STRANGER
 from hourglass.workflow.events import WorkflowExecutionStarted
 from hourglass.workflow.identifiers import ZERO_ADDRESS

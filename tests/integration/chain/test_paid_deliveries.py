@@ -10,12 +10,12 @@ from shared_chain import SharedChain
 
 from hourglass.chain.calls import Receipt
 from hourglass.chain.client import EvmChain
-from hourglass.chain.deliveries.client import EvmDeliveries
-from hourglass.chain.deliveries.port import DeliverResult, DeliveryArguments
 from hourglass.chain.fees.vault import Allowance, FeeVault
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.chain.transactions.spending import Budget, Spending
 from hourglass.errors import ChainError
+from hourglass.extensions.delivery.contracts.client import EvmDeliveries
+from hourglass.extensions.delivery.contracts.port import DeliverResult, DeliveryArguments
 from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import (
     FIRST,

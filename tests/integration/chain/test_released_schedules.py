@@ -15,10 +15,16 @@ from shared_chain import SharedChain
 from agent.starting_event_checks import StartingEvents
 from hourglass.chain.calls import CallContract
 from hourglass.chain.client import EvmChain
-from hourglass.chain.schedules import lists
-from hourglass.chain.schedules.calls import restart, start
-from hourglass.chain.schedules.client import EvmSchedules, Limits
-from hourglass.chain.schedules.port import Begun, EventSchedule, NotStarted, Occurrence, StartOccurrence
+from hourglass.extensions.schedules.contracts import lists
+from hourglass.extensions.schedules.contracts.calls import restart, start
+from hourglass.extensions.schedules.contracts.client import EvmSchedules, Limits
+from hourglass.extensions.schedules.contracts.port import (
+    Begun,
+    EventSchedule,
+    NotStarted,
+    Occurrence,
+    StartOccurrence,
+)
 from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import (
     FIRST,

@@ -10,8 +10,8 @@ import pytest
 from effort import PATIENCE
 from shared_chain import SharedChain
 
+from aggregator.leader_rotation import Turns, insist
 from aggregator.sources.phases import PhaseSource
-from aggregator.turns import Turns, insist
 from hourglass.chain.calls import ExecuteWorkflow, Receipt, RegisterWorkflow
 from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ChainConfig

@@ -13,19 +13,19 @@ from hourglass.bls.signatures import default_backend, sign
 from hourglass.certificate.certificates import Certificate, certify
 from hourglass.certificate.digests import expiring_report_id, message_hash, report_id
 from hourglass.certificate.operator_table import OperatorTable
+from hourglass.certificate.report_expiry import MAX_LIFETIME_S, next_expiry
 from hourglass.certificate.slots import report_slot
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
 from hourglass.chain.config import ChainConfig
-from hourglass.chain.deliveries.port import DeliveryRefusal, Refused
 from hourglass.chain.quorum_limits import DEFAULT_TABLE_AGE_S
-from hourglass.chain.reports.expiry import MAX_LIFETIME_S, next_expiry
-from hourglass.chain.reports.home import EvmReports
-from hourglass.chain.reports.port import DeliverReport, is_settled
-from hourglass.chain.reports.remote import EvmRemoteDeliveries
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.doctor.other_chains import check_remote_deliveries
 from hourglass.errors import ChainError
+from hourglass.extensions.delivery.contracts.port import DeliveryRefusal, Refused
+from hourglass.extensions.delivery.contracts.remote_deliveries import EvmRemoteDeliveries
+from hourglass.extensions.delivery.contracts.reports import EvmReports
+from hourglass.extensions.delivery.contracts.reports_port import DeliverReport, is_settled
 from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import (
     FIRST,

@@ -18,11 +18,11 @@ from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ChainConfig
 from hourglass.chain.endpoints.block_ranges import RangeSize
 from hourglass.chain.registration import register
-from hourglass.chain.schedules import client
-from hourglass.chain.schedules.client import EvmSchedules, Limits, open_schedules
-from hourglass.chain.schedules.port import NotStarted, Occurrence, StartOccurrence
-from hourglass.chain.schedules.status_reader import inquire
 from hourglass.chain.transactions.sender import TransactionSender
+from hourglass.extensions.schedules.contracts import client
+from hourglass.extensions.schedules.contracts.client import EvmSchedules, Limits, open_schedules
+from hourglass.extensions.schedules.contracts.port import NotStarted, Occurrence, StartOccurrence
+from hourglass.extensions.schedules.contracts.status_reader import inquire
 from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import STRANGER
 from hourglass.testing.deployment import Deployment

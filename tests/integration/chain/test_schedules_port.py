@@ -15,12 +15,18 @@ from hourglass.chain.calls import Account, CallContract, CheckPhaseTimeout, Rece
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
 from hourglass.chain.endpoints.block_ranges import RangeSize
-from hourglass.chain.memory.chain import MemoryChain
-from hourglass.chain.memory.schedules import MemorySchedules
-from hourglass.chain.schedules import restarts
-from hourglass.chain.schedules.calls import creation, creation_for_events, replacement, restart, start
-from hourglass.chain.schedules.client import EvmSchedules
-from hourglass.chain.schedules.port import (
+from hourglass.chain.transactions.sender import TransactionSender
+from hourglass.errors import RevertedError
+from hourglass.extensions.schedules.contracts import restarts
+from hourglass.extensions.schedules.contracts.calls import (
+    creation,
+    creation_for_events,
+    replacement,
+    restart,
+    start,
+)
+from hourglass.extensions.schedules.contracts.client import EvmSchedules
+from hourglass.extensions.schedules.contracts.port import (
     CATCH_UP_S,
     Begun,
     EventSchedule,
@@ -30,8 +36,6 @@ from hourglass.chain.schedules.port import (
     Overview,
     StartOccurrence,
 )
-from hourglass.chain.transactions.sender import TransactionSender
-from hourglass.errors import RevertedError
 from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import (
     FIRST,
@@ -44,6 +48,8 @@ from hourglass.testing.chain_under_test import (
     chain_in_memory,
     chain_with_contracts,
 )
+from hourglass.testing.fakes.chain.chain import MemoryChain
+from hourglass.testing.fakes.chain.schedules import MemorySchedules
 from hourglass.workflow.events import WorkflowExecutionStarted
 from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId

@@ -7,8 +7,6 @@ import pytest
 from effort import PATIENCE
 
 from hourglass.chain.calls import CheckPhaseTimeout, ExecuteWorkflow, Receipt
-from hourglass.chain.memory.chain import MemoryChain
-from hourglass.chain.memory.ledger import Ledger
 from hourglass.chain.transactions.nonces import NonceTracker
 from hourglass.chain.transactions.plan import TransactionPlan
 from hourglass.chain.transactions.sender import TransactionSender
@@ -16,6 +14,8 @@ from hourglass.chain.transactions.spending import Spending
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import FIRST, ONE_PHASE, STRANGER, ChainUnderTest, chain_in_memory
+from hourglass.testing.fakes.chain.chain import MemoryChain
+from hourglass.testing.fakes.chain.ledger import Ledger
 from hourglass.workflow.events import WorkflowExecutionStarted
 
 SOON_S = 0.05

@@ -2,7 +2,7 @@
 
 import pytest
 
-from hourglass.cli.bench import endpoints
+from hourglass.devtools.bench import endpoints
 
 
 async def test_both_aggregators_are_measured(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -7,8 +7,8 @@ import pytest
 
 from hourglass.chain.transactions.measured_gas import DELIVER, SET_CONSUMER, STORE_HASHES
 from hourglass.chain.transactions.storage_costs import USUAL_SLOT
-from hourglass.cli.bench.gas import measure
-from hourglass.cli.bench.gas_meter import new_slots
+from hourglass.devtools.bench.gas import measure
+from hourglass.devtools.bench.gas_meter import new_slots
 from hourglass.errors import ConfigError
 
 

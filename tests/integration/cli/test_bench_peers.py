@@ -4,8 +4,8 @@ from verifier import NO_CERTIFICATE, Verifier
 
 from hourglass.bls.signatures import default_backend
 from hourglass.chain.codec import load_contract
-from hourglass.cli.bench.certify import prepare
-from hourglass.cli.bench.peers import VERIFIER, answer_all, deployed, in_our_way, in_stock_way
+from hourglass.devtools.bench.certify import prepare
+from hourglass.devtools.bench.peers import VERIFIER, answer_all, deployed, in_our_way, in_stock_way
 
 
 async def test_the_verifier_takes_the_certificate_of_either_way() -> None:

@@ -2,7 +2,7 @@
 
 import pytest
 
-from hourglass.cli.bench import rpc
+from hourglass.devtools.bench import rpc
 
 
 async def test_idle_nodes_stay_within_their_request_budgets(monkeypatch: pytest.MonkeyPatch) -> None:

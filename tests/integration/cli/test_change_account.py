@@ -11,9 +11,9 @@ from shared_chain import evm
 
 from hourglass.certificate.ecdsa import address_of
 from hourglass.chain.calls import Account
-from hourglass.cli.aggregator_account import change_account
-from hourglass.cli.context import Context
-from hourglass.cli.output import Format
+from hourglass.cli.common.context import Context
+from hourglass.cli.common.output import Format
+from hourglass.cli.nodes.aggregator_account import change_account
 from hourglass.errors import ConfigError
 from hourglass.testing.chain_under_test import STRANGER, ChainUnderTest
 from hourglass.workflow.identifiers import Address

@@ -20,12 +20,12 @@ from hourglass.certificate.operator_set_checks import OperatorSetState
 from hourglass.certificate.operator_table import OperatorTable
 from hourglass.certificate.stream_proofs import StreamProof, StreamSource
 from hourglass.chain.quorum_limits import DAY_S
-from hourglass.chain.stream_feed import read_feed, updating
 from hourglass.chain.tables.operator_sets import operator_set_state
 from hourglass.cli.app import app
 from hourglass.cli.deploy.stream_feed import expiry_warning, table_age
+from hourglass.common.keccak import keccak
 from hourglass.errors import ConfigError, RevertedError
-from hourglass.keccak import keccak
+from hourglass.extensions.delivery.contracts.stream_feed import read_feed, updating
 from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import (
     FIRST,

@@ -18,7 +18,7 @@ from hourglass.chain.calls import Account, CallContract
 from hourglass.chain.codec import load_contract
 from hourglass.chain.upgrades import VERSIONS
 from hourglass.cli.app import app
-from hourglass.cli.exit_codes import Exit
+from hourglass.cli.common.exit_codes import Exit
 from hourglass.errors import ConfigError
 from hourglass.testing.chain_under_test import (
     FIRST,

@@ -17,14 +17,14 @@ from faulty_endpoint import faulty_endpoint
 from hourglass.chain.calls import RegisterWorkflow
 from hourglass.chain.client import EvmChain
 from hourglass.chain.transactions.sender import TransactionSender
-from hourglass.cli.bench.endpoint_proxy import endpoint_proxy
+from hourglass.cli.common.network import load_network
 from hourglass.cli.config.models import NodeType, model_of
 from hourglass.cli.doctor.checks import examine
 from hourglass.cli.doctor.results import CheckResult, CheckStatus, Grade, grade
-from hourglass.cli.network import load_network
+from hourglass.devtools.bench.endpoint_proxy import endpoint_proxy
+from hourglass.project.workflow_files import load_workflow
 from hourglass.reasons import Reason
 from hourglass.testing.local_network import LocalNetwork, NetworkPlan, OperatorPlan, start_local
-from hourglass.workflow_files import load_workflow
 
 pytestmark = [pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(300)]
 

@@ -18,13 +18,13 @@ from typer.testing import CliRunner
 from hourglass.chain.calls import CallContract, SetMaxTableAge
 from hourglass.chain.codec import load_contract
 from hourglass.chain.config import ChainConfig, EigenLayerConfig
-from hourglass.chain.deliveries.consumers import naming
 from hourglass.chain.quorum_limits import MAX_TABLE_AGE_S
 from hourglass.cli.app import app
 from hourglass.cli.doctor.contracts import check_contracts
 from hourglass.cli.doctor.results import CheckStatus
-from hourglass.contract_addresses import write_addresses
 from hourglass.errors import ConfigError
+from hourglass.extensions.delivery.contracts.consumers import naming
+from hourglass.project.contract_addresses import write_addresses
 from hourglass.testing.anvil import Anvil
 from hourglass.testing.chain_under_test import (
     FIRST,

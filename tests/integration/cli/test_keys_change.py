@@ -13,9 +13,9 @@ import yaml
 from transported_tables import SET, WHICH, Member, Transported, keys, operator
 
 from hourglass.bls.signatures import SecretKey
-from hourglass.cli.context import Context
+from hourglass.cli.common.context import Context
+from hourglass.cli.common.output import Format
 from hourglass.cli.keys.changing import change_key
-from hourglass.cli.output import Format
 from hourglass.testing.anvil import Anvil
 from hourglass.testing.deployment import SETUP_GAS, DeploymentScript
 

@@ -10,11 +10,11 @@ import yaml
 from shared_chain import SharedChain
 from typer.testing import CliRunner
 
-from hourglass.chain.reports.config import WatchedChainConfig
-from hourglass.chain.reports.port import RemoteLimits
-from hourglass.chain.reports.remote import open_remote
+from hourglass.chain.destination_config import WatchedChainConfig
 from hourglass.cli.app import app
 from hourglass.errors import ConfigError
+from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote
+from hourglass.extensions.delivery.contracts.reports_port import RemoteLimits
 from hourglass.testing.anvil import Anvil
 from hourglass.testing.deployment import Deployment
 

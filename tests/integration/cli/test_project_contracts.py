@@ -11,8 +11,8 @@ from hourglass.chain.config import ChainConfig
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.cli.project.contracts import deploy_contracts
 from hourglass.cli.project.new import write_project
-from hourglass.contract_addresses import read_addresses, write_addresses
 from hourglass.errors import ConfigError
+from hourglass.project.contract_addresses import read_addresses, write_addresses
 from hourglass.testing.anvil import Anvil
 from hourglass.testing.deployment import deploy_local
 from hourglass.workflow.identifiers import Address

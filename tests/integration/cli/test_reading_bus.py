@@ -5,8 +5,8 @@ from pathlib import Path
 import pytest
 
 from hourglass.bus.port import StreamReader
-from hourglass.cli.network_config import NetworkConfig
-from hourglass.cli.open_records import read_from_bus
+from hourglass.cli.common.network_config import NetworkConfig
+from hourglass.cli.executions.open_records import read_from_bus
 from hourglass.testing.nats_server import NatsServer
 from messages.subjects import PHASES
 
@@ -17,7 +17,7 @@ WITHOUT = "Without it, nobody knows."
 @pytest.fixture(autouse=True)
 def logs_as_they_are(monkeypatch: pytest.MonkeyPatch) -> None:
     """A process sets its logs up once, and this one is the tests'."""
-    monkeypatch.setattr("hourglass.cli.open_records.log_only", lambda _least: None)
+    monkeypatch.setattr("hourglass.cli.executions.open_records.log_only", lambda _least: None)
 
 
 def network(bus: str | None) -> NetworkConfig:

@@ -10,8 +10,8 @@ from web3._utils.http_session_manager import HTTPSessionManager
 from hourglass import Context, NoResultError, Workflow
 from hourglass.chain.calls import CheckPhaseTimeout
 from hourglass.client import Client, Execution
+from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError, ConfigError, ExecutionError
-from hourglass.keccak import keccak
 from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import SET, ChainUnderTest
 from hourglass.workflow.value_codecs import INT

@@ -14,10 +14,6 @@ from structlog.testing import capture_logs
 from webhook_receiver import PATH, TOKEN, Pager, open_pager
 
 from aggregator.metrics import BALANCE, COMMON, EVIDENCE_AT
-from hourglass.bus.memory import Faults, MemoryBus, MemoryHub
-from hourglass.chain.memory.chain import MemoryChain
-from hourglass.chain.memory.ledger import Ledger
-from hourglass.chain.memory.rules import MachineSettings
 from hourglass.errors import ConfigError, WebhookError
 from hourglass.monitoring.alerts import watch, webhook
 from hourglass.monitoring.alerts.watch import telling_alerts
@@ -26,6 +22,10 @@ from hourglass.monitoring.config import AlertsConfig
 from hourglass.monitoring.metrics import Exposition
 from hourglass.monitoring.readiness import NodeDependencies, Readiness
 from hourglass.reasons import Reason
+from hourglass.testing.fakes.bus import Faults, MemoryBus, MemoryHub
+from hourglass.testing.fakes.chain.chain import MemoryChain
+from hourglass.testing.fakes.chain.ledger import Ledger
+from hourglass.testing.fakes.chain.rules import MachineSettings
 from hourglass.workflow.identifiers import Address, ChainId
 
 NOBODY = Address(b"\x11" * 20)

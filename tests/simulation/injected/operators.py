@@ -13,11 +13,11 @@ from agent.performers.config import PerformerConfig
 from agent.performers.grpc import GrpcPerformer
 from agent.signer.signer import OperatorKeys, Signer
 from hourglass import Context, Workflow
-from hourglass.bus.memory import Link
 from hourglass.certificate.digests import certificate_digest, message_hash
 from hourglass.certificate.slots import ObservationSlot
-from hourglass.chain.memory.chain import MemoryChain
 from hourglass.reasons import Reason
+from hourglass.testing.fakes.bus import Link
+from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.testing.network import memory_network
 from hourglass.testing.node_files import new_bls_key
 from hourglass.workflow.identifiers import Address, ExecutionId, OperatorSetId, PhaseIndex, Round, Tick

@@ -8,10 +8,10 @@ from simulation.injected.stage import Stage
 
 from hourglass import Context, Reducer, Weighed, Workflow, stake_weighted_median
 from hourglass.chain.calls import SetPaused
-from hourglass.chain.memory.chain import MemoryChain
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.reasons import Reason
 from hourglass.records.explanation import Explanation
+from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.testing.network import ADMIN
 from hourglass.workflow.identifiers import OperatorSetId, StakeWeight
 from hourglass.workflow.triggers import always, at_time

@@ -9,9 +9,9 @@ from effort import PATIENCE
 from simulation.injected.stage import Stage
 
 from hourglass import Context, Reducer, Workflow, identical, stake_weighted_median
-from hourglass.bus.memory import Link
 from hourglass.reasons import Reason
 from hourglass.records.explanation import Explanation
+from hourglass.testing.fakes.bus import Link
 from hourglass.workflow.identifiers import Address, ExecutionId
 from hourglass.workflow.tick_clock import TOLERANCE_S
 

@@ -11,10 +11,8 @@ from effort import PATIENCE
 from agent.handlers import Handlers
 from agent.node import AgentNode
 from hourglass import Context, Workflow
-from hourglass.bus.memory import Link, MemoryBus
 from hourglass.certificate.digests import definition_hash
 from hourglass.chain.calls import ExecuteWorkflow, RegisterWorkflow
-from hourglass.chain.memory.chain import MemoryChain
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
@@ -22,6 +20,8 @@ from hourglass.records.event_log import EventLog
 from hourglass.records.explanation import Explanation, explain_execution
 from hourglass.records.sources import Sources
 from hourglass.testing.direct_performer import DirectPerformer
+from hourglass.testing.fakes.bus import Link, MemoryBus
+from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.testing.network import ADMIN, MemoryNetwork
 from hourglass.workflow.events import WorkflowExecutionStarted, WorkflowRegistered
 from hourglass.workflow.identifiers import ExecutionId, PhaseIndex

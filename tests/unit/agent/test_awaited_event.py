@@ -13,12 +13,12 @@ from agent.checks import Evidence, Identity, Objection
 from agent.condition import Met, judge
 from agent.event_search import Searched
 from agent.handlers import CodeRun, Handlers
-from hourglass.chain.memory.chain import MemoryChain
-from hourglass.chain.memory.ledger import Ledger
-from hourglass.chain.memory.rules import MachineSettings
 from hourglass.chain.port import ChainLog
 from hourglass.errors import HandlerError
 from hourglass.reasons import Reason
+from hourglass.testing.fakes.chain.chain import MemoryChain
+from hourglass.testing.fakes.chain.ledger import Ledger
+from hourglass.testing.fakes.chain.rules import MachineSettings
 from hourglass.workflow.identifiers import Address, BlockNumber
 from hourglass.workflow.phases import PhaseType
 from hourglass.workflow.trigger_conditions import Condition

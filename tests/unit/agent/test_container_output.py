@@ -10,7 +10,7 @@ from structlog.testing import capture_logs
 
 from agent.performers.avs_process import log_lines
 from agent.performers.container import LONGEST_LINE, _log_output
-from hourglass.known_secrets import KNOWN, Secret
+from hourglass.secrets.known import KNOWN, Secret
 
 
 class Printing:

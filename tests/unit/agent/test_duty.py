@@ -9,7 +9,6 @@ from duty_driver import ME, WAITS, Operator
 
 from agent.checks import Evidence, Objection
 from agent.condition import Met
-from agent.journal.memory import MemoryJournal
 from agent.signer.port import SignedBefore
 from agent.signer.signer import Signer
 from agent.signer.unsigned import UnsignedAttestation, UnsignedObservation
@@ -17,6 +16,7 @@ from hourglass.certificate.digests import SignedObservation, observation_digest
 from hourglass.certificate.ecdsa import address_of, sign_digest
 from hourglass.certificate.operator_table import CurveType
 from hourglass.reasons import Reason
+from hourglass.testing.fakes.journal import MemoryJournal
 from hourglass.workflow.aggregator_order import proposer, round_patience_s
 from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
 from hourglass.workflow.identifiers import (

@@ -9,7 +9,6 @@ from duty_driver import ME, Operator
 
 from agent.checks import Evidence, Objection
 from agent.condition import Met
-from agent.journal.memory import MemoryJournal
 from agent.signer.port import SignedBefore
 from agent.signer.signer import Signer
 from agent.signer.unsigned import UnsignedAttestation
@@ -17,15 +16,16 @@ from hourglass.certificate.digests import inputs_hash, proposal_digest
 from hourglass.certificate.ecdsa import sign_digest
 from hourglass.certificate.phase_certificates import PhaseCertificate
 from hourglass.certificate.slots import OBSERVED_AHEAD
+from hourglass.common.keccak import keccak
 from hourglass.errors import SignerError
-from hourglass.keccak import keccak
 from hourglass.reasons import Reason
+from hourglass.testing.fakes.journal import MemoryJournal
 from hourglass.workflow.aggregator_order import proposer
-from hourglass.workflow.ahead import FIRST_ROUND_AHEAD
 from hourglass.workflow.definition import PhaseOptions, TriggerMode
 from hourglass.workflow.execution import PhaseStatus
 from hourglass.workflow.identifiers import ChainTime, PhaseIndex, ReferenceTimestamp, Round
 from hourglass.workflow.phases import PhaseType
+from hourglass.workflow.speculation import FIRST_ROUND_AHEAD
 from hourglass.workflow.trigger_encoding import encode as encode_condition
 from hourglass.workflow.triggers import price_above
 from messages.types import Observation, Proposal

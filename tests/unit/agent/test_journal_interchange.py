@@ -10,12 +10,12 @@ from hypothesis import strategies as st
 from task_samples import SLOT as TASK_SLOT
 
 from agent.journal.interchange import JournalPage, decode_journal, encode_journal, merge, page_of
-from agent.journal.memory import MemoryJournal
 from agent.journal.sqlite import Journal
 from agent.signer.signer import Signer
 from hourglass.certificate.slots import Slot
 from hourglass.errors import DecodeError, SignerError
 from hourglass.reasons import Reason
+from hourglass.testing.fakes.journal import MemoryJournal
 from hourglass.workflow.identifiers import ChainTime, PhaseIndex, Round, Tick
 
 ME = samples.OPERATORS[0]

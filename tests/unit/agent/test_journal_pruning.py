@@ -11,7 +11,6 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from agent.journal.interchange import decode_journal, encode_journal, merge, page_of
-from agent.journal.memory import MemoryJournal
 from agent.journal.port import KEPT_TICKS
 from agent.journal.pruning import AT_ONCE, DAY_S, KEPT_S
 from agent.journal.sqlite import Journal
@@ -19,6 +18,7 @@ from agent.signer.signer import Signer
 from hourglass.certificate.slots import Slot
 from hourglass.errors import SignerError
 from hourglass.reasons import Reason
+from hourglass.testing.fakes.journal import MemoryJournal
 from hourglass.workflow.identifiers import Attempt, ChainTime, Digest, PhaseIndex, Tick
 from hourglass.workflow.validation import MAX_TIMEOUT_S
 

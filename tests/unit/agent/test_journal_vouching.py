@@ -16,15 +16,15 @@ from structlog.testing import capture_logs
 
 from agent.config import AgentConfig
 from agent.handlers import Handlers
-from agent.journal.memory import MemoryJournal
 from agent.journal.trusted_time import NOTE_S, stay_alive, vouch
 from agent.node import AgentNode, run
 from agent.node_io import Connections
 from agent.signer.signer import Signer
-from hourglass.bus.memory import MemoryBus, MemoryHub
 from hourglass.chain.port import Block, Chain
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
+from hourglass.testing.fakes.bus import MemoryBus, MemoryHub
+from hourglass.testing.fakes.journal import MemoryJournal
 from hourglass.testing.paced_chain import PacedChain
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.identifiers import BlockNumber, ChainTime

@@ -7,13 +7,13 @@ from pathlib import Path
 import pytest
 import samples
 
-from agent.journal.memory import MemoryJournal
 from agent.journal.port import SlotJournal
 from agent.journal.reader import look_at_journal
 from agent.journal.sqlite import Journal
 from agent.signer.signer import Signer
 from hourglass.errors import SignerError
 from hourglass.reasons import Reason
+from hourglass.testing.fakes.journal import MemoryJournal
 from hourglass.workflow.identifiers import ChainTime, PhaseIndex
 from hourglass.workflow.series import TickSchedule
 

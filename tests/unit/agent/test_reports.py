@@ -9,7 +9,6 @@ import report_samples
 import samples
 
 from agent.checks import Identity, Objection
-from agent.journal.memory import MemoryJournal
 from agent.report_reader import ReportReader
 from agent.reports import ReportSigner
 from agent.signer.port import SignedBefore
@@ -17,17 +16,18 @@ from agent.signer.signer import Signer
 from agent.signer.unsigned import UnsignedAttestation
 from agent.signer.wire import LATEST_TIME
 from agent.verification.pipeline import Origin
-from hourglass.chain.codec import load_contract
-from hourglass.chain.port import LoggedEvent, PhaseView
-from hourglass.chain.reports.expiry import (
+from hourglass.certificate.report_expiry import (
     MAX_LIFETIME_S,
     MAX_RESULT_AGE_S,
     PERIOD_S,
     next_expiry,
     valid_expiries,
 )
+from hourglass.chain.codec import load_contract
+from hourglass.chain.port import LoggedEvent, PhaseView
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
+from hourglass.testing.fakes.journal import MemoryJournal
 from hourglass.testing.node_files import new_account, operator_keys
 from hourglass.workflow.definition import UNTIL_FINALIZED
 from hourglass.workflow.events import PhaseCompleted

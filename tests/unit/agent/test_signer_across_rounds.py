@@ -12,7 +12,6 @@ import samples
 from counting_key import CountingKey
 from evidence_cases import across_rounds
 
-from agent.journal.memory import MemoryJournal
 from agent.journal.port import KEPT_TICKS
 from agent.journal.pruning import DAY_S
 from agent.journal.sqlite import Journal
@@ -23,8 +22,9 @@ from hourglass.certificate.slots import ObservationSlot
 from hourglass.chain.calls import Account
 from hourglass.errors import RefusedError, SignerError
 from hourglass.reasons import Reason
-from hourglass.workflow.ahead import FIRST_ROUND_AHEAD
+from hourglass.testing.fakes.journal import MemoryJournal
 from hourglass.workflow.identifiers import ChainTime, InputsHash, ReferenceTimestamp, Round, Tick
+from hourglass.workflow.speculation import FIRST_ROUND_AHEAD
 from messages.types import Attestation
 
 ROUNDS = (0, 1, FIRST_ROUND_AHEAD - 1, FIRST_ROUND_AHEAD, FIRST_ROUND_AHEAD + 12_345)

@@ -11,12 +11,12 @@ from duty_driver import ME
 from structlog.testing import capture_logs
 
 from agent.handlers import Handlers
-from agent.journal.memory import MemoryJournal
 from agent.journal.sqlite import Journal
 from agent.node import AgentNode
 from agent.node_io import Connections
 from agent.signer.signer import Signer
-from hourglass.bus.memory import MemoryBus, MemoryHub
+from hourglass.testing.fakes.bus import MemoryBus, MemoryHub
+from hourglass.testing.fakes.journal import MemoryJournal
 from hourglass.workflow.identifiers import Tick
 from messages.subjects import RESPONSES
 

@@ -9,10 +9,10 @@ import samples
 import task_samples
 from structlog.testing import capture_logs
 
+from aggregator.leader_rotation import Turns, insist
 from aggregator.sources.phases import PhaseSource
 from aggregator.sources.port import OpenWork, WorkSource
 from aggregator.sources.tasks import TaskSource
-from aggregator.turns import Turns, insist
 from hourglass.certificate.operator_table import CurveType
 from hourglass.chain.port import Block, PhaseView
 from hourglass.chain.tasks.mailbox import EvmTaskMailbox

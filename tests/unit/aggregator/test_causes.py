@@ -6,17 +6,17 @@ from typing import Any
 
 import pytest
 
+from aggregator.leader_rotation import Turns
 from aggregator.sources.phases import PhaseSource
-from aggregator.strangers import Causes
-from aggregator.turns import Turns
+from aggregator.sponsorship import Causes
 from hourglass import Context, Workflow
 from hourglass.chain.calls import Call, CheckPhaseTimeout
 from hourglass.chain.codec import load_contract
-from hourglass.chain.deliveries.port import DeliverResult
 from hourglass.chain.port import ExecutionView
-from hourglass.chain.schedules.port import Overview, StartOccurrence
 from hourglass.chain.transactions.pricing import Cause
 from hourglass.errors import ChainError
+from hourglass.extensions.delivery.contracts.port import DeliverResult
+from hourglass.extensions.schedules.contracts.port import Overview, StartOccurrence
 from hourglass.reasons import Reason
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.definition import RegisteredWorkflow

@@ -8,11 +8,13 @@ from typing import Any
 import pytest
 from structlog.testing import capture_logs
 
-from aggregator.feed import Feed
-from aggregator.turns import MOST_PAID_FOR_STRANGERS, Pace, Turns, WorkState
-from aggregator.work.deliveries import DeliveryWork
+from aggregator.event_dispatcher import Feed
+from aggregator.leader_rotation import MOST_PAID_FOR_STRANGERS, Pace, Turns, WorkState
 from hourglass.chain.calls import Call, Receipt
-from hourglass.chain.deliveries.port import (
+from hourglass.chain.past_events import AllEvents
+from hourglass.chain.port import Block, LoggedEvent
+from hourglass.errors import ChainError, RevertedError
+from hourglass.extensions.delivery.contracts.port import (
     ConsumerSet,
     Delivered,
     DeliverResult,
@@ -21,9 +23,7 @@ from hourglass.chain.deliveries.port import (
     LoggedDeliveryEvent,
     Refused,
 )
-from hourglass.chain.past_events import AllEvents
-from hourglass.chain.port import Block, LoggedEvent
-from hourglass.errors import ChainError, RevertedError
+from hourglass.extensions.delivery.jobs.deliveries import DeliveryWork
 from hourglass.reasons import Reason
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.aggregator_order import submission_order

@@ -1,8 +1,8 @@
 """What schedules have due is neither lost nor kept for ever."""
 
-from aggregator.turns import START, Progress, WorkState
-from aggregator.work.due_starts import MOST_FOLLOWED, DueStart, DueStarts
-from hourglass.chain.schedules.port import EventSchedule, Happened, Occurrence
+from aggregator.leader_rotation import START, Progress, WorkState
+from hourglass.extensions.schedules.contracts.port import EventSchedule, Happened, Occurrence
+from hourglass.extensions.schedules.jobs.due_starts import MOST_FOLLOWED, DueStart, DueStarts
 from hourglass.workflow.identifiers import Address, BlockNumber
 from hourglass.workflow.starting_event import StartingEvent
 

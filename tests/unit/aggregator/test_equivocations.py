@@ -17,9 +17,9 @@ from aggregator.attempt.session import PhaseSession
 from aggregator.attempt.terms import AttemptTerms
 from aggregator.attempt.timings import StepTimes
 from aggregator.equivocations import MAX_KEPT, Accusations
+from aggregator.leader_rotation import Pace
 from aggregator.session_driver import Driver, Edges
 from aggregator.status_report import NodeReport
-from aggregator.turns import Pace
 from hourglass.certificate.certificates import certify
 from hourglass.certificate.evidence import Equivocation
 from hourglass.certificate.evidence_file import decode_evidence, encode_evidence

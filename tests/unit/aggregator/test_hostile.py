@@ -36,8 +36,8 @@ from aggregator.attempt.session import PhaseSession
 from aggregator.attempt.snapshot import snapshot
 from aggregator.attempt.terms import AttemptTerms
 from aggregator.attempt.timings import StepTimes
+from aggregator.leader_rotation import Pace
 from aggregator.session_driver import Driver, Edges
-from aggregator.turns import Pace
 from aggregator.work.phases import PhaseWork
 from hourglass.certificate.certificates import certify
 from hourglass.certificate.digests import SignedObservation, observation_digest

@@ -9,9 +9,9 @@ from typing import Any
 
 from structlog.testing import capture_logs
 
-from aggregator.feed import Feed
-from aggregator.turns import DELIVERY, START, Pace, Progress, Turns, WorkState
-from aggregator.work.kind import Work
+from aggregator.event_dispatcher import Feed
+from aggregator.leader_rotation import DELIVERY, START, Pace, Progress, Turns, WorkState
+from aggregator.work.base import Work
 from hourglass.chain.past_events import AllEvents
 from hourglass.chain.port import LoggedEvent
 from hourglass.errors import ChainError

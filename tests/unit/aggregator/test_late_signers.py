@@ -27,9 +27,9 @@ from aggregator.attempt.rounds import Rounds
 from aggregator.attempt.session import PhaseSession
 from aggregator.attempt.terms import AttemptTerms
 from aggregator.attempt.timings import StepTimes
+from aggregator.leader_rotation import Pace
 from aggregator.non_signer_proofs import MAX_TABLES, GasCosts, NonSignerProofs
 from aggregator.session_driver import Driver, Edges
-from aggregator.turns import Pace
 from hourglass.certificate.certification import AnyTable
 from hourglass.chain.calls import FeeQuote
 from hourglass.chain.endpoints.shared_reads import RecentRead

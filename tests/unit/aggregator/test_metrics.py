@@ -23,8 +23,8 @@ from aggregator.work.phases import MAX_REMEMBERED, REMEMBERED_S, PhaseWork
 from hourglass.certificate.operator_table import OperatorTable
 from hourglass.monitoring.readiness import ANSWER_S
 from hourglass.testing.virtual_time import run_simulated
-from hourglass.workflow.ahead import FIRST_ROUND_AHEAD
 from hourglass.workflow.identifiers import Address, OperatorSetId, ReferenceTimestamp, StakeWeight
+from hourglass.workflow.speculation import FIRST_ROUND_AHEAD
 
 BUSY, SELDOM = samples.SET, OperatorSetId(samples.SET.avs, 2)
 LATER = ReferenceTimestamp(samples.TIMESTAMP + 1)

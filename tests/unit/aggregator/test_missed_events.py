@@ -11,9 +11,9 @@ from aggregator.attempt.events import ClockMoved, Opened
 from aggregator.attempt.session import PhaseSession
 from aggregator.attempt.terms import AttemptTerms
 from aggregator.attempt.timings import StepTimes
+from aggregator.leader_rotation import SESSION, Pace, Progress, Turns
 from aggregator.session_driver import Driver, Edges
 from aggregator.sources.port import OpenWork
-from aggregator.turns import SESSION, Pace, Progress, Turns
 from aggregator.work.phases import OpenAttempt, PhaseWork
 from aggregator.work.timeouts import TimeoutWork
 from hourglass.chain.calls import CheckPhaseTimeout

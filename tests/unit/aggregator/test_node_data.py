@@ -8,8 +8,8 @@ from typing import Any, cast
 from aggregator.approvals import Approvals
 from aggregator.change_signal import ChangeSignal
 from aggregator.console.node_data import PATIENCE_S, ConsoleData, ConsoleNode
+from aggregator.leader_rotation import Turns
 from aggregator.sources.phases import PhaseSource
-from aggregator.turns import Turns
 from hourglass.chain.port import Chain
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.definition import WorkflowDefinition

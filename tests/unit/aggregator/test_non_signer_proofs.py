@@ -9,9 +9,9 @@ from aggregator.attempt.events import AttestationReceived, Opened
 from aggregator.attempt.session import PhaseSession
 from aggregator.attempt.terms import AttemptTerms
 from aggregator.attempt.timings import StepTimes
+from aggregator.leader_rotation import Pace
 from aggregator.non_signer_proofs import NonSignerProofs
 from aggregator.session_driver import Driver, Edges
-from aggregator.turns import Pace
 from hourglass.certificate.certification import verify_any
 from hourglass.chain.calls import Call, Receipt, SubmitPhaseResult
 from hourglass.errors import ChainError

@@ -6,9 +6,9 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from aggregator.turns import WorkState
-from aggregator.work.owed_results import MAX_GIVEN_UP, OwedResult, OwedResults
-from hourglass.chain.deliveries.port import ConsumerSet, Delivered
+from aggregator.leader_rotation import WorkState
+from hourglass.extensions.delivery.contracts.port import ConsumerSet, Delivered
+from hourglass.extensions.delivery.jobs.pending_results import MAX_GIVEN_UP, OwedResult, OwedResults
 from hourglass.workflow.definition import Consumer
 from hourglass.workflow.events import (
     MAX_REWIND_BLOCKS,

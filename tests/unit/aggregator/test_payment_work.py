@@ -4,10 +4,10 @@ import asyncio
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 
-from aggregator.turns import Turns
-from aggregator.work.schedule_payments import PaymentWork
+from aggregator.leader_rotation import Turns
 from hourglass.chain.calls import Call, Receipt
-from hourglass.chain.schedules.port import Begun, EventSchedule, NotStarted, StartOccurrence
+from hourglass.extensions.schedules.contracts.port import Begun, EventSchedule, NotStarted, StartOccurrence
+from hourglass.extensions.schedules.jobs.payments import PaymentWork
 from hourglass.reasons import Reason
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId, TxHash

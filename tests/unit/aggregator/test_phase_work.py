@@ -6,9 +6,9 @@ from typing import Any
 import samples
 
 from aggregator.attempt.terms import AttemptTerms
+from aggregator.leader_rotation import Turns
 from aggregator.session_driver import Edges
 from aggregator.sources.port import OpenWork
-from aggregator.turns import Turns
 from aggregator.work.phases import PhaseWork
 from hourglass.chain.port import Block
 from hourglass.chain.watcher import HeadAdvanced

@@ -6,12 +6,12 @@ from typing import Any
 
 from effort import PATIENCE
 
-from aggregator.answers import Answers
+from aggregator.leader_rotation import LeftToOthers
 from aggregator.metrics import AggregatorMetrics, received
-from aggregator.turns import LeftToOthers
-from hourglass.bus.memory import MemoryBus, MemoryHub
+from aggregator.responses import Answers
 from hourglass.certificate.slots import ContractKind
 from hourglass.reasons import Reason
+from hourglass.testing.fakes.bus import MemoryBus, MemoryHub
 from hourglass.workflow.identifiers import Address
 from messages.subjects import STREAMS
 from messages.wire import MAX_ANSWER_BYTES

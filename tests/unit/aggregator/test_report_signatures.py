@@ -8,14 +8,14 @@ import pytest
 import report_samples
 import samples
 
-from aggregator.report_signatures import CertifiedReport, ReportSignatures
-from aggregator.turns import Pace
+from aggregator.leader_rotation import Pace
 from hourglass.bls.signatures import sign
 from hourglass.certificate.certification import verify_any
 from hourglass.certificate.digests import message_hash
 from hourglass.errors import ChainError
+from hourglass.extensions.delivery.jobs.report_signatures import CertifiedReport, ReportSignatures
 from hourglass.reasons import Reason
-from hourglass.shared_pairings import SharedChecks
+from hourglass.runtime.batch_verifier import SharedChecks
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.identifiers import InputsHash, Round
 from messages.types import Attestation, Refusal, ReportRequest

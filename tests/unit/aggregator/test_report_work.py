@@ -8,19 +8,29 @@ from typing import Any
 import pytest
 import samples
 
-from aggregator.feed import Feed
-from aggregator.report_signatures import CertifiedReport
-from aggregator.turns import Pace, Turns
-from aggregator.work.reports import ReportedDeliveries, ReportWork, remote_delivery_families
+from aggregator.event_dispatcher import Feed
+from aggregator.leader_rotation import Pace, Turns
 from hourglass.certificate.digests import expiring_report_id, report_id
 from hourglass.certificate.ecdsa_table import EcdsaCertificate
+from hourglass.certificate.report_expiry import MAX_RESULT_AGE_S
 from hourglass.chain.calls import Call, Receipt
-from hourglass.chain.deliveries.port import ConsumerSet, DeliveryArguments, DeliveryRefusal
 from hourglass.chain.past_events import AllEvents
 from hourglass.chain.port import Block, LoggedEvent
-from hourglass.chain.reports.expiry import MAX_RESULT_AGE_S
-from hourglass.chain.reports.port import DeliverReport, LoggedNaming, NamedConsumer, RemoteLimits, RemoteTerms
 from hourglass.errors import ChainError
+from hourglass.extensions.delivery.contracts.port import ConsumerSet, DeliveryArguments, DeliveryRefusal
+from hourglass.extensions.delivery.contracts.reports_port import (
+    DeliverReport,
+    LoggedNaming,
+    NamedConsumer,
+    RemoteLimits,
+    RemoteTerms,
+)
+from hourglass.extensions.delivery.jobs.report_signatures import CertifiedReport
+from hourglass.extensions.delivery.jobs.reports import (
+    ReportedDeliveries,
+    ReportWork,
+    remote_delivery_families,
+)
 from hourglass.reasons import Reason
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.definition import UNTIL_FINALIZED, Consumer

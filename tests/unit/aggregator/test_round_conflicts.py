@@ -20,14 +20,14 @@ from aggregator.attempt.session import PhaseSession
 from aggregator.attempt.snapshot import snapshot
 from aggregator.attempt.terms import AttemptTerms
 from aggregator.equivocations import Accusations
+from aggregator.leader_rotation import Pace
 from aggregator.round_conflicts import MAX_BYTES_PER_OPERATOR, MAX_SUSPECTS, RoundConflicts
-from aggregator.turns import Pace
 from hourglass.certificate.evidence import Equivocation
 from hourglass.errors import RevertedError
 from hourglass.reasons import Reason
-from hourglass.workflow.ahead import FIRST_ROUND_AHEAD
 from hourglass.workflow.identifiers import Address, ChainTime, Round, Tick
 from hourglass.workflow.phases import PhaseType
+from hourglass.workflow.speculation import FIRST_ROUND_AHEAD
 
 BEFORE_TABLE = ChainTime(samples.TIMESTAMP - 1)
 ALL_COMMITTED = dict.fromkeys(samples.OPERATORS, BEFORE_TABLE)

@@ -3,11 +3,11 @@
 from dataclasses import replace
 
 from aggregator.console.rendering import rendered
-from aggregator.console.schedule_view import schedule_page, with_names
-from aggregator.work.schedules import Scheduled
 from hourglass import Context, Workflow
-from hourglass.chain.schedules.port import EventSchedule, Limits, Overview
-from hourglass.chain.schedules.status import PossibleStart, standing
+from hourglass.extensions.schedules.console_view import schedule_page, with_names
+from hourglass.extensions.schedules.contracts.port import EventSchedule, Limits, Overview
+from hourglass.extensions.schedules.contracts.status import PossibleStart, standing
+from hourglass.extensions.schedules.jobs.starts import Scheduled
 from hourglass.workflow.execution import ExecutionState, ExecutionStatus
 from hourglass.workflow.identifiers import Address, BlockNumber, ChainTime, ExecutionId, WorkflowId
 from hourglass.workflow.starting_event import AwaitedResult

@@ -32,7 +32,7 @@ from aggregator.attempt.events import (
 )
 from aggregator.attempt.session import PhaseSession
 from aggregator.attempt.terms import AttemptTerms
-from aggregator.turns import Pace
+from aggregator.leader_rotation import Pace
 from hourglass.certificate.certificates import certify
 from hourglass.certificate.ecdsa_table import certify_ecdsa
 from hourglass.reasons import Reason

@@ -9,13 +9,13 @@ from typing import Any, cast
 import pytest
 import structlog
 
-from aggregator.turns import Pace, Turns
-from aggregator.work.schedule_payments import MOST_UNPAID, PaymentWork
-from aggregator.work.schedules import Scheduled, StartWork, drawn_by
+from aggregator.leader_rotation import Pace, Turns
 from hourglass.chain.authorization import Authorization
 from hourglass.chain.calls import Call, Receipt
 from hourglass.chain.port import NO_TRANSACTION, Block, LoggedEvent
-from hourglass.chain.schedules.port import (
+from hourglass.chain.watcher import HeadAdvanced
+from hourglass.errors import ChainError, RevertedError
+from hourglass.extensions.schedules.contracts.port import (
     MAX_WATCHED,
     Begun,
     EventSchedule,
@@ -25,8 +25,8 @@ from hourglass.chain.schedules.port import (
     Overview,
     StartOccurrence,
 )
-from hourglass.chain.watcher import HeadAdvanced
-from hourglass.errors import ChainError, RevertedError
+from hourglass.extensions.schedules.jobs.payments import MOST_UNPAID, PaymentWork
+from hourglass.extensions.schedules.jobs.starts import Scheduled, StartWork, drawn_by
 from hourglass.reasons import Reason
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.aggregator_order import submission_order

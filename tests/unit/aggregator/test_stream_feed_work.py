@@ -9,15 +9,15 @@ import pytest
 import samples
 from stream_feeds import FeedChain
 
+from aggregator.leader_rotation import Turns
 from aggregator.streams import Streamed
-from aggregator.turns import Turns
-from aggregator.work.stream_feeds import FRESH_S, StreamFeedWork, feed_families
 from hourglass import Consumer, moved_by
 from hourglass.certificate.stream_proofs import StreamProof
 from hourglass.chain.codec import load_contract
-from hourglass.chain.deliveries.port import ConsumerSet, LoggedDeliveryEvent
+from hourglass.common.keccak import keccak
 from hourglass.errors import RevertedError
-from hourglass.keccak import keccak
+from hourglass.extensions.delivery.contracts.port import ConsumerSet, LoggedDeliveryEvent
+from hourglass.extensions.delivery.jobs.stream_feeds import FRESH_S, StreamFeedWork, feed_families
 from hourglass.reasons import Reason
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.aggregator_order import submission_order

@@ -5,7 +5,6 @@ from typing import Any
 import bn254
 import samples
 
-from agent.journal.memory import MemoryJournal
 from agent.signer.signer import Signer
 from aggregator.attempt.events import (
     AttestationReceived,
@@ -22,9 +21,10 @@ from aggregator.attempt.events import (
 )
 from aggregator.attempt.session import PhaseSession
 from aggregator.attempt.terms import AttemptTerms
-from aggregator.turns import Pace
+from aggregator.leader_rotation import Pace
 from hourglass.certificate.certificates import certify
 from hourglass.reasons import Reason
+from hourglass.testing.fakes.journal import MemoryJournal
 from hourglass.workflow.aggregator_order import proposer
 from hourglass.workflow.identifiers import ChainTime, Round, Tick
 from hourglass.workflow.streams import END_S, KEPT_TICKS, StreamValue

@@ -28,8 +28,8 @@ from aggregator.attempt.events import (
 from aggregator.attempt.session import PhaseSession
 from aggregator.attempt.timings import StepTimes
 from aggregator.config import AggregatorConfig
+from aggregator.leader_rotation import Pace
 from aggregator.session_driver import Driver, Edges
-from aggregator.turns import Pace
 from aggregator.work.phases import PhaseWork
 from hourglass.certificate.certificates import certify
 from hourglass.certificate.digests import task_message_hash

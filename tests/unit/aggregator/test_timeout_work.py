@@ -5,8 +5,8 @@ from typing import Any
 
 import samples
 
+from aggregator.leader_rotation import SESSION, Pace, Progress, Turns
 from aggregator.sources.port import OpenWork
-from aggregator.turns import SESSION, Pace, Progress, Turns
 from aggregator.work.phases import OpenAttempt, PhaseWork
 from aggregator.work.timeouts import TimeoutWork
 from hourglass.chain.calls import Call, CheckPhaseTimeout, Receipt

@@ -7,7 +7,7 @@ import samples
 from hypothesis import given
 from hypothesis import strategies as st
 
-from hourglass.chain.memory.after_deadline import AfterDeadline, after_deadline
+from hourglass.testing.fakes.chain.after_deadline import AfterDeadline, after_deadline
 from hourglass.workflow.definition import PhaseOptions, TriggerMode
 from hourglass.workflow.execution import PhaseState, PhaseStatus
 from hourglass.workflow.identifiers import Attempt, ChainTime

@@ -17,9 +17,9 @@ from hourglass.chain.block_time import (
     span_start,
 )
 from hourglass.chain.port import Block
-from hourglass.chain.schedules.events import MINING_MARGIN_S
-from hourglass.chain.schedules.port import CATCH_UP_S
 from hourglass.errors import ChainError
+from hourglass.extensions.schedules.contracts.events import MINING_MARGIN_S
+from hourglass.extensions.schedules.contracts.port import CATCH_UP_S
 from hourglass.testing.paced_chain import PacedChain
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.identifiers import BlockNumber, ChainTime

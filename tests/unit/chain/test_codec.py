@@ -28,7 +28,7 @@ from hourglass.chain.calls import (
     Trigger,
 )
 from hourglass.chain.codec import load_contract
-from hourglass.chain.memory.logs import raw_event
+from hourglass.testing.fakes.chain.logs import raw_event
 from hourglass.workflow.definition import (
     FailurePolicy,
     PhaseDefinition,

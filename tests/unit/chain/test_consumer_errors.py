@@ -8,8 +8,8 @@ from eth_abi.abi import encode
 from eth_hash.auto import keccak
 
 from hourglass.chain.codec import ERROR, PANIC, load_contract
-from hourglass.chain.deliveries.consumer_errors import error_text, refusal_of
-from hourglass.chain.deliveries.port import DeliveryRefusal, Refused
+from hourglass.extensions.delivery.contracts.consumer_errors import error_text, refusal_of
+from hourglass.extensions.delivery.contracts.port import DeliveryRefusal, Refused
 
 CONSUMER = "0x" + "c0" * 20
 

@@ -6,10 +6,10 @@ import pytest
 
 from hourglass.chain.calls import CancelExecution, CheckPhaseTimeout, Trigger
 from hourglass.chain.execution_events import events_of_execution
-from hourglass.chain.memory.chain import MemoryChain
 from hourglass.chain.missing_events import ReadBlocks
-from hourglass.cli.bench.long_chain import CountingChain, LongLedger
+from hourglass.devtools.bench.long_chain import CountingChain, LongLedger
 from hourglass.testing.chain_under_test import FIRST, SECOND, ChainUnderTest, chain_in_memory, phase
+from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.workflow.definition import FailurePolicy, TriggerMode, WorkflowDefinition
 from hourglass.workflow.identifiers import ExecutionId, PhaseIndex
 from hourglass.workflow.phases import PhaseType

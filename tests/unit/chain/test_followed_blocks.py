@@ -24,14 +24,14 @@ from hourglass.chain.followed_blocks import (
     TakeBlocks,
     TakeRange,
 )
-from hourglass.chain.memory.chain import MemoryChain
-from hourglass.chain.memory.ledger import Ledger
-from hourglass.chain.memory.rules import MachineSettings
 from hourglass.chain.port import Block, LoggedEvent
 from hourglass.chain.transactions.plan import TransactionPlan
 from hourglass.chain.watcher import HeadAdvanced, Reorged, WatchEvent, watch
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
+from hourglass.testing.fakes.chain.chain import MemoryChain
+from hourglass.testing.fakes.chain.ledger import Ledger
+from hourglass.testing.fakes.chain.rules import MachineSettings
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.definition import PhaseDefinition, WorkflowDefinition
 from hourglass.workflow.identifiers import (

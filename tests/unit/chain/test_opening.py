@@ -12,7 +12,7 @@ from hourglass.reasons import Reason
 
 STARTS = """
 import asyncio, sys
-import aggregator.node, agent.node, hourglass.cli.aggregator
+import aggregator.node, agent.node, hourglass.cli.nodes.aggregator
 from hourglass.chain.config import ChainConfig
 from hourglass.chain.endpoints.opening import heads_of, open_endpoint
 

@@ -14,7 +14,7 @@ from hourglass.chain.endpoints.new_blocks import Heads
 from hourglass.chain.loop_time import loop_time
 from hourglass.chain.poll_schedule import PollSchedule
 from hourglass.chain.watcher import UNCHECKED_S, HeadAdvanced, Reorged, watch
-from hourglass.cli.bench.rpc import FAST, STEADY, UNEVEN, Pace, event_delays
+from hourglass.devtools.bench.rpc import FAST, STEADY, UNEVEN, Pace, event_delays
 from hourglass.testing.paced_chain import PacedChain, PacedEvent
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.identifiers import BlockNumber

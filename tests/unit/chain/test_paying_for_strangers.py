@@ -11,12 +11,12 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from hourglass.chain.calls import Call, CallContract, CheckPhaseTimeout
-from hourglass.chain.schedules.port import StartOccurrence
 from hourglass.chain.transactions.nonces import NonceTracker
 from hourglass.chain.transactions.pricing import Cause
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.chain.transactions.spending import CAPPED_S, DAY_S, Budget, Spending
 from hourglass.errors import ChainError, RevertedError
+from hourglass.extensions.schedules.contracts.port import StartOccurrence
 from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import STRANGER
 from hourglass.testing.virtual_time import run_simulated

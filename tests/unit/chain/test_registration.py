@@ -2,12 +2,12 @@
 
 import pytest
 
-from hourglass.chain.memory.chain import MemoryChain
 from hourglass.chain.registration import match_storage, register
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import FIRST, TWO_PHASES, chain_in_memory
+from hourglass.testing.fakes.chain.chain import MemoryChain
 
 HASHED = TWO_PHASES.with_hash_only(frozenset({FIRST}))
 

@@ -2,11 +2,11 @@
 
 from collections import Counter
 
-from hourglass.chain.memory.chain import MemoryChain
-from hourglass.chain.memory.schedules import MemorySchedules
-from hourglass.chain.schedules.events import MANY
-from hourglass.chain.schedules.port import EventSchedule
+from hourglass.extensions.schedules.contracts.events import MANY
+from hourglass.extensions.schedules.contracts.port import EventSchedule
 from hourglass.testing.chain_under_test import STRANGER, chain_in_memory
+from hourglass.testing.fakes.chain.chain import MemoryChain
+from hourglass.testing.fakes.chain.schedules import MemorySchedules
 from hourglass.workflow.identifiers import BlockNumber
 
 MOVED = b"\x4d" * 32

@@ -3,7 +3,8 @@
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
-from hourglass.chain.schedules.listing import (
+from hourglass.errors import ChainError, RevertedError
+from hourglass.extensions.schedules.contracts.listing import (
     MOST_KEPT,
     MOST_PAGES,
     MOST_REFUSED,
@@ -12,8 +13,7 @@ from hourglass.chain.schedules.listing import (
     ScheduleList,
     claim,
 )
-from hourglass.chain.schedules.port import Overview
-from hourglass.errors import ChainError, RevertedError
+from hourglass.extensions.schedules.contracts.port import Overview
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address
 

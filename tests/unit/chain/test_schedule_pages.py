@@ -2,8 +2,8 @@
 
 from typing import Any
 
-from hourglass.chain.schedules.client import PAGE, EvmSchedules
 from hourglass.errors import RevertedError
+from hourglass.extensions.schedules.contracts.client import PAGE, EvmSchedules
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address
 

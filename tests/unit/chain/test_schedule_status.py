@@ -4,8 +4,8 @@ from dataclasses import replace
 
 import pytest
 
-from hourglass.chain.schedules.port import EventSchedule, Limits, Overview, Run
-from hourglass.chain.schedules.status import LeftOut, PossibleStart, left_out, standing
+from hourglass.extensions.schedules.contracts.port import EventSchedule, Limits, Overview, Run
+from hourglass.extensions.schedules.contracts.status import LeftOut, PossibleStart, left_out, standing
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId
 

@@ -4,7 +4,7 @@ import pytest
 from eth_abi.abi import encode
 from eth_hash.auto import keccak
 
-from hourglass.cli.abi_values import calldata_of
+from hourglass.cli.common.abi_values import calldata_of
 from hourglass.errors import ConfigError
 
 

@@ -8,7 +8,14 @@ from aiohttp import web
 from web_server import listening
 
 from hourglass.chain.config import ChainConfig
-from hourglass.cli.arguments import address_of, data_of, execution_known, execution_of, payload_of, phase_of
+from hourglass.cli.common.arguments import (
+    address_of,
+    data_of,
+    execution_known,
+    execution_of,
+    payload_of,
+    phase_of,
+)
 from hourglass.errors import ConfigError
 from hourglass.testing.chain_under_test import phase
 from hourglass.workflow.definition import WorkflowDefinition

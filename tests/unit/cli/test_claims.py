@@ -5,7 +5,7 @@ from typing import Any, cast
 import pytest
 import samples
 
-from hourglass.cli.fee_claims import Claim, Claims
+from hourglass.cli.fees.claims import Claim, Claims
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import PhaseIndex

@@ -5,11 +5,11 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from typing import Any, cast
 
-from hourglass.chain.memory.chain import MemoryChain
-from hourglass.cli import debug, timeline
-from hourglass.cli.bench.long_chain import CountingChain, LongLedger
+from hourglass.cli.executions import debug, timeline
+from hourglass.devtools.bench.long_chain import CountingChain, LongLedger
 from hourglass.records.event_log import EventLog
 from hourglass.testing.chain_under_test import TWO_PHASES, ChainUnderTest, chain_in_memory
+from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.identifiers import ExecutionId
 

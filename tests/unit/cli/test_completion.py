@@ -18,7 +18,7 @@ from shell_completion import completed
 
 from hourglass.cli.app import app
 from hourglass.cli.commands import COMMANDS, SUMMARIES
-from hourglass.cli.completion import STARTED
+from hourglass.cli.common.completion import STARTED
 
 NETWORK = """
 chain: {rpc_url: "http://127.0.0.1:1", chain_id: 1, state_machine: "0x1111111111111111111111111111111111111111"}

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from hourglass.chain.client import EvmChain
-from hourglass.cli.context import AccountContext, Context, with_options
+from hourglass.cli.common.context import AccountContext, Context, with_options
 from hourglass.errors import ConfigError
 
 TEXT = "chain: {rpc_url: 'http://127.0.0.1:1', chain_id: 7, state_machine: '0x" + "11" * 20 + "'}\n"

@@ -10,11 +10,11 @@ from devkit_project import AVS, KEYS, OPERATORS, TEMPLATE, context
 from agent.config import AgentConfig
 from aggregator.config import AggregatorConfig
 from hourglass.chain.transactions.account import load_account
+from hourglass.cli.common.network import load_network
 from hourglass.cli.config.loading import load_settings
 from hourglass.cli.devkit.context import DevkitContext, ProjectSettings, load_devkit_settings, read_context
 from hourglass.cli.devkit.network import write_network
 from hourglass.cli.devkit.running import agents, aggregators
-from hourglass.cli.network import load_network
 from hourglass.errors import ConfigError
 from hourglass.testing.node_processes import NodeProcess
 

@@ -2,9 +2,9 @@
 
 from dataclasses import replace
 
-from hourglass.chain.deliveries.port import ConsumerSet, Delivered
+from hourglass.cli.common.screen import marked
 from hourglass.cli.local.event_messages import EventMessages
-from hourglass.cli.screen import marked
+from hourglass.extensions.delivery.contracts.port import ConsumerSet, Delivered
 from hourglass.workflow.authoring import Workflow
 from hourglass.workflow.context import Context
 from hourglass.workflow.definition import Consumer

@@ -2,7 +2,7 @@
 
 import pytest
 
-from hourglass.cli.exit_codes import Exit, exit_code
+from hourglass.cli.common.exit_codes import Exit, exit_code
 from hourglass.errors import (
     BusError,
     ChainError,

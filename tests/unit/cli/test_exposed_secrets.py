@@ -7,7 +7,7 @@ from pydantic import BaseModel
 from structlog.testing import capture_logs
 
 from hourglass.chain.transactions.account_config import KeyConfig
-from hourglass.cli.node_start import warn_of_exposed_secrets
+from hourglass.cli.nodes.node_start import warn_of_exposed_secrets
 
 
 class Inner(BaseModel):

@@ -6,7 +6,7 @@ from typing import Any, cast
 import pytest
 from stream_feeds import FeedChain
 
-from hourglass.cli.feed_updates import FeedUpdates
+from hourglass.cli.executions.feed_updates import FeedUpdates
 from hourglass.errors import ChainError, ConfigError
 from hourglass.reasons import Reason
 from hourglass.workflow.feed_updates import Answer, UpdateRule

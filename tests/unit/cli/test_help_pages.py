@@ -8,7 +8,7 @@ import typer
 from typer.testing import CliRunner
 
 from hourglass.cli.app import app
-from hourglass.cli.help_pages import Command, Group
+from hourglass.cli.common.help_pages import Command, Group
 
 
 def all_commands(command: Any) -> Iterator[Any]:

@@ -89,7 +89,7 @@ async def test_a_command_that_reads_loads_no_more_than_it_needs(
 
 async def test_the_list_of_commands_loads_none_of_them() -> None:
     modules, _ = await loaded("--help")
-    assert {"asyncio", "hourglass.cli.status", "pydantic", "yaml"} & modules == set()
+    assert {"asyncio", "hourglass.cli.executions.status", "pydantic", "yaml"} & modules == set()
 
 
 async def test_the_help_of_a_group_loads_no_work_of_its_commands() -> None:

@@ -10,7 +10,7 @@ from effort import PATIENCE
 TALKER = """
 import resource
 import structlog
-from hourglass.cli.log_setup import set_up_logs
+from hourglass.cli.common.log_setup import set_up_logs
 
 set_up_logs()
 log = structlog.get_logger()

@@ -8,7 +8,7 @@ from effort import PATIENCE
 
 CHILD = """
 import ctypes, resource, subprocess, sys
-from hourglass.cli.node_start import keep_memory_closed
+from hourglass.cli.nodes.node_start import keep_memory_closed
 keep_memory_closed()
 print(ctypes.CDLL(None).prctl(3, 0, 0, 0, 0))
 print(*resource.getrlimit(resource.RLIMIT_CORE))

@@ -5,21 +5,21 @@ from pathlib import Path
 import pytest
 
 from hourglass.certificate.ecdsa import address_of
-from hourglass.cli.config.model_fields import part_at, required, section, settings_of
-from hourglass.cli.config.secret_references import secret_references
-from hourglass.cli.context import paying_account
-from hourglass.cli.local.dev import pointer_to
-from hourglass.cli.network import (
+from hourglass.cli.common.context import paying_account
+from hourglass.cli.common.network import (
     NEAR_BY,
     is_trusted_network,
     load_network,
     load_network_if_any,
 )
-from hourglass.cli.network_config import NetworkConfig
+from hourglass.cli.common.network_config import NetworkConfig
+from hourglass.cli.config.model_fields import part_at, required, section, settings_of
+from hourglass.cli.config.secret_references import secret_references
+from hourglass.cli.local.dev import pointer_to
 from hourglass.errors import ConfigError
+from hourglass.project.trusted_files import trust
 from hourglass.reasons import Reason
 from hourglass.testing.local_network import temporary_folder
-from hourglass.trusted_files import trust
 
 TEXT = "chain: {rpc_url: 'http://127.0.0.1:1', chain_id: 7, state_machine: '0x" + "11" * 20 + "'}\n"
 OPERATOR = "0x3DC1ba7419117Ccb4ACD3ebF774Ca0c7ECE66Baa"

@@ -10,9 +10,9 @@ from rich.console import Console
 from rich.table import Table
 from rich.text import Text
 
-from hourglass.cli.output import MOST_OF_A_RESULT, Format, readable, say, show, show_one, styled
-from hourglass.cli.phase_tree import tree_of
-from hourglass.cli.screen import out, screen
+from hourglass.cli.common.output import MOST_OF_A_RESULT, Format, readable, say, show, show_one, styled
+from hourglass.cli.common.screen import out, screen
+from hourglass.cli.executions.phase_tree import tree_of
 
 HASH = "0x" + "5a" * 32
 ROWS = [
@@ -102,7 +102,7 @@ def test_no_text_of_others_is_an_order_to_the_terminal(capsys: pytest.CaptureFix
 
 def test_what_another_program_reads_is_not_cut_to_the_width_of_a_terminal() -> None:
     script = (
-        "from hourglass.cli.output import *\n"
+        "from hourglass.cli.common.output import *\n"
         f"rows = [{{'execution': '{HASH}', 'result': '{HASH}', 'why': 'it was late ' * 20}}]\n"
         "show(Format.table, '', rows)\n"
         "show_one(Format.table, rows[0])\n"

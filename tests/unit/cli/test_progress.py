@@ -15,8 +15,8 @@ import pytest
 from effort import PATIENCE
 from rich.console import Console
 
-from hourglass.cli import progress
-from hourglass.cli import screen as screens
+from hourglass.cli.common import progress
+from hourglass.cli.common import screen as screens
 
 
 class Screen(io.StringIO):

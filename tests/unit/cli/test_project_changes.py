@@ -12,7 +12,7 @@ from hourglass.cli.local import project as local_project
 from hourglass.cli.local.project import LocalProject
 from hourglass.cli.project.changes import changed_contracts
 from hourglass.cli.project.contracts import creation_of, salt_of
-from hourglass.contract_addresses import LOCAL_CHAIN, write_addresses
+from hourglass.project.contract_addresses import LOCAL_CHAIN, write_addresses
 from hourglass.workflow.identifiers import Address
 
 CREATOR, DELIVERIES, BY_HAND = (Address(bytes([number]) * 20) for number in (1, 2, 3))

@@ -2,8 +2,8 @@
 
 import pytest
 
-from hourglass.chain.schedules.port import Limits
 from hourglass.cli.schedule.money import shortages
+from hourglass.extensions.schedules.contracts.port import Limits
 
 GWEI, ETHER = 10**9, 10**18
 START = ETHER // 1000

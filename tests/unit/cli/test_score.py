@@ -11,8 +11,8 @@ from samples import MACHINE, OPERATORS
 from typer.testing import CliRunner
 
 from hourglass.cli.app import app
-from hourglass.cli.arguments import operator_of, since_of
-from hourglass.cli.score_rows import as_attempt, as_row, for_people
+from hourglass.cli.common.arguments import operator_of, since_of
+from hourglass.cli.operators.score_rows import as_attempt, as_row, for_people
 from hourglass.errors import ConfigError
 from hourglass.reasons import Reason
 from hourglass.records.scores import scores_of
@@ -84,9 +84,9 @@ def test_one_by_one_only_what_lowers_a_score_is_listed(
     ended = [judged(attempt(signers), said) for signers in ((0, 1, 2), None)]
     unjudged = {one.standing for one in ended[1].participations if not one.standing.counts}
     assert unjudged == {Standing.UNDECIDED}
-    monkeypatch.setattr("hourglass.cli.score._judged", AsyncMock(return_value=ended))
+    monkeypatch.setattr("hourglass.cli.operators.score._judged", AsyncMock(return_value=ended))
     # The runner's streams are closed behind it, and other tests log, too.
-    monkeypatch.setattr("hourglass.cli.score.log_only", lambda _: None)
+    monkeypatch.setattr("hourglass.cli.operators.score.log_only", lambda _: None)
     chain = {"rpc_url": "http://127.0.0.1:1", "chain_id": 1, "state_machine": str(MACHINE)}
     (tmp_path / "network.yaml").write_text(json.dumps({"chain": chain}))
     arguments = ["operator", "score", "--each", "--network", str(tmp_path / "network.yaml"), "-o", "json"]

@@ -8,7 +8,7 @@ import pytest
 from hourglass.chain.calls import CallContract, ExecuteWorkflow
 from hourglass.chain.codec import load_contract
 from hourglass.chain.create2 import FACTORY, SALT, address_of_creation
-from hourglass.cli import sending
+from hourglass.cli.common import sending
 from hourglass.workflow.identifiers import Address, WorkflowId
 
 MACHINE, OTHER, STARTER = (Address(bytes([number]) * 20) for number in (1, 2, 3))

@@ -13,10 +13,10 @@ from pydantic import BaseModel
 
 from agent.config import AgentConfig, SignerConfig
 from aggregator.config import AggregatorConfig
+from hourglass.cli.common.network_config import NetworkConfig
 from hourglass.cli.config.loading import check_settings, given_by_text, load_settings
 from hourglass.cli.config.model_fields import SettingPath, spelled
 from hourglass.cli.config.variables import with_override
-from hourglass.cli.network_config import NetworkConfig
 from hourglass.errors import ConfigError
 from hourglass.reasons import Reason
 

@@ -12,8 +12,8 @@ from pathlib import Path
 import pytest
 from effort import PATIENCE
 
-from hourglass.cli import signals
-from hourglass.cli.signals import Stop, until_told_to_stop
+from hourglass.cli.common import signals
+from hourglass.cli.common.signals import Stop, until_told_to_stop
 
 
 @pytest.fixture(autouse=True)
@@ -150,7 +150,8 @@ async def test_a_node_that_finishes_is_cancelled_when_its_time_is_up_or_when_tol
 
 @pytest.mark.skipif(not Path("/dev/full").exists(), reason="this system has no disk that is always full")
 def test_a_node_works_also_if_it_cannot_say_that_it_is_ready() -> None:
-    script = "import sys; from hourglass.cli.signals import say_ready; say_ready(9000); sys.stderr.write('at work')"
+    script = "import sys; from hourglass.cli.common.signals import say_ready; say_ready(9000); "
+    script += "sys.stderr.write('at work')"
     with Path("/dev/full").open("w") as disk:
         ended = subprocess.run(
             [sys.executable, "-c", script], stdout=disk, stderr=subprocess.PIPE, check=True

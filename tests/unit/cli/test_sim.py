@@ -15,7 +15,7 @@ from hourglass.cli.app import app
 
 INTERRUPTED = """
 import os, signal
-from hourglass.cli.sim import ending_at_once
+from hourglass.devtools.simulator.command import ending_at_once
 with ending_at_once():
     os.kill(os.getpid(), signal.SIGINT)
     print("it went on")
@@ -24,7 +24,7 @@ with ending_at_once():
 MANY_SEEDS = """
 import os, signal, sys, time
 from hourglass.cli.app import main
-from hourglass.testing.simulation import campaign
+from hourglass.devtools.simulator import campaign
 def simulate(plan, seed, *_):
     os.write(1, b"begun\\n")  # in one piece: the other process says it, too
     while True:
@@ -40,7 +40,7 @@ main()
 
 SECOND_PROCESS_IS_LATE = """
 import os, time
-import hourglass.testing.simulation.campaign
+import hourglass.devtools.simulator.campaign
 command, forks = os.getpid(), []
 def wait_for_the_kill():
     while len(forks) == 2 and os.getppid() == command:

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from hourglass.cli.status import LONGEST_PAUSE_S, PATIENCE_S, WATCH_S, repeated
+from hourglass.cli.executions.status import LONGEST_PAUSE_S, PATIENCE_S, WATCH_S, repeated
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 

@@ -13,14 +13,14 @@ from rich.markup import escape
 from rich.table import Table
 from rich.text import Text
 
-from hourglass.cli.screen import Screen, marked, out
+from hourglass.cli.common.screen import Screen, marked, out
 
 ORDERS = ("\x1b]52;c;cHduZWQ=\x1b\\", "\x9b2J", "\x1b[2J", "\u202e", "\u2028")
 """To take this into the clipboard, to clear the screen, to write backwards, and to begin a line."""
 WORKFLOW = Path(__file__).parents[3] / "examples" / "price_agreement" / "workflow.py"
 NODE = """
 import structlog
-from hourglass.cli.log_setup import set_up_logs
+from hourglass.cli.common.log_setup import set_up_logs
 
 set_up_logs()
 structlog.get_logger().info("it refuses", detail="a\\x1b[2Jb")

@@ -8,9 +8,9 @@ from typer.testing import CliRunner
 
 from hourglass.cli.app import app
 from hourglass.errors import ConfigError, DefinitionError
+from hourglass.project.workflow_files import load_workflow
 from hourglass.workflow.drawing.diagram import mermaid
 from hourglass.workflow.drawing.svg import svg
-from hourglass.workflow_files import load_workflow
 
 MODULE = """
 from hourglass import Context, Workflow

@@ -7,9 +7,9 @@ import pytest
 import samples
 from samples import OPERATORS, SET, TABLE
 
-from hourglass.bus.memory import MemoryBus, MemoryHub
 from hourglass.certificate.digests import definition_hash
 from hourglass.cli.workflow.serving_operators import judged, who_serves
+from hourglass.testing.fakes.bus import MemoryBus, MemoryHub
 from hourglass.workflow.definition import WorkflowDefinition
 from messages.subjects import PHASES, agent_consumer, serving_notes
 

@@ -8,7 +8,7 @@ import pytest
 from typer.testing import CliRunner
 
 from hourglass.cli.app import app
-from hourglass.cli.screen import out
+from hourglass.cli.common.screen import out
 from hourglass.errors import ConfigError
 
 HEAD = """

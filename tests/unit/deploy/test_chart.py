@@ -17,9 +17,9 @@ from pydantic import BaseModel
 import hourglass
 from agent.config import AgentConfig, SignerConfig
 from aggregator.config import AggregatorConfig
+from hourglass.cli.common.signals import CLEAN_UP_S
 from hourglass.cli.config.loading import check_settings, given_by_text, given_to_node
 from hourglass.cli.config.variables import PREFIX
-from hourglass.cli.signals import CLEAN_UP_S
 from hourglass.monitoring.alerts.expressions import MetricHistory
 from hourglass.monitoring.alerts.rules import RULES
 from hourglass.monitoring.config import ApiConfig

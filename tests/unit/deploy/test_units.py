@@ -10,8 +10,8 @@ import pytest
 import typer.main
 
 from hourglass.cli.app import app
-from hourglass.cli.exit_codes import Exit
-from hourglass.cli.signals import CLEAN_UP_S
+from hourglass.cli.common.exit_codes import Exit
+from hourglass.cli.common.signals import CLEAN_UP_S
 
 FOLDER = Path(__file__).parents[3] / "deploy" / "systemd"
 UNITS = tuple(sorted(path.name for path in FOLDER.glob("*.service")))

@@ -1,6 +1,6 @@
 """Others can't fill a node's log."""
 
-from hourglass.logger import MAX_KINDS, PERIOD_S, RepeatedLines
+from hourglass.common.logger import MAX_KINDS, PERIOD_S, RepeatedLines
 
 
 def test_what_repeats_is_told_ever_more_seldom_and_again_after_a_while():

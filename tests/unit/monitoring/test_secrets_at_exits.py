@@ -15,15 +15,15 @@ from webhook_receiver import TOKEN, open_pager
 from agent.config import SignerConfig
 from aggregator.config import AggregatorConfig
 from aggregator.console.rendering import _environment
-from hourglass.cli.node_start import remember_secrets
-from hourglass.known_secrets import KNOWN, Secret
+from hourglass.cli.nodes.node_start import remember_secrets
 from hourglass.monitoring.alerts.webhook import Webhook
 from hourglass.monitoring.config import ApiConfig, TracingConfig
 from hourglass.monitoring.event_loop import EventLoopLag
 from hourglass.monitoring.metrics import Exposition
 from hourglass.monitoring.status_server import Watched, serving
 from hourglass.monitoring.tracing import Span, SpanContext, tracing
-from hourglass.redaction import redact
+from hourglass.secrets.known import KNOWN, Secret
+from hourglass.secrets.redaction import redact
 from hourglass.workflow.identifiers import ExecutionId
 
 SECRET, MACHINE = 'sun"shine', "0x" + "11" * 20
@@ -32,8 +32,8 @@ NODE = """
 import logging, sys, structlog
 from pathlib import Path
 from aggregator.config import AggregatorConfig
-from hourglass.cli.node_start import prepare_node
-from hourglass.cli.output import complain
+from hourglass.cli.nodes.node_start import prepare_node
+from hourglass.cli.common.output import complain
 
 sys.stderr.isatty = lambda: sys.argv[2] == "terminal"
 url = prepare_node(Path(sys.argv[1]), AggregatorConfig).bus.url

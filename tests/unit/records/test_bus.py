@@ -7,7 +7,6 @@ from typing import Any, cast
 import pytest
 from participation_cases import answer, attempt, judged
 
-from hourglass.bus.memory import MemoryBus, MemoryHub
 from hourglass.chain.port import Block
 from hourglass.chain.tasks.mailbox import EvmTaskMailbox
 from hourglass.errors import ChainError
@@ -16,6 +15,7 @@ from hourglass.records.attempt import PhaseAttempt
 from hourglass.records.bus import participation_in
 from hourglass.records.chain import EndedAttempts
 from hourglass.records.standings import Standing
+from hourglass.testing.fakes.bus import MemoryBus, MemoryHub
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.identifiers import BlockNumber, ChainTime
 from messages.subjects import STREAMS, subject_of

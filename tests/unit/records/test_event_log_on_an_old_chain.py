@@ -6,11 +6,11 @@ from dataclasses import dataclass, field
 
 from hourglass.chain.calls import CancelExecution
 from hourglass.chain.execution_events import block_at
-from hourglass.chain.memory.chain import MemoryChain
-from hourglass.cli.bench.long_chain import CountingChain, LongLedger
+from hourglass.devtools.bench.long_chain import CountingChain, LongLedger
 from hourglass.records.event_log import EventLog
 from hourglass.records.executions import ExecutionFilter, listed
 from hourglass.testing.chain_under_test import TWO_PHASES, ChainUnderTest, chain_in_memory
+from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.identifiers import BlockNumber, ChainTime, ExecutionId
 

@@ -6,7 +6,7 @@ import pytest
 from rich.text import Text
 from samples import DEADLINE, EXECUTION, OPERATORS, STARTED, STARTED_AT, phase
 
-from hourglass.cli.phase_tree import tree_of
+from hourglass.cli.executions.phase_tree import tree_of
 from hourglass.records.phase_rows import phase_rows
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.execution import ExecutionState, apply

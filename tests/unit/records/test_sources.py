@@ -26,16 +26,16 @@ from samples import (
 )
 from web_server import listening
 
-from hourglass.bus.memory import MemoryBus, MemoryHub
 from hourglass.chain.config import ChainConfig
-from hourglass.cli.network_config import NetworkConfig
-from hourglass.cli.status import ask_aggregators
+from hourglass.cli.common.network_config import NetworkConfig
+from hourglass.cli.executions.status import ask_aggregators
 from hourglass.errors import BusError
 from hourglass.reasons import Reason
 from hourglass.records.node_logs import LogReader, read_logs
 from hourglass.records.sources import MAX_BEHIND_S, Sources
 from hourglass.records.verdict import Verdict
 from hourglass.records.verdict_text import VerdictText
+from hourglass.testing.fakes.bus import MemoryBus, MemoryHub
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.execution import PhaseStatus
 from hourglass.workflow.identifiers import ChainTime

@@ -35,10 +35,10 @@ from hourglass.records.bus_answers import MAX_ANSWERS
 from hourglass.records.participation_record import bare
 from hourglass.records.scores import scores_of
 from hourglass.records.standings import Latency, Standing, judge, judge_all
-from hourglass.workflow.ahead import FIRST_ROUND_AHEAD
 from hourglass.workflow.identifiers import InputsHash, ReferenceTimestamp, Round, Tick
 from hourglass.workflow.phases import PhaseType
 from hourglass.workflow.series import Series, TickValue, encode_series
+from hourglass.workflow.speculation import FIRST_ROUND_AHEAD
 from messages.wire import Message
 
 CERTIFIED = attempt((0, 1))

@@ -38,7 +38,6 @@ from hourglass.records.timeline import (
     merged,
     once,
 )
-from hourglass.workflow.ahead import FIRST_ROUND_AHEAD
 from hourglass.workflow.events import PhaseCompleted, PhaseTimedOut, WorkflowRegistered
 from hourglass.workflow.identifiers import (
     Attempt,
@@ -51,6 +50,7 @@ from hourglass.workflow.identifiers import (
     WorkflowId,
 )
 from hourglass.workflow.series import TickValue
+from hourglass.workflow.speculation import FIRST_ROUND_AHEAD
 from hourglass.workflow.value_codecs import INT
 
 NAMES = {str(OPERATORS[0]): "operator-1"}

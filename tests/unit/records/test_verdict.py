@@ -25,11 +25,11 @@ from hourglass.records.attempt import CertifiedResult, PhaseAttempt
 from hourglass.records.status_answers import answers_of
 from hourglass.records.verdict import Verdict, explain
 from hourglass.records.verdict_text import VerdictText
-from hourglass.workflow.ahead import FIRST_ROUND_AHEAD
 from hourglass.workflow.execution import PhaseStatus
 from hourglass.workflow.identifiers import Address, BasisPoints, ChainTime, Digest, Round, StakeWeight
 from hourglass.workflow.phases import PhaseType
 from hourglass.workflow.series import encode_continuous
+from hourglass.workflow.speculation import FIRST_ROUND_AHEAD
 from hourglass.workflow.trigger_conditions import Always
 from hourglass.workflow.trigger_encoding import encode
 from hourglass.workflow.value_codecs import INT

@@ -4,9 +4,9 @@ import pytest
 
 from hourglass import Workflow
 from hourglass.chain.codec import load_contract
-from hourglass.chain.schedules.calls import creation_for_events
-from hourglass.chain.schedules.port import Limits
 from hourglass.errors import DefinitionError
+from hourglass.extensions.schedules.contracts.calls import creation_for_events
+from hourglass.extensions.schedules.contracts.port import Limits
 from hourglass.workflow.identifiers import Address
 from hourglass.workflow.trigger_conditions import ChainEvent
 from hourglass.workflow.triggers import chain_event

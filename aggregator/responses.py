@@ -1,0 +1,108 @@
+"""What operators answer: each message from the bus is checked, counted, and given to the session that it is for."""
+
+import asyncio
+from collections import Counter
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+from typing import Any
+
+import structlog
+
+from aggregator.attempt.events import AttestationReceived, ObservationReceived, RefusalReceived
+from aggregator.metrics import AggregatorMetrics
+from aggregator.operator_intake import OperatorIntake
+from aggregator.session_driver import Answer
+from aggregator.work.phases import PhaseWork
+from hourglass.bus.port import Bus, Delivery
+from hourglass.certificate.slots import ContractKind, ObservationSlot
+from hourglass.common.logger import RepeatedLines
+from hourglass.errors import DecodeError
+from hourglass.extensions.delivery.jobs.report_signatures import ReportSignatures
+from hourglass.reasons import Reason
+from hourglass.workflow.identifiers import Address, Tick
+from messages.subjects import RESPONSES, aggregator_consumer, answers_of, check_subject, responses_filter
+from messages.types import Attestation, Observation, Refusal
+from messages.wire import MAX_ANSWER_BYTES, Message, decode
+
+RECEIVED: Mapping[type[Message], Callable[[Any], Answer]] = {
+    Attestation: AttestationReceived,
+    Observation: ObservationReceived,
+    Refusal: RefusalReceived,
+}
+
+log = structlog.get_logger(__name__)
+
+
+@dataclass(slots=True)
+class Answers:
+    """Owned by the event loop."""
+
+    bus: Bus
+    me: Address
+    metrics: AggregatorMetrics
+    sessions: dict[ContractKind, PhaseWork]
+    """The sessions, by the kind of contract whose slots they work."""
+    reports: ReportSignatures | None = None
+    """Takes what operators sign for other chains; None: nobody asks for it."""
+    intake: OperatorIntake = field(default_factory=OperatorIntake)
+    refused: Counter[Reason] = field(default_factory=Counter)
+    repeated: RepeatedLines = field(default_factory=RepeatedLines)
+
+    async def receive_all(self) -> None:
+        """Until cancelled."""
+        durable = aggregator_consumer(self.me)
+        subscription = self.bus.subscribe(RESPONSES.name, durable, responses_filter(), only=self._wanted)
+        async with subscription as deliveries:
+            async for delivery in deliveries:
+                self._receive(delivery)
+                await delivery.ack()
+
+    def _wanted(self, waiting: int) -> tuple[str, ...]:
+        """Subjects of all operators but those that are ignored; none if nobody is."""
+        now = asyncio.get_running_loop().time()
+        if self.intake.is_calm(waiting, now):
+            return ()
+        drivers = (driver for work in self.sessions.values() for driver in work.known())
+        tables = {id(one.session.terms.table): one.session.terms.table for one in drivers}
+        members = {who.hex() for table in tables.values() for who in table.members}
+        ignored = self.intake.ignored(members, waiting, now)
+        return answers_of(members - ignored) if ignored else ()
+
+    def _receive(self, delivery: Delivery) -> None:
+        now = asyncio.get_running_loop().time()
+        self.intake.count(delivery.subject, len(delivery.data), now)
+        for work in self.sessions.values():
+            if work.left_to_others.has(delivery.subject, now):
+                return
+        if len(delivery.data) > MAX_ANSWER_BYTES:
+            self._refuse(Reason.OVERSIZED, delivery.subject, f"It has {len(delivery.data)} bytes.")
+            return
+        try:
+            message = decode(delivery.data)
+            check_subject(message, delivery.subject)
+        except DecodeError as error:
+            self._refuse(error.reason, delivery.subject, error.detail)
+            return
+        self.metrics.heard(message)
+        received = RECEIVED.get(type(message))
+        if received is None:
+            self._refuse(Reason.UNKNOWN_MESSAGE, delivery.subject, "It is not an answer.")
+        else:
+            self._route(received(message), delivery.subject, delivery.traceparent)
+
+    def _route(self, answer: Answer, subject: str, traceparent: str | None) -> None:
+        slot = answer.message.slot
+        slot = (slot if isinstance(slot, ObservationSlot) else slot.observation_slot).at_tick(Tick(0))
+        if slot.kind is ContractKind.REPORT:
+            reason = Reason.WRONG_CONTRACT if self.reports is None else self.reports.receive(answer.message)
+        else:
+            work = self.sessions.get(slot.kind)
+            reason = Reason.WRONG_CONTRACT if work is None else work.route(answer, slot, traceparent)
+        if reason is not None:
+            self._refuse(reason, subject, "")
+
+    def _refuse(self, reason: Reason, subject: str, detail: str) -> None:
+        self.refused[reason] += 1
+        operator = subject.rpartition(".")[2]
+        if times := self.repeated.times((reason, operator)):
+            log.info("answer refused", reason=reason.code, subject=subject, detail=detail, times=times)

@@ -1,0 +1,304 @@
+"""Phases that are worked before the chain has started them, so that a workflow takes one block and not one for each.
+
+A certificate tells what the contract will start next. Operators can sign that at once, and all certificates of an
+execution go into one transaction, in order:
+
+    certificate ─▶ phases_after ─▶ a session for each phase that only results decide ─▶ certificate ─▶ …
+                                   when nobody is at work ahead any more, or the next block is near ─▶ send
+
+A forecast fails if another certificate is mined first, or a new stake table is pinned. The phase that the chain starts
+differently is then executed as any other, the speculation that depends on it is discarded, and its new certificate
+starts speculation again. An operator signs each speculative round once, so a handler phase whose round was used for the
+failed forecast is requested in the next one (`HANDLER_ROUNDS_AHEAD`). A COORDINATION phase has one round for each
+aggregator, and waits for its real start if that is used up.
+"""
+
+import asyncio
+from collections.abc import Callable, Coroutine, Iterable, Sequence
+from dataclasses import dataclass, field, replace
+from typing import Any
+
+import structlog
+
+from aggregator.attempt.terms import AttemptTerms
+from aggregator.leader_rotation import pause_s
+from aggregator.session_driver import SendCall
+from aggregator.sources.phases import PhaseSource
+from hourglass.certificate.digests import inputs_hash
+from hourglass.certificate.phase_certificates import PhaseCertificate
+from hourglass.chain.calls import Call, Receipt, SubmitPhaseResult
+from hourglass.chain.phase_inputs import open_attempt
+from hourglass.chain.port import PhaseView
+from hourglass.errors import ChainError
+from hourglass.reasons import Reason
+from hourglass.workflow.execution import ExecutionState, IllegalTransitionError, PhaseStatus
+from hourglass.workflow.identifiers import ExecutionId, PhaseIndex, WorkflowId
+from hourglass.workflow.speculation import FIRST_ROUND_AHEAD, can_go_ahead
+from messages.fields import MAX_AHEAD
+
+LEAST_BLOCK_S = 2.0
+"""Where blocks come sooner, working ahead gains nothing."""
+HELD_SHARE = 0.5
+"""The part of a block's time within which certificates wait for the next ones. Later ones are sent as they come."""
+MAX_BYTES = 262_144
+"""All certificates that a request for the next phase may carry."""
+FIRST_BACKOFF_S, LONGEST_BACKOFF_S = 5.0, 600.0
+"""Speculation pauses after the endpoint or a phase's operators have rejected it. A rejection may be transient, so the
+pause starts short and doubles."""
+CANNOT_SIMULATE = "The endpoint rejects eth_simulateV1, or the state machine's version is below 0.5.0."
+
+log = structlog.get_logger(__name__)
+
+
+@dataclass(slots=True)
+class Backoff:
+    """Consecutive rejections of speculation, and the loop time at which it is retried."""
+
+    failures: int = 0
+    retry_at: float = 0.0
+
+    def extend(self, now: float) -> float:
+        """Count a rejection, unless it falls into the current pause. Return the seconds until the retry."""
+        if now >= self.retry_at:
+            self.failures += 1
+            self.retry_at = now + pause_s(self.failures, FIRST_BACKOFF_S, LONGEST_BACKOFF_S)
+        return self.retry_at - now
+
+
+@dataclass(slots=True, eq=False)
+class JointSubmission:
+    """Certificates that share a transaction."""
+
+    is_contested: bool
+    """May another aggregator have sent any, or what they build on?"""
+    may_go: asyncio.Event = field(default_factory=asyncio.Event)
+
+
+@dataclass(slots=True, eq=False)
+class ExecutionAhead:
+    """What is known of an execution before the chain knows it."""
+
+    certified: dict[PhaseIndex, SubmitPhaseResult] = field(default_factory=dict)
+    """Results that are on their way, in the order in which they were certified."""
+    at_work: set[PhaseIndex] = field(default_factory=set)
+    """Phases that operators work ahead."""
+    next: JointSubmission | None = None
+
+    @property
+    def certificates(self) -> tuple[PhaseCertificate, ...]:
+        """The same results in the form in which operators get them."""
+        return tuple(
+            PhaseCertificate(one.phase_index, one.round, one.result, one.certificate.encode())
+            for one in self.certified.values()
+        )
+
+
+@dataclass(slots=True)
+class AheadOfChain:
+    """All that one aggregator has ahead of the chain. Owned by the event loop."""
+
+    source: PhaseSource
+    send: SendCall
+    open: Callable[[AttemptTerms], None] = lambda _: None
+    """Begins a session."""
+    deliver: Callable[[SubmitPhaseResult], Coroutine[Any, Any, None]] | None = None
+    """Calls the consumer of a result that is being submitted; None: no deliveries are served."""
+    executions: dict[ExecutionId, ExecutionAhead] = field(default_factory=dict)
+    block_at: float = 0.0
+    """When the newest block was seen, in loop time."""
+    _endpoint: Backoff = field(default_factory=Backoff)
+    _rejected: dict[tuple[WorkflowId, PhaseIndex], Backoff] = field(default_factory=dict)
+    """Phases that their operators cannot execute speculatively."""
+    _blocks_are_fast: bool = False
+
+    async def submit(self, call: Call) -> Receipt:
+        """Send a call; a phase's result together with those of the phases that it starts. Raises ChainError."""
+        if not isinstance(call, SubmitPhaseResult) or not self._is_worthwhile():
+            return await self.send(call)
+        ahead = self.executions.setdefault(call.execution_id, ExecutionAhead())
+        ahead.certified[call.phase_index] = call
+        try:
+            await self._look_ahead(call, ahead)
+            ahead.at_work.discard(call.phase_index)
+            joint = await self._wait_for_others(call, ahead)
+            if ahead.certified.get(call.phase_index) is not call:
+                raise ChainError(Reason.NOT_AHEAD, "The chain has started an earlier phase differently.")
+            place = [*ahead.certified].index(call.phase_index)
+            return await self._send_with_delivery(replace(call, is_contested=joint.is_contested, place=place))
+        finally:
+            if ahead.certified.get(call.phase_index) is call:
+                del ahead.certified[call.phase_index]
+            if not ahead.certified and self.executions.get(call.execution_id) is ahead:
+                del self.executions[call.execution_id]
+
+    def _is_worthwhile(self) -> bool:
+        """Return True if blocks are slow enough for speculation, and log when that changes."""
+        block_s = self.source.turns.pace.block_s
+        are_fast = 0 < block_s < LEAST_BLOCK_S
+        if are_fast and not self._blocks_are_fast:
+            detail = f"Blocks take {block_s:.2g} s, and it saves time only from {LEAST_BLOCK_S:g} s."
+            log.info("speculation is off", detail=detail)
+        elif self._blocks_are_fast and not are_fast:
+            log.info("speculation is on again")
+        self._blocks_are_fast = are_fast
+        return block_s >= LEAST_BLOCK_S
+
+    async def _send_with_delivery(self, call: SubmitPhaseResult) -> Receipt:
+        if self.deliver is None:
+            return await self.send(call)
+        async with asyncio.TaskGroup() as group:
+            delivering = group.create_task(self.deliver(call))
+            try:
+                outcome: Receipt | ChainError = await self.send(call)
+            except ChainError as error:
+                outcome = error
+                delivering.cancel()
+        if isinstance(outcome, ChainError):
+            raise outcome
+        return outcome
+
+    async def _wait_for_others(self, call: SubmitPhaseResult, ahead: ExecutionAhead) -> JointSubmission:
+        """Until nobody is at work for this execution, at most until the next block is near."""
+        loop, pace = asyncio.get_running_loop(), self.source.turns.pace
+        is_first = len(ahead.certified) == 1
+        joint = ahead.next = ahead.next or JointSubmission(call.is_contested if is_first else True)
+        until = self.block_at + HELD_SHARE * pace.block_s
+        timer = loop.call_at(until, self._let_go, ahead)
+        try:
+            if not ahead.at_work or loop.time() >= until:
+                self._let_go(ahead)
+                # Those that have waited come first: each builds on the one before.
+                await asyncio.sleep(0)
+            await joint.may_go.wait()
+        finally:
+            timer.cancel()
+        return joint
+
+    def _let_go(self, ahead: ExecutionAhead) -> None:
+        if ahead.next is not None:
+            ahead.next.may_go.set()
+            ahead.next = None
+
+    # ── What comes next ───────────────────────────────────────────────────────────────────────────────
+
+    async def _look_ahead(self, call: SubmitPhaseResult, ahead: ExecutionAhead) -> None:
+        """Begin a session for each phase that the certificates so far will start."""
+        execution = self.source.history.executions.get(call.execution_id)
+        if execution is None or len(ahead.certified) >= MAX_AHEAD:
+            return
+        if call.round >= FIRST_ROUND_AHEAD:
+            self._rejected.pop((execution.workflow_id, call.phase_index), None)
+        certified = ahead.certificates
+        if sum(len(one.result) + len(one.certificate) for one in certified) > MAX_BYTES:
+            return
+        try:
+            workflow = await self.source.workflow(execution.workflow_id)
+            waiting = self._waiting(execution, range(len(workflow.definition.phases)), ahead)
+            if not waiting:
+                return
+            views = await self.source.chain.phases_after(call.execution_id, certified, waiting)
+            if views is None:
+                retry_s = self._endpoint.extend(asyncio.get_running_loop().time())
+                log.warning("speculation is off", detail=CANNOT_SIMULATE, retry_s=round(retry_s))
+                return
+            if self._endpoint.failures:
+                self._endpoint = Backoff()
+                log.info("speculation is on again")
+            for index, view in zip(waiting, views, strict=True):
+                if view.status is PhaseStatus.ACTIVE and index not in ahead.at_work:
+                    await self._begin(execution, index, view, ahead, certified)
+        except ChainError as error:
+            log.info("speculation was skipped", reason=error.reason.code, detail=error.detail)
+
+    def _waiting(
+        self, execution: ExecutionState, phases: Iterable[int], ahead: ExecutionAhead
+    ) -> Sequence[PhaseIndex]:
+        now = asyncio.get_running_loop().time()
+        if now < self._endpoint.retry_at:
+            return ()
+        return [
+            index
+            for index in map(PhaseIndex, phases)
+            if execution.phase(index).status is PhaseStatus.PENDING
+            and index not in ahead.certified
+            and index not in ahead.at_work
+            and now >= self._rejected.get((execution.workflow_id, index), Backoff()).retry_at
+        ]
+
+    async def _begin(
+        self,
+        execution: ExecutionState,
+        index: PhaseIndex,
+        view: PhaseView,
+        ahead: ExecutionAhead,
+        certified: tuple[PhaseCertificate, ...],
+    ) -> None:
+        started = open_attempt(execution.execution_id, index, view)
+        phase = (await self.source.workflow(execution.workflow_id)).definition.phases[index]
+        results = tuple((one, _result(execution, one, ahead)) for one in phase.dependencies)
+        if (
+            started is None
+            or not can_go_ahead(phase, results)
+            or inputs_hash(execution.payload, results, None) != view.inputs_hash
+        ):
+            return
+        table = await self.source.chain.operator_table(view.operator_set, view.reference_timestamp)
+        if index in ahead.at_work:
+            return
+        ahead.at_work.add(index)
+        self.open(
+            AttemptTerms(
+                me=self.source.turns.me,
+                slot=self.source.slot(started),
+                started=started,
+                started_at=view.started_at,
+                phase=phase,
+                payload=execution.payload,
+                dependency_results=results,
+                trigger_data=None,
+                table=table,
+                aggregators=view.aggregators,
+                certified=certified,
+            )
+        )
+
+    def given_up(self, terms: AttemptTerms, is_unsuited: bool) -> None:
+        """A session ahead of the chain has ended without a certificate. `is_unsuited`: its operators can't go ahead."""
+        which, index = terms.slot.execution_id, terms.slot.phase_index
+        execution = self.source.history.executions.get(which)
+        if is_unsuited and execution is not None:
+            now = asyncio.get_running_loop().time()
+            self._rejected = {
+                key: backoff
+                for key, backoff in self._rejected.items()
+                if now < backoff.retry_at + LONGEST_BACKOFF_S
+            }
+            retry_s = self._rejected.setdefault((execution.workflow_id, index), Backoff()).extend(now)
+            log.info(
+                "speculation is off for a phase",
+                detail="Too many of its operators reject it before its start.",
+                execution=which.hex(),
+                phase=index,
+                retry_s=round(retry_s),
+            )
+        self.discard(which, index)
+
+    def discard(self, execution_id: ExecutionId, index: PhaseIndex) -> None:
+        """Forget a speculative phase and its certificate, so that nothing waits for it or builds on it."""
+        ahead = self.executions.get(execution_id)
+        if ahead is not None:
+            ahead.certified.pop(index, None)
+            ahead.at_work.discard(index)
+            if not ahead.at_work:
+                self._let_go(ahead)
+
+
+def _result(execution: ExecutionState, index: PhaseIndex, ahead: ExecutionAhead) -> bytes | None:
+    """A phase's result, certified or mined; None for one that ends without."""
+    if index in ahead.certified:
+        return ahead.certified[index].result
+    try:
+        ((_, result),) = execution.results((index,))
+    except IllegalTransitionError:
+        return None
+    return result

@@ -1,1 +1,0 @@
-"""The contract `Deliveries`, which calls consumer contracts with certified results."""

@@ -1,1 +1,0 @@
-"""Results that take effect on other chains: the contracts `Reports`, at home, and `RemoteDeliveries`, elsewhere."""

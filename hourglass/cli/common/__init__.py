@@ -1,0 +1,1 @@
+"""Options, arguments, output and error handling shared by all commands."""

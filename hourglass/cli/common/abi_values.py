@@ -1,0 +1,182 @@
+"""Encodes written values, such as `(5,"hello")`, and calls, such as `setCap(uint256)` with `5`, for the ABI. Pure.
+
+The notation is Foundry's: tuples in parentheses, arrays in brackets; strings with or without quotes, and without
+escapes; bytes in hexadecimal; numbers as 10, 0x10, 1e18, "1.5 ether". A task's payload is encoded like a function's
+only argument.
+"""
+
+import re
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Any
+
+from hourglass.cli.common.arguments import data_of
+from hourglass.cli.common.refusals import invalid_config
+from hourglass.workflow.abi import AbiType, encode, type_of
+from hourglass.workflow.abi_signatures import function
+from hourglass.workflow.identifiers import WORD_BYTES, address_in
+
+ENDS = ",)]"
+QUOTES = "\"'"
+NUMBER = re.compile(
+    r"""(?P<sign>[+-]?)
+    (?:(?P<prefixed>0[xX][0-9a-fA-F]+|0[oO][0-7]+|0[bB][01]+)|(?P<whole>[0-9]+)(?:\.(?P<fraction>[0-9]+))?)
+    (?:[eE](?P<exponent>[+-]?[0-9]{1,3}))?
+    \s*(?P<unit>[a-z]*)""",
+    re.VERBOSE,
+)
+UNITS = {"": 0, "wei": 0, "gwei": 9, "nano": 9, "nanoether": 9, "ether": 18}
+"""Powers of ten."""
+HEX = re.compile(r"0[xX](?:[0-9a-fA-F]{2})*|(?:[0-9a-fA-F]{2})+")
+
+
+def encode_value(signature: str, text: str) -> bytes:
+    """Encode a value of this type. Raises ConfigError(INVALID_CONFIG) with the mistake."""
+    try:
+        kind = type_of(signature)
+    except ValueError as error:
+        raise invalid_config(
+            f"signature={signature} is not an ABI type: write one type, such as (uint256,string) or bytes32."
+        ) from error
+    try:
+        is_bare = kind.name == "string" and text[:1] not in tuple(QUOTES)
+        value = text.rstrip() if is_bare else value_in(kind, text)
+        return encode([kind.name], [value])
+    except ValueError as error:
+        raise invalid_config(
+            f"args={text} is not a value of type {signature}: {str(error).rstrip('.')}."
+        ) from error
+
+
+def value_in(kind: AbiType, text: str) -> Any:
+    """A value of this type in the encoder's form. Raises ValueError."""
+    return _Reader(text).whole(kind)
+
+
+@dataclass(slots=True)
+class _Reader:
+    text: str
+    at: int = 0
+
+    def whole(self, kind: AbiType) -> Any:
+        """Parse the whole text as one value."""
+        value = self._value(kind)
+        self._skip()
+        if self.at != len(self.text):
+            raise ValueError(f"unexpected text at the end: {self.text[self.at :]!r}")
+        return value
+
+    def _value(self, kind: AbiType) -> Any:
+        self._skip()
+        if (item := kind.item) is not None:
+            return self._between("[", "]", lambda _: self._value(item))
+        if parts := kind.parts:
+            values = self._between("(", ")", lambda index: self._part(parts, index))
+            if len(values) != len(parts):
+                raise ValueError(f"expected {len(parts)} values, found {len(values)}")
+            return tuple(values)
+        return _converted(kind.name, self._word())
+
+    def _part(self, parts: tuple[AbiType, ...], index: int) -> Any:
+        if index >= len(parts):
+            raise ValueError(f"more than {len(parts)} values")
+        return self._value(parts[index])
+
+    def _between(self, opening: str, closing: str, value: Callable[[int], Any]) -> list[Any]:
+        self._expect(opening)
+        values: list[Any] = []
+        self._skip()
+        while self._next() != closing:
+            if values:
+                self._expect(",")
+            values.append(value(len(values)))
+            self._skip()
+        self.at += 1
+        return values
+
+    def _word(self) -> str:
+        if (quote := self._next()) in QUOTES:
+            end = self.text.find(quote, self.at + 1)
+            if end < 0:
+                raise ValueError(f"a {quote} is missing at its end")
+            value, self.at = self.text[self.at + 1 : end], end + 1
+            return value
+        start = self.at
+        while self.at < len(self.text) and self.text[self.at] not in ENDS:
+            self.at += 1
+        return self.text[start : self.at].strip()
+
+    def _expect(self, character: str) -> None:
+        self._skip()
+        if self._next() != character:
+            raise ValueError(f"{character!r} is missing at {self.text[self.at :] or 'the end'!r}")
+        self.at += 1
+
+    def _next(self) -> str:
+        if self.at >= len(self.text):
+            raise ValueError("the value is incomplete")
+        return self.text[self.at]
+
+    def _skip(self) -> None:
+        while self.at < len(self.text) and self.text[self.at].isspace():
+            self.at += 1
+
+
+def _converted(name: str, word: str) -> Any:
+    match name:
+        case "string":
+            return word
+        case "bool":
+            if word not in ("true", "false"):
+                raise ValueError(f"{word!r}: expected true or false")
+            return word == "true"
+        case "address":
+            return address_in(word if word[:2] in ("0x", "0X") else f"0x{word}")
+        case _ if name.startswith("bytes"):
+            return _bytes(word, name.removeprefix("bytes"))
+        case _:
+            return _number(word)
+
+
+def _number(word: str) -> int:
+    found = NUMBER.fullmatch(word)
+    if found is None or found["unit"] not in UNITS:
+        raise ValueError(f"{word!r} is not a number: write 10, 0x10, 1e18 or 1.5 ether")
+    fraction = found["fraction"] or ""
+    zeros = UNITS[found["unit"]] + int(found["exponent"] or 0) - len(fraction)
+    if zeros < 0:
+        raise ValueError(f"{word!r} is not a whole number")
+    digits = int(found["prefixed"], 0) if found["prefixed"] else int(found["whole"] + fraction)
+    number: int = int(found["sign"] + "1") * digits * 10**zeros
+    return number
+
+
+def _bytes(word: str, size: str) -> bytes:
+    if HEX.fullmatch(word) is None:
+        raise ValueError(f"{word!r} is not hexadecimal with two digits per byte")
+    found = bytes.fromhex(word[2:] if word[:2] in ("0x", "0X") else word)
+    if size and len(found) != int(size):
+        raise ValueError(f"{word} has {len(found)} bytes instead of {size}")
+    return found
+
+
+def calldata_of(call: str, arguments: str = "") -> bytes:
+    """Encode a call. `call`: the function with its types, or complete calldata in hexadecimal; `arguments`: its
+    arguments, separated by commas. Raises ConfigError(INVALID_CONFIG)."""
+    if call.startswith("0x") and not arguments:
+        return data_of(call, "--call")
+    try:
+        known = function(call)
+    except ValueError as error:
+        raise invalid_config(
+            f'--call {call} is not a function: write it with the types of its arguments, as "pause()".'
+        ) from error
+    if not known.takes:
+        if arguments:
+            raise invalid_config(f"--args {arguments}: {call} has no arguments.")
+        return known.selector
+    types = known.signature[known.signature.index("(") :]
+    encoded = encode_value(types, f"({arguments})")
+    # A tuple is encoded as one argument; here its members are the arguments.
+    is_dynamic = any(type_of(kind).is_dynamic for kind in known.takes)
+    return known.selector + (encoded[WORD_BYTES:] if is_dynamic else encoded)

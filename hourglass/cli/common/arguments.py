@@ -1,0 +1,304 @@
+"""The arguments that commands share: executions, phases, addresses and keys, and how each is read."""
+
+import re
+from collections.abc import Callable, Iterable, Mapping
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, TypeVar
+
+import typer
+
+from hourglass.cli.common.completion import executions, executions_in, recent_starts, workflows
+from hourglass.cli.common.refusals import invalid_config, unknown_name
+from hourglass.errors import ChainError, ConfigError, DecodeError
+from hourglass.reasons import Reason
+from hourglass.workflow.durations import has_unit, whole_seconds
+from hourglass.workflow.identifiers import (
+    WORD_BYTES,
+    Address,
+    ChainTime,
+    ExecutionId,
+    OperatorSetId,
+    PhaseIndex,
+    WorkflowId,
+    address_in,
+)
+
+if TYPE_CHECKING:
+    from hourglass.chain.config import ChainConfig
+    from hourglass.chain.port import Chain
+    from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
+
+T = TypeVar("T")
+BEGINNING = re.compile(r"(0x)?([0-9a-f]{4,63})…?")
+"""The beginning of an execution's id, as lists and logs show it. Four digits are rarely ambiguous."""
+LOOKUP_S = 10.0
+
+Spec = Annotated[
+    str, typer.Argument(metavar="MODULE:NAME", help="Or FILE.py:NAME.", autocompletion=workflows)
+]
+ExecutionArgument = Annotated[
+    str, typer.Argument(help="The execution's id, 0x and 64 hexadecimal digits.", autocompletion=executions)
+]
+BEGUN_EXECUTION = typer.Argument(
+    metavar="EXECUTION", help="The execution's id, or its beginning.", autocompletion=executions
+)
+MaybeExecution = Annotated[str | None, BEGUN_EXECUTION]
+KnownExecution = Annotated[str, BEGUN_EXECUTION]
+PhaseName = Annotated[str, typer.Argument(metavar="PHASE", help="The phase's name, or its number from 0.")]
+KeyOption = Annotated[
+    Path | None,
+    typer.Option(
+        "--key",
+        help="The account's key: a file with 64 hexadecimal digits, or a keystore. Default: the network's.",
+    ),
+]
+KeyPassword = Annotated[
+    Path | None, typer.Option("--password-file", help="A file with the keystore's password.")
+]
+RegisteredWorkflowArgument = Annotated[
+    str,
+    typer.Argument(
+        metavar="WORKFLOW", help="The registered workflow: its name, or any id.", autocompletion=workflows
+    ),
+]
+StreamOption = Annotated[
+    str | None, typer.Option("--phase", help='The phase with keep="latest". Default: the only one.')
+]
+StreamInput = Annotated[
+    str, typer.Option("--input", help="What the executions are started with: text, 0x…, or @FILE.")
+]
+DeployOnChain = Annotated[
+    int | None,
+    typer.Option(
+        "--chain",
+        metavar="ID",
+        help="Deploy it on this chain of the network file's `chains`. Default: the state machine's own.",
+    ),
+]
+FeedDescription = Annotated[
+    str, typer.Option(help='What the price is of, such as "ETH / USD". Default: the workflow\'s name.')
+]
+WorkflowOption = Annotated[
+    str | None,
+    typer.Option(
+        "--workflow",
+        "--workflow-id",
+        help="The workflow's id, or its name if the network's account registered it.",
+    ),
+]
+ExecutionOption = Annotated[
+    str | None,
+    typer.Option(
+        "--execution",
+        "--execution-id",
+        help="One execution; otherwise all of the workflow's.",
+        autocompletion=executions,
+    ),
+]
+LogFiles = Annotated[
+    list[Path] | None,
+    typer.Option(
+        "--log", help="A node's JSON log. Repeat for more. Default: those beside the network's file."
+    ),
+]
+CreatorOption = Annotated[
+    str | None, typer.Option(help="The account that registered the workflow. Default: the network's own.")
+]
+ConfigFile = Annotated[
+    Path | None,
+    typer.Option(
+        "--config", "-c", help="The node's YAML file. HOURGLASS_… variables override or replace it."
+    ),
+]
+
+
+def execution_of(text: str) -> ExecutionId:
+    """Read an execution's id. Raises ConfigError(UNKNOWN_NAME)."""
+    raw = hexadecimal(text)
+    if raw is None or len(raw) != WORD_BYTES:
+        raise unknown_name(f"{text!r} is not an execution id: expected 0x and 64 hexadecimal digits.")
+    return ExecutionId(raw)
+
+
+def one_of(argument: str | None, option: str | None) -> str | None:
+    """The value that was given, if any. Raises BadParameter if argument and option differ."""
+    given = {one for one in (argument, option) if one is not None}
+    if len(given) > 1:
+        raise typer.BadParameter("Name only one execution, as an argument or as an option.")
+    return given.pop() if given else None
+
+
+async def execution_known(text: str, chain: "ChainConfig") -> ExecutionId:
+    """Read an execution's id, or the beginning of a recent one's. Raises ConfigError(UNKNOWN_NAME).
+
+    Only for commands that read: to cancel or pay, users must give the whole id.
+    """
+    begun = BEGINNING.fullmatch(text.strip().lower())
+    if begun is None:
+        return execution_of(text)
+    try:
+        lately = await _started_lately(chain)
+    except ConfigError:
+        raise
+    except (OSError, ValueError, KeyError, ChainError) as error:
+        raise unknown_name(
+            f"The endpoint cannot complete the execution id {text!r}: give 0x and all 64 digits."
+        ) from error
+    found = [one for one in lately if one.startswith("0x" + begun[2])]
+    if len(found) > 1:
+        raise unknown_name(f"Several executions begin with {text!r}: {', '.join(found)}.")
+    if not found:
+        raise unknown_name(
+            f"No recent execution begins with {text!r}. Give all 64 digits, or see `hourglass status`."
+        )
+    return execution_of(found[0])
+
+
+async def _started_lately(chain: "ChainConfig") -> list[str]:
+    from contextlib import AsyncExitStack
+
+    from hourglass.chain.endpoints.opening import open_endpoints
+    from hourglass.chain.endpoints.rpc import RpcRefusedError
+
+    # Without a quorum: the list only completes a prefix, and the execution is read afterwards.
+    connection = chain.model_copy(update={"request_timeout_s": LOOKUP_S, "quorum": 1})
+    async with AsyncExitStack() as stack:
+        rpc = await open_endpoints(connection, stack, lazy=True)
+        try:
+            wanted = recent_starts(chain.state_machine, await rpc.request("eth_blockNumber"))
+            return executions_in(await rpc.request("eth_getLogs", wanted))
+        except RpcRefusedError as error:
+            raise ChainError(Reason.ENDPOINT_REFUSED, str(error)) from error
+
+
+def address_of(text: str) -> Address:
+    """Read an address. Raises ConfigError(UNKNOWN_NAME), also for a wrong checksum (EIP-55): money sent to a mistyped
+    address is lost."""
+    try:
+        return address_in(text)
+    except ValueError as error:
+        raise unknown_name(f"{error}.") from error
+
+
+def operator_set_of(text: str, home: str = "") -> OperatorSetId:
+    """Read AVS/NUMBER, or a NUMBER in the AVS `home`. Raises ConfigError(UNKNOWN_NAME)."""
+    avs, _, number = text.rpartition("/")
+    if not number.isdecimal():
+        raise unknown_name(f"--operator-set {text}: expected AVS/NUMBER.")
+    return OperatorSetId(address_of(avs or home), int(number))
+
+
+def operator_of(text: str, names: Mapping[str, str]) -> Address:
+    """Find an operator by its name in the network's file, or by address. Raises ConfigError(UNKNOWN_NAME)."""
+    if not text.startswith("0x") and text not in names.values():
+        known = ", ".join(names.values()) or "no operator: give an address"
+        raise unknown_name(f"The network's file names no {text!r}; it names {known}.")
+    return address_of(next((address for address, name in names.items() if name == text), text))
+
+
+def span_of(text: str, option: str) -> int:
+    """Return the whole seconds of a duration such as 30s, 90m or 7d. Raises ConfigError(INVALID_CONFIG)."""
+    try:
+        return whole_seconds(text)
+    except ValueError as error:
+        raise invalid_config(f"{option} {text!r}: {error}.") from None
+
+
+def since_of(text: str, now: ChainTime) -> ChainTime:
+    """The start of a time span before now, or of a day. Raises ConfigError(INVALID_CONFIG)."""
+    # A plain number could be a year, a date or a Unix time.
+    if has_unit(text):
+        return ChainTime(max(0, now - span_of(text, "--since")))
+    try:
+        moment = datetime.fromisoformat(text)
+        return ChainTime(int((moment if moment.tzinfo else moment.replace(tzinfo=UTC)).timestamp()))
+    except ValueError as error:
+        raise invalid_config(
+            f"--since {text!r}: expected a time span such as 90m, 24h or 7d, or a day such as 2026-01-31."
+        ) from error
+
+
+def phase_of(definition: "WorkflowDefinition", text: str) -> PhaseIndex:
+    """Find a phase by name or number. Raises ConfigError(UNKNOWN_NAME), which lists the phases."""
+    names = [phase.name for phase in definition.phases]
+    if text in names:
+        return PhaseIndex(names.index(text))
+    if text.isascii() and text.isdigit() and int(text) < len(names):
+        return PhaseIndex(int(text))
+    listed = ", ".join(repr(name) for name in names)
+    raise unknown_name(f"{definition.name!r} has no phase {text!r}; it has {listed}.")
+
+
+async def registered_workflow(
+    chain: "Chain", text: str, creator: Callable[[], Address]
+) -> "RegisteredWorkflow":
+    """A workflow by its id, or the newest version of the name that `creator` registered.
+
+    Raises ConfigError(UNKNOWN_NAME).
+    """
+    if text.startswith("0x"):
+        raw = hexadecimal(text)
+        found = await chain.workflow(WorkflowId(raw)) if raw is not None and len(raw) == WORD_BYTES else None
+        missing = f"No workflow has the id {text}."
+    else:
+        by = creator()
+        found = await chain.latest_workflow(by, text)
+        missing = f"{by} has registered no workflow {text!r}. Use its id for another account's workflow."
+    if found is None:
+        raise unknown_name(missing)
+    return found
+
+
+async def executed_workflow(chain: "Chain", execution: ExecutionId) -> "RegisteredWorkflow":
+    """The workflow that an execution runs. Raises ConfigError(UNKNOWN_NAME)."""
+    view = await chain.execution(execution)
+    found = None if view is None else await chain.workflow(view.workflow_id)
+    if found is None:
+        raise unknown_name(f"The chain has no execution 0x{execution.hex()}.")
+    return found
+
+
+def payload_of(text: str, option: str = "--input") -> bytes:
+    """Read a payload: text as UTF-8, 0x-hexadecimal as bytes, or @FILE. Raises ConfigError(INVALID_CONFIG)."""
+    try:
+        if text.startswith("@"):
+            return Path(text[1:]).read_bytes()
+        return bytes.fromhex(text[2:]) if text.startswith("0x") else text.encode("utf-8")
+    except (OSError, ValueError) as error:
+        raise invalid_config(f"{option} {text}: {error}.") from error
+
+
+def assignments(texts: Iterable[str]) -> dict[str, str]:
+    """Read NAME=VALUE texts. Raises ConfigError(INVALID_CONFIG) with the name only, as the value may be secret."""
+    parts = [text.partition("=") for text in texts]
+    if wrong := [name for name, equals, _ in parts if not name or not equals]:
+        raise invalid_config(f"{wrong[0]!r}: expected NAME=VALUE.")
+    return {name: value for name, _, value in parts}
+
+
+def read_file(path: Path, decode: Callable[[bytes], T], what: str, most: int = -1) -> T:
+    """The content of a file, of which this many bytes are read. Raises ConfigError(INVALID_CONFIG) if it is not
+    `what`."""
+    with path.open("rb") as opened:
+        data = opened.read(most)
+    try:
+        return decode(data)
+    except DecodeError as error:
+        raise invalid_config(f"{path} is not {what}: {error.detail}") from error
+
+
+def data_of(text: str, option: str) -> bytes:
+    """Read 0x-hexadecimal bytes. Raises ConfigError(INVALID_CONFIG)."""
+    raw = hexadecimal(text)
+    if raw is None:
+        raise invalid_config(f"{option} {text!r} is not hexadecimal.")
+    return raw
+
+
+def hexadecimal(text: str) -> bytes | None:
+    """The bytes in hexadecimal digits, with or without 0x; None for other text."""
+    try:
+        return bytes.fromhex(text.removeprefix("0x"))
+    except ValueError:
+        return None

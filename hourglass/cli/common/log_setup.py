@@ -1,0 +1,108 @@
+"""Sets up logs: JSON lines for programs, colours for people, always on standard error, without known secrets."""
+
+import json
+import logging
+import sys
+import traceback
+from contextlib import suppress
+from datetime import UTC, datetime
+from functools import partial
+from typing import TYPE_CHECKING, Any, TextIO
+
+from hourglass.common.logger import before_first_line
+from hourglass.secrets.redaction import redact, redact_json
+
+if TYPE_CHECKING:
+    from structlog.typing import EventDict, Processor
+
+
+def log_only(least: int) -> None:
+    """Call in a command that reports errors itself. Most write no line, and start faster without structlog."""
+    before_first_line(partial(set_up_logs, least))
+    _ignore_lost_connections()
+
+
+def set_up_logs(least: int = logging.INFO) -> None:
+    """Call once at a node's start."""
+    import structlog
+
+    _ignore_lost_connections()
+    if logging.lastResort is not None:  # libraries such as asyncio and aiohttp log through it
+        logging.lastResort.setFormatter(_RedactingFormatter())
+    processors: list[Processor] = [structlog.processors.add_log_level, _add_time]
+    if sys.stderr.isatty():
+        processors += [
+            structlog.processors.format_exc_info,
+            _harmless,
+            structlog.dev.ConsoleRenderer(),
+            _redacted,
+        ]
+    else:
+        processors.append(_as_json)
+    structlog.configure(
+        processors=processors,
+        wrapper_class=structlog.make_filtering_bound_logger(least),
+        logger_factory=lambda *_: _Lines(sys.stderr),
+        cache_logger_on_first_use=True,
+    )
+
+
+def redact_tracebacks() -> None:
+    """Redact the traceback of an exception that ends the process."""
+    sys.excepthook = lambda *error: sys.stderr.write(redact("".join(traceback.format_exception(*error))))
+
+
+class _RedactingFormatter(logging.Formatter):
+    def format(self, record: logging.LogRecord) -> str:
+        return redact(super().format(record))
+
+
+def _redacted(_: object, __: str, line: Any) -> str:
+    return redact(line)
+
+
+def _ignore_lost_connections() -> None:
+    """asyncio logs a line for every TLS connection that the NATS client loses; it is harmless."""
+    logging.getLogger("asyncio").addFilter(lambda record: "eof_received()" not in record.getMessage())
+
+
+JSON = json.JSONEncoder(default=str)
+"""`json.dumps` would make one for each line."""
+
+
+def _add_time(_: object, __: str, event: "EventDict") -> "EventDict":
+    event["timestamp"] = datetime.now(UTC).isoformat().replace("+00:00", "Z")
+    return event
+
+
+def _as_json(logger: object, method: str, event: "EventDict") -> str:
+    if "exc_info" in event:
+        import structlog
+
+        event = structlog.processors.format_exc_info(logger, method, event)
+    return redact_json(JSON.encode(event))
+
+
+def _harmless(_: object, __: str, event: "EventDict") -> "EventDict":
+    """JSON escapes control characters; lines for people need it here."""
+    from hourglass.cli.common.output import harmless
+
+    return {
+        name: harmless(redact(value)) if isinstance(value, str) else value for name, value in event.items()
+    }
+
+
+class _Lines:
+    """Writes each line as a whole, and drops what it can't write: a full disk or closed pipe must not stop a node,
+    least of all while it logs an error."""
+
+    def __init__(self, stream: TextIO) -> None:
+        self._stream = stream
+
+    def msg(self, line: str) -> None:
+        """Write one line, of any level."""
+        with suppress(OSError):
+            self._stream.write(line + "\n")
+            self._stream.flush()
+
+    debug = info = warning = error = critical = exception = msg

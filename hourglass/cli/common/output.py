@@ -1,0 +1,187 @@
+"""Prints commands' output: tables for people, JSON for programs.
+
+Rich takes a tenth of the time of a short command, so this does without. `screen.py` uses it.
+"""
+
+import codecs
+import json
+import os
+import sys
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from datetime import UTC, datetime
+from enum import Enum
+from io import TextIOWrapper
+from itertools import zip_longest
+from shutil import get_terminal_size
+from textwrap import wrap
+from typing import Annotated, Any
+
+import typer
+
+
+class Format(Enum):
+    """The output format."""
+
+    table = "table"
+    json = "json"
+
+
+Output = Annotated[Format, typer.Option("--output", "-o", help="A table for people or JSON for programs.")]
+
+ANY_WIDTH = 10_000
+"""Wider than any table."""
+
+MOST_OF_A_RESULT = 120
+"""Characters on a terminal; JSON and the console show all."""
+
+IN_ASCII = str.maketrans("┏┳┓┡╇┩└┴┘━─┃│", "+-+|+|+-+--||")
+"""For terminals without Unicode."""
+SIMILAR = dict(zip("✓✗→≈≤–—·━│█░‖", "+x>~<----|#.|", strict=True)) | {"…": "..."}
+"""The same for single characters."""
+C0, DELETE, C1 = range(0x20), 0x7F, range(0x80, 0xA0)
+DIRECTIONS, LINES = (*range(0x202A, 0x202F), *range(0x2066, 0x206A)), (0x2028, 0x2029)
+"""They show the text after them in another order, and begin lines."""
+HARMLESS = {
+    code: "\N{REPLACEMENT CHARACTER}"
+    for code in (*C0, DELETE, *C1, *DIRECTIONS, *LINES)
+    if chr(code) not in "\t\n"
+}
+
+
+def harmless(text: str) -> str:
+    """The text without control characters, which could move the cursor, read the clipboard or reorder the text."""
+    return text.translate(HARMLESS)
+
+
+def print_anything() -> None:
+    """Print characters that the terminal's encoding lacks as similar ones, or as `?`."""
+
+    def similar(error: UnicodeError) -> tuple[str, int]:
+        assert isinstance(error, UnicodeEncodeError), "the streams are only written to"
+        lacking = error.object[error.start : error.end]
+        return "".join(SIMILAR.get(one, "?") for one in lacking), error.end
+
+    codecs.register_error("similar", similar)
+    for stream in (sys.stdout, sys.stderr):
+        # A local network's nodes are forked with other files for these streams, which can't be reconfigured.
+        with suppress(OSError):
+            if isinstance(stream, TextIOWrapper):
+                stream.reconfigure(errors="similar")
+
+
+def show(format: Format, title: str, rows: Sequence[dict[str, Any]]) -> None:
+    """Print rows with the same keys."""
+    if format is Format.json:
+        typer.echo(json.dumps(list(rows), indent=2))
+    elif told := listing(title, rows):
+        typer.echo(told)
+
+
+def listing(title: str, rows: Sequence[dict[str, Any]]) -> str:
+    """Rows with the same keys, without empty columns: as a table if it fits the terminal, or one after another."""
+    lines = [styled(harmless(title), italic=True)] if title else []
+    filled = [column for column in (rows[0] if rows else ()) if any(str(row[column]) for row in rows)]
+    if filled:
+        table = _table([filled, *([str(row[column]) for column in filled] for row in rows)])
+        lines += table if len(table[0]) <= _width() else (_told(row, filled) for row in rows)
+    return "\n".join(lines)
+
+
+def _told(row: dict[str, Any], columns: Sequence[str]) -> str:
+    told = " · ".join(f"{column} {row[column]}" for column in columns if str(row[column]))
+    return "\n    ".join(_wrapped(told, _width() - 4))
+
+
+def _table(rows: Sequence[Sequence[str]]) -> list[str]:
+    """The lines of a table. Its first row is the head."""
+    cells = [
+        [[harmless(line) for line in cell.expandtabs().splitlines()] or [""] for cell in row] for row in rows
+    ]
+    widths = [max(_cells(line) for cell in column for line in cell) for column in zip(*cells, strict=True)]
+
+    def rule(left: str, line: str, crossing: str, right: str) -> str:
+        return left + crossing.join(line * (width + 2) for width in widths) + right
+
+    def lines(row: Sequence[Sequence[str]], side: str, is_head: bool = False) -> Iterator[str]:
+        for parts in zip_longest(*row, fillvalue=""):
+            padded = [part + " " * (width - _cells(part)) for part, width in zip(parts, widths, strict=True)]
+            told = (styled(one, bold=True) if is_head else one for one in padded)
+            yield f"{side} " + f" {side} ".join(told) + f" {side}"
+
+    head, *body = cells
+    whole = [rule("┏", "━", "┳", "┓"), *lines(head, "┃", is_head=True), rule("┡", "━", "╇", "┩")]
+    whole += [line for row in body for line in lines(row, "│")]
+    whole.append(rule("└", "─", "┴", "┘"))
+    is_utf = (getattr(sys.stdout, "encoding", None) or "utf-8").lower().startswith("utf")
+    return whole if is_utf else [line.translate(IN_ASCII) for line in whole]
+
+
+def _cells(text: str) -> int:
+    """The width on a terminal, where some characters take two cells and others none."""
+    if text.isascii():
+        return len(text)
+    from rich.cells import cell_len
+
+    return cell_len(text)
+
+
+def styled(text: str, **style: Any) -> str:
+    """Text for `typer.echo`, which removes the style where the output is not a terminal."""
+    if os.environ.get("NO_COLOR"):  # https://no-color.org
+        style.pop("fg", None)
+    return text if not style or os.environ.get("TERM") == "dumb" else typer.style(text, **style)
+
+
+def readable(result: str) -> str:
+    """A phase's result, given in hexadecimal, in its most likely readable form, as the console shows it."""
+    from hourglass.records.result_text import cut, read
+
+    return cut(read(bytes.fromhex(result.removeprefix("0x"))).text, MOST_OF_A_RESULT) if result else ""
+
+
+def show_one(format: Format, fields: dict[str, Any]) -> None:
+    """Print the fields of one thing."""
+    if format is Format.json:
+        typer.echo(json.dumps(fields, indent=2))
+        return
+    indent = max(map(len, fields), default=0) + 2
+    for name, value in fields.items():
+        lines = _wrapped(str(value), _width() - indent)
+        typer.echo(styled(name.ljust(indent), bold=True) + ("\n" + " " * indent).join(lines))
+
+
+def say(text: str, **style: bool) -> None:
+    """Print a sentence."""
+    typer.echo(styled("\n".join(_wrapped(text, _width())), **style))
+
+
+def complain(text: str, label: str = "Error:") -> None:
+    """Print an error. In a log it has its own lines; on a terminal they are wrapped between words."""
+    from hourglass.secrets.redaction import redact  # commands that succeed start faster without it
+
+    is_terminal = sys.stderr is not None and sys.stderr.isatty()
+    told = f"{label} {redact(text)}"
+    told = "\n".join(_wrapped(told, get_terminal_size().columns)) if is_terminal else harmless(told)
+    typer.echo(styled(label, fg="red") + told.removeprefix(label), err=True)
+
+
+def clock(seconds: int) -> str:
+    """A time of a block or journal, in UTC."""
+    return datetime.fromtimestamp(seconds, UTC).isoformat().replace("+00:00", "Z")
+
+
+def has_width() -> bool:
+    """Whether standard output is a terminal or has a given width. Other programs, such as grep, need whole lines."""
+    return "COLUMNS" in os.environ or (sys.stdout is not None and sys.stdout.isatty())
+
+
+def _width() -> int:
+    return get_terminal_size().columns if has_width() else ANY_WIDTH
+
+
+def _wrapped(text: str, width: int) -> list[str]:
+    """Wraps only between words, so that ids can be copied."""
+    width = max(width, 1)
+    lines = [wrap(line, width, break_long_words=False, break_on_hyphens=False) for line in text.splitlines()]
+    return [harmless(part) for line in lines for part in line]

@@ -1,0 +1,162 @@
+"""Sends a command's transactions. Each is shown before, and if the command fails later, those that stand."""
+
+import logging
+from collections.abc import AsyncIterator, Iterable, Iterator
+from contextlib import asynccontextmanager, suppress
+from dataclasses import dataclass
+from operator import attrgetter
+from typing import Any
+
+from hourglass.chain.calldata import calldata, receiver_of, value_of
+from hourglass.chain.calls import Call, Receipt, SigningAccount
+from hourglass.chain.client import EvmChain
+from hourglass.chain.codec import load_contract
+from hourglass.chain.create2 import FACTORY, address_of_creation, deploy_once
+from hourglass.chain.destination_config import OtherChainConfig
+from hourglass.chain.endpoints.advice import Advise, advised
+from hourglass.chain.fees.tokens import ERC20, ETHER
+from hourglass.chain.transactions.pricing import Cause
+from hourglass.chain.transactions.sender import TransactionSender
+from hourglass.cli.common.context import paying_account
+from hourglass.cli.common.log_setup import log_only
+from hourglass.cli.common.network_config import NetworkConfig
+from hourglass.cli.common.progress import during
+from hourglass.cli.common.screen import note
+from hourglass.workflow.identifiers import WORD_BYTES, Address
+
+CALLED = (
+    "Deliveries",
+    "Reports",
+    "Schedules",
+    "TimedSchedule",
+    "FeeVault",
+    "ExecutionCover",
+    "CoverAccount",
+    "PriceFeed",
+    "StreamFeed",
+    "LocalCore",
+    "EquivocationJudge",
+)
+"""Contracts beside the state machine that commands call."""
+ONCE = frozenset(
+    {
+        *("registerWorkflow", "registerWorkflowWithOptions", "storeHashesOnly", "setConsumer", "setStarter"),
+        *("upgradeToAndCall", "setAggregators", "registerKey", "deregisterKey", "withdrawTo"),
+        *("registerForOperatorSets", "deregisterFromOperatorSets"),
+        *("create", "createForEvents", "createForEventsFrom", "deploy", "approve"),
+    }
+)
+"""What a command doesn't repeat if it is run again."""
+MOST_SHOWN = 2**128
+"""Higher numbers stand for "everything"."""
+
+mined_calls: list[tuple[str, str]] = []
+"""This command's mined transactions: the function, and the whole in words."""
+
+
+@dataclass(slots=True, kw_only=True)
+class ShownSender(TransactionSender):
+    """The sender of a command's account."""
+
+    advise: Advise = attrgetter("advice")
+
+    async def send(self, call: Call, cause: Cause = Cause.CREATOR) -> Receipt:
+        """Show the call, and send it as `TransactionSender` does."""
+        assert isinstance(self.chain, EvmChain)
+        function, text = in_words(call, self.chain)
+        note(f"On chain {self.chain.chain_id}: {text}")
+        # Slots make another class of this one, which `super()` does not know.
+        with advised(self.advise):
+            receipt = await TransactionSender.send(self, call, cause)
+        mined_calls.append((function, f"{text} (transaction 0x{receipt.tx_hash.hex()})"))
+        return receipt
+
+
+@dataclass(frozen=True, slots=True)
+class Payer:
+    """An account that pays for transactions on a network's chain."""
+
+    network: NetworkConfig
+    chain: EvmChain
+    sender: TransactionSender
+
+    @property
+    def address(self) -> Address:
+        """The account's address."""
+        return self.sender.account.address
+
+    async def send(self, call: Call, doing: str = "Sending the transaction") -> Receipt:
+        """Returns when the transaction is mined. Raises ChainError."""
+        return await during(doing, self.sender.send(call))
+
+    async def deploy(self, name: str, code: bytes) -> tuple[Address, int]:
+        """Deploy a contract unless it exists: its address, and the gas used. Raises ConfigError, ChainError."""
+        gas_used = await during(f"Deploying {name}", deploy_once(self.chain, self.sender, code))
+        return address_of_creation(code), gas_used
+
+
+@asynccontextmanager
+async def quiet_payer(network: NetworkConfig) -> AsyncIterator[Payer]:
+    """The network's own account, for programs that tell by themselves what they do. Raises ConfigError, ChainError."""
+    account = paying_account(network)
+    async with EvmChain.connect(network.chain, monotonic=True) as chain:
+        yield Payer(network, chain, TransactionSender.from_config(chain, account, network.chain))
+
+
+def payer_with(
+    account: SigningAccount, chain: EvmChain, network: NetworkConfig, other: OtherChainConfig | None = None
+) -> Payer:
+    """A payer with the network's limits, or with those of this other chain."""
+    if other is not None:
+        network = network.model_copy(update={"chain": other.settings()})
+    return Payer(network, chain, sender_of(chain, network, account))
+
+
+def sender_of(chain: EvmChain, network: NetworkConfig, account: SigningAccount) -> ShownSender:
+    """A sender with the network's limits, which shows each transaction first."""
+    log_only(logging.ERROR)
+    sender = ShownSender.from_config(chain, account, network.chain)
+    sender.advise = network.chain.advice_for
+    return sender
+
+
+def in_words(call: Call, chain: EvmChain) -> tuple[str, str]:
+    """The function, and the call with its receiver and ether."""
+    to, wei, data = receiver_of(call, chain.state_machine), value_of(call), calldata(chain.machine, call)
+    ether = f", with {ETHER.shown(wei)}" if wei else ""
+    if to == FACTORY:
+        return "deploy", f"deploy a contract to {address_of_creation(data[WORD_BYTES:], data[:WORD_BYTES])}"
+    if not data:
+        return "", f"{ETHER.shown(wei)} to {to}"
+    for contract in (chain.machine, ERC20, *map(load_contract, CALLED)):
+        with suppress(ValueError):
+            function, arguments = contract.called(data)
+            shown = ", ".join(_shown(arguments))
+            return function, f"{function}{f'({shown})' if shown else ''} of {to}{ether}"
+    return "", f"a call of {to}{ether}"
+
+
+def mined_calls_text() -> str:
+    """What this command has done, for an error that follows; empty if nothing."""
+    if not mined_calls:
+        return ""
+    lines = "\n".join(f"  {text}" for _, text in mined_calls)
+    is_safe = all(function in ONCE for function, _ in mined_calls)
+    again = (
+        "Run the command again: it goes on from there." if is_safe else "To run the command again repeats it."
+    )
+    return f"This was done before, and stands:\n{lines}\n→ {again}"
+
+
+def _shown(arguments: Iterable[Any]) -> Iterator[str]:
+    """Names, addresses and numbers, also those in a struct or list."""
+    for one in arguments:
+        match one:
+            case Address() | str() | bool():
+                yield str(one)
+            case int() if one < MOST_SHOWN:
+                yield str(one)
+            case tuple() | list():
+                yield from (str(part) for part in one if isinstance(part, Address | str))
+            case _:
+                pass

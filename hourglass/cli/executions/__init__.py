@@ -1,0 +1,1 @@
+"""Commands that inspect executions and streams."""

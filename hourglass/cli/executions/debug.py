@@ -1,0 +1,223 @@
+"""`hourglass debug`: why phases timed out, who was missing, and what to do next."""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Annotated, Any
+
+import typer
+
+from hourglass.certificate.stake_tally import FULL
+from hourglass.chain.block_time import Span, span_start
+from hourglass.chain.execution_events import block_at
+from hourglass.chain.port import Chain, LoggedEvent
+from hourglass.cli.common.arguments import (
+    ExecutionOption,
+    LogFiles,
+    MaybeExecution,
+    WorkflowOption,
+    execution_known,
+    one_of,
+    since_of,
+)
+from hourglass.cli.common.context import Context, find_workflow
+from hourglass.cli.common.network_config import NetworkConfig
+from hourglass.cli.common.output import Format, Output, clock, show, show_one
+from hourglass.cli.common.progress import working
+from hourglass.cli.common.screen import note, out
+from hourglass.cli.executions.open_records import open_records, task_named
+from hourglass.records.attempt_events import AttemptEvents
+from hourglass.records.chain import latest_attempts, timed_out
+from hourglass.records.event_log import EventLog
+from hourglass.records.node_logs import log_files, read_logs
+from hourglass.records.verdict import Verdict
+from hourglass.records.verdict_text import VerdictText
+from hourglass.workflow.execution import PhaseStatus
+from hourglass.workflow.identifiers import Address, BlockNumber, ChainTime, ExecutionId
+
+LATEST = 10
+LOOK_BACK = Span(23 * 86_400, 1_000_000)
+"""How far people's answers look back by themselves."""
+
+
+async def debug(
+    context: Context,
+    execution: MaybeExecution = None,
+    timeout_analysis: Annotated[
+        bool,
+        typer.Option("--timeout-analysis", help="Explain the phase attempts that timed out, as without it."),
+    ] = False,
+    execution_id: ExecutionOption = None,
+    workflow_id: WorkflowOption = None,
+    limit: Annotated[int, typer.Option(min=1, help="How many attempts at most, the latest first.")] = LATEST,
+    since: Annotated[
+        str | None,
+        typer.Option(
+            help="Only attempts that ended since: 90m, 24h or 7d ago, or a day such as 2026-01-31. Default: within "
+            "the latest million blocks; in JSON, as far back as --limit needs."
+        ),
+    ] = None,
+    log: LogFiles = None,
+    output: Output = Format.table,
+) -> None:
+    """Explain the phase attempts that timed out: of one execution or plain task, of a workflow, or of all.
+
+    For each: the cause in one sentence and what to do next, who signed, who refused and why, who was silent, how much
+    stake was missing, and when the first and the last signature came. `hourglass why` explains one phase, with proof.
+    """
+    del timeout_analysis  # The only analysis: naming it changes nothing.
+    network = context.network
+    files = log_files(context.file, log or ())
+    named = one_of(execution, execution_id)
+    with working("Asking the chain, aggregators and the bus"):
+        wanted = None if named is None else await execution_known(named, network.chain)
+        asked = AttemptFilter(wanted, workflow_id, limit, since, is_short=output is not Format.json)
+        verdicts, looked_back_to = await _analyse(network, asked, files)
+    if output is Format.json:
+        show(output, "", [as_row(one, network.names) for one in verdicts])
+        return
+    since_when = "" if looked_back_to is None else f" since {clock(looked_back_to)}"
+    if not verdicts:
+        out.print(f"No phase attempt has timed out{since_when}.")
+    elif since_when and len(verdicts) < limit:
+        note(f"These are all{since_when}. --since looks further back.")
+    for one in verdicts:
+        show_one(output, _for_people(one, network.names))
+        out.print()
+
+
+@dataclass(frozen=True, slots=True)
+class AttemptFilter:
+    """The attempts that the options ask for."""
+
+    execution: ExecutionId | None
+    workflow: str | None
+    limit: int
+    since: str | None
+    is_short: bool
+    """Look back by `LOOK_BACK` at most."""
+
+
+async def _analyse(
+    network: NetworkConfig, asked: AttemptFilter, files: Sequence[Path]
+) -> tuple[list[Verdict], ChainTime | None]:
+    """The verdicts, and how far back the events were read; None: all."""
+    execution = asked.execution
+    async with open_records(network, files, execution) as (chain, log, sources):
+        if execution is None:
+            found, looked_back_to = await _latest(chain, log, network, asked)
+        else:
+            task = await task_named(chain, network, execution)
+            if task is not None:
+                is_late = task.status is PhaseStatus.TIMED_OUT
+                return [await sources.verdict(task)] if is_late else [], None
+            await log.read_execution(execution)
+            found, looked_back_to = timed_out(log, [log.execution(execution).execution_id]), None
+        attempts = await latest_attempts(log, found, asked.limit)
+        if execution is None:
+            sources.logs = read_logs(files, [one.slot.execution_id for one in attempts])
+        latest = {(one.slot.execution_id, one.slot.phase_index): one for one in reversed(attempts)}
+        last = [any(one is each for each in latest.values()) for one in attempts]
+        return [await sources.verdict(*each) for each in zip(attempts, last, strict=True)], looked_back_to
+
+
+async def _latest(
+    chain: Chain, log: EventLog, network: NetworkConfig, asked: AttemptFilter
+) -> tuple[list[AttemptEvents[LoggedEvent]], ChainTime | None]:
+    """Attempts of all executions, or of one workflow's. Reads the newest blocks first, until there are enough."""
+    which = None
+    if asked.workflow is not None:
+        which = (await find_workflow(chain, network, asked.workflow)).workflow_id
+    head, since, first = await chain.head(), ChainTime(0), BlockNumber(0)
+    if asked.since is not None:
+        since = since_of(asked.since, head.timestamp)
+        first = await block_at(chain, since)
+    elif asked.is_short:
+        first = await span_start(chain, head, LOOK_BACK)
+
+    def found() -> list[AttemptEvents[LoggedEvent]]:
+        return timed_out(log, None if which is None else log.executions_of(which), since)
+
+    async def is_enough(_: EventLog) -> bool:
+        return len(found()) >= asked.limit or (which is not None and log.has_registration(which))
+
+    await log.read_latest(is_enough, first)
+    is_whole = log.is_whole or (which is not None and log.has_registration(which))
+    return found(), None if is_whole else await log.time_of(log.looked_back_to)
+
+
+def as_row(verdict: Verdict, names: Mapping[str, str]) -> dict[str, Any]:
+    """A verdict for programs. Weights are decimal strings: they exceed what JSON readers keep."""
+    attempt, answers = verdict.attempt, verdict.answers
+    problems = {one.operator: one.problem.code for one in verdict.misses}
+    table = attempt.table
+
+    def named(whom: Sequence[Address]) -> list[dict[str, Any]]:
+        return [
+            {
+                "operator": str(who),
+                "name": names.get(str(who), ""),
+                "weights": []
+                if table.index_of(who) is None
+                else [str(weight) for weight in table.operator(who).weights],
+                "reason": problems.get(who),
+            }
+            for who in whom
+        ]
+
+    return {
+        "execution": "0x" + attempt.slot.execution_id.hex(),
+        "phase": attempt.slot.phase_index,
+        "name": attempt.phase.name,
+        "attempt": attempt.slot.attempt,
+        "operator_set": str(table.operator_set),
+        "threshold_bps": attempt.threshold,
+        "started_at": attempt.started_at,
+        "deadline": attempt.deadline,
+        "told_at": attempt.reported_at,
+        "cause": verdict.code,
+        "sentence": VerdictText(verdict, names).whole(),
+        "advice": verdict.advice,
+        "signed": named(verdict.signed),
+        "missing": named([one.operator for one in verdict.misses]),
+        "stake_signed": str(verdict.stake_signed),
+        "stake_total": str(verdict.stake_total),
+        "stake_short": str(verdict.stake_short),
+        "first_attestation_s": answers.first_signature_s,
+        "last_attestation_s": answers.last_signature_s,
+    }
+
+
+def _for_people(verdict: Verdict, names: Mapping[str, str]) -> dict[str, Any]:
+    attempt, answers, text = verdict.attempt, verdict.answers, VerdictText(verdict, names)
+    nobody = "nobody" if answers.is_complete else "not known"
+    signed = ", ".join(f"{text.name(who)} ({attempt.stake([who])})" for who in verdict.signed)
+    missing = [f"{one['who']} ({one['stake']}): {one['reason']}" for one in map(text.proof, verdict.misses)]
+    stake = (
+        f"{verdict.stake_signed} of {verdict.stake_total} signed, {verdict.stake_short} short of "
+        f"{attempt.threshold * 100 / FULL:.2f} %"
+    )
+    first, last = answers.first_signature_s, answers.last_signature_s
+    signatures = "none, as far as aggregators remember"
+    if first is not None:
+        signatures = f"the first {first:.1f} s after an aggregator opened the phase"
+        signatures += "" if last is None else f", the last {last:.1f} s"
+    reported = ""
+    if not attempt.is_task:
+        at = attempt.reported_at
+        reported = "; nobody has told the contract" if at is None else f"; told {clock(at)}"
+    slot = attempt.slot
+    return {
+        "execution": "0x" + slot.execution_id.hex(),
+        "phase": "a plain task"
+        if attempt.is_task
+        else f"{slot.phase_index} {attempt.phase.name}, attempt {slot.attempt}",
+        "cause": text.whole(),
+        "→ next": verdict.advice,
+        "signed": signed or nobody,
+        "missing": "\n".join(missing) or nobody,
+        "stake": stake if answers.is_complete else "not known",
+        "signatures": signatures,
+        "time": f"{clock(attempt.started_at)} to {clock(attempt.deadline)} ({attempt.deadline - attempt.started_at} "
+        f"s){reported}",
+    }

@@ -1,0 +1,230 @@
+"""Which results of an execution were delivered, by the contract, and why others were not, by an aggregator."""
+
+import asyncio
+from collections.abc import Mapping
+from dataclasses import dataclass, replace
+from typing import Any
+
+from agent.report_finality import last_final_block
+from hourglass.chain.client import EvmChain
+from hourglass.cli.common.network import token_of
+from hourglass.cli.common.network_config import NetworkConfig
+from hourglass.errors import ChainError
+from hourglass.extensions.delivery.contracts.client import open_deliveries
+from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote
+from hourglass.extensions.delivery.contracts.reports import open_reports
+from hourglass.extensions.delivery.contracts.reports_port import is_settled
+from hourglass.monitoring.status_client import ask_deliveries, ask_feeds, ask_remote_deliveries
+from hourglass.reasons import Reason
+from hourglass.records.event_log import EventLog
+from hourglass.workflow.definition import UNTIL_FINALIZED
+from hourglass.workflow.events import PhaseCompleted
+from hourglass.workflow.execution import ExecutionStatus
+from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId, PhaseIndex, WorkflowId
+
+DECLINED = "the consumer does not need it"
+UNTRUSTED = "the workflow's creator does not trust the account that started it"
+STRANGERS = ("InitiatorNotTrusted", "StartedByStranger")
+"""Consumers' errors about that."""
+UP_TO_DATE = "up to date"
+FEED_STATES = {"declined": 0, "due": 1, "failing": 2, UP_TO_DATE: 3}
+"""If aggregators differ about a feed, the highest counts: one that has yet to try knows less than one that has."""
+
+
+@dataclass(frozen=True, slots=True)
+class DeliveryState:
+    """The delivery of one phase's result."""
+
+    consumer: Address
+    is_delivered: bool
+    error: str = ""
+    """Why an aggregator's latest try failed, if one did."""
+    next_step: str = ""
+    """What it will do about that."""
+    chain_id: int | None = None
+    """The consumer's chain; None: the state machine's."""
+    blocks_left: int = 0
+    """Until the result is final enough for that chain."""
+    needs_finality: bool = False
+    """True if `blocks_left` counts from the finalized block instead of the head."""
+
+    @property
+    def has_failed(self) -> bool:
+        """Does somebody have to act, or wait?"""
+        return not self.is_delivered and bool(self.error) and self.next_step != DECLINED
+
+    @property
+    def cause(self) -> Reason:
+        """Why it has failed: a reason of the aggregator's own if it tells one, else the consumer's refusal."""
+        own = (one for one in Reason if self.error.startswith(one.summary))
+        return next(own, Reason.CONSUMER_FAILED)
+
+    def sentence(self, phase: int) -> str:
+        """What `why` says of it."""
+        return f"The result of phase {phase} is {self}."
+
+    def __str__(self) -> str:
+        where = "" if self.chain_id is None else f" on chain {self.chain_id}"
+        if self.is_delivered:
+            return f"delivered to {self.consumer}{where}"
+        if self.blocks_left and self.needs_finality:
+            where += f": its block is not finalized yet ({self.blocks_left} blocks to go)"
+        elif self.blocks_left:
+            where += f", but once {self.blocks_left} more blocks stand on the result"
+        then = f" ({self.next_step})" if self.next_step else ""
+        trouble = f": {self.error}{then}" if self.error else ""
+        return f"not delivered yet to {self.consumer}{where}{trouble}"
+
+
+@dataclass(frozen=True, slots=True)
+class FeedDelivery(DeliveryState):
+    """The delivery of a stream's values. `is_delivered`: it needs no newer one."""
+
+    def __str__(self) -> str:
+        feed = f"{self.consumer} on chain {self.chain_id}"
+        if self.error:
+            return f"not updated in {feed}: {self.error.rstrip('.')}"
+        return f"kept up to date in {feed}" if self.is_delivered else f"about to be updated in {feed}"
+
+    def sentence(self, phase: int) -> str:
+        """What `why` says of it."""
+        return f"The value of phase {phase} is {self}."
+
+
+States = dict[int, tuple[DeliveryState, ...]]
+"""The deliveries of each completed phase that has a consumer, and of each stream with feeds."""
+
+
+async def delivery_states(
+    chain: EvmChain, log: EventLog, network: NetworkConfig, execution_id: ExecutionId
+) -> States | None:
+    """How the deliveries of an execution's results stand, here and on the other chains that the network's file names.
+
+    None if the network has no Deliveries contract. Raises ChainError.
+    """
+    deliveries = await open_deliveries(chain, network.chain)
+    if deliveries is None:
+        return None
+    execution = log.execution(execution_id)
+    phases = (await log.workflow_of(execution)).definition.phases
+    done = {
+        one.event.phase_index: one.block
+        for one in log.for_executions({execution_id}).events
+        if isinstance(one.event, PhaseCompleted) and not phases[one.event.phase_index].is_stream
+    }
+    workflow, number = execution.workflow_id, 0
+    states: dict[int, DeliveryState] = {}
+    for phase in done:
+        consumer = await deliveries.consumer_of(workflow, phase)
+        if consumer is not None:
+            number = number or await deliveries.number_of(execution_id)
+            is_delivered = await deliveries.is_delivered(workflow, phase, number)
+            states[phase] = DeliveryState(consumer.account, is_delivered)
+    if not all(state.is_delivered for state in states.values()):
+        for one in await asyncio.to_thread(ask_of_deliveries, network, execution_id):
+            if (state := states.get(one["phase"])) is not None:
+                states[one["phase"]] = _explained(state, one)
+    found: States = {phase: (state,) for phase, state in states.items()}
+    if network.chains:
+        number = number or await deliveries.number_of(execution_id)
+        for phase, elsewhere in await _remote_states(chain, network, execution_id, workflow, number, done):
+            found[phase] = (*found.get(phase, ()), elsewhere)
+    if any(one.is_stream for one in phases) and execution.status is ExecutionStatus.RUNNING:
+        for phase, feed in await asyncio.to_thread(_feed_deliveries, network, execution_id):
+            found[phase] = (*found.get(phase, ()), feed)
+    return found
+
+
+def _feed_deliveries(
+    network: NetworkConfig, execution_id: ExecutionId
+) -> list[tuple[PhaseIndex, FeedDelivery]]:
+    """What aggregators say of each feed."""
+    token = token_of(network)
+    told = [one for url in network.aggregators for one in ask_feeds(url, execution_id, token)]
+    told.sort(key=lambda one: FEED_STATES.get(one["state"], 0))
+    best = {(one["phase"], one["chain_id"]): one for one in told}
+    return [
+        (
+            phase,
+            FeedDelivery(
+                Address.parse(one["feed"]), one["state"] == UP_TO_DATE, one["error"], chain_id=chain
+            ),
+        )
+        for (phase, chain), one in sorted(best.items())
+    ]
+
+
+async def _remote_states(
+    chain: EvmChain,
+    network: NetworkConfig,
+    execution_id: ExecutionId,
+    workflow: WorkflowId,
+    number: int,
+    done: Mapping[PhaseIndex, BlockNumber],
+) -> list[tuple[PhaseIndex, DeliveryState]]:
+    """The same on other chains. One that does not answer is told as such. `done`: where each phase has completed."""
+    reports = await open_reports(chain, network.chain)
+    assert reports is not None, "settings with other chains name it"
+    newest = (await chain.head()).number
+    told: dict[tuple[int, int], dict[str, Any]] | None = None
+    states = []
+    for named in network.chains:
+        async with open_remote(named.settings(), monotonic=True) as remote:
+            for phase, completed in done.items():
+                consumer = await reports.consumer_of(workflow, phase, remote.chain_id)
+                if consumer is None:
+                    continue
+                wanted = consumer.confirmations or 0
+                state = DeliveryState(consumer.account, False, chain_id=remote.chain_id)
+                try:
+                    if await is_settled(reports, remote, workflow, phase, number):
+                        state = replace(state, is_delivered=True)
+                    else:
+                        left = max(0, completed - await last_final_block(chain, wanted, newest))
+                        state = replace(state, blocks_left=left, needs_finality=wanted == UNTIL_FINALIZED)
+                except ChainError as error:
+                    state = replace(state, error=f"{error.reason.summary} {error.detail}")
+                if not state.is_delivered:
+                    if told is None:
+                        told = await asyncio.to_thread(_ask_of_other_chains, network, execution_id)
+                    if (known := told.get((phase, remote.chain_id))) is not None and known["error"]:
+                        state = _explained(state, known)
+                states.append((phase, state))
+    return states
+
+
+def _explained(state: DeliveryState, told: dict[str, Any]) -> DeliveryState:
+    """The state with an aggregator's error, and what it will do about that."""
+    match told["state"]:
+        case "given up":
+            next_step = f"given up after {told['tries']} tries"
+        case "declined":
+            next_step = UNTRUSTED if told["error"].startswith(STRANGERS) else DECLINED
+        case _:
+            next_step = f"tried again in {told['next_try_in_s']} s"
+    return replace(state, error=told["error"], next_step=next_step)
+
+
+def ask_of_deliveries(network: NetworkConfig, execution_id: ExecutionId) -> list[dict[str, Any]]:
+    """What the first aggregator says that knows of a failure; else the first that knows anything."""
+    token = token_of(network)
+    found: list[dict[str, Any]] = []
+    for url in network.aggregators:
+        known = ask_deliveries(url, execution_id, token)
+        if any(one["error"] for one in known):
+            return known
+        found = found or known
+    return found
+
+
+def _ask_of_other_chains(
+    network: NetworkConfig, execution_id: ExecutionId
+) -> dict[tuple[int, int], dict[str, Any]]:
+    """What aggregators say of deliveries on other chains, by phase and chain; failures first."""
+    token, found = token_of(network), dict[tuple[int, int], dict[str, Any]]()
+    for url in network.aggregators:
+        for one in ask_remote_deliveries(url, execution_id, token):
+            which = one["phase"], one["chain_id"]
+            if which not in found or one["error"]:
+                found[which] = one
+    return found

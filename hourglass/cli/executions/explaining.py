@@ -1,0 +1,108 @@
+"""Explains phases, plain tasks and schedules from all that is recorded of them, for `hourglass why`."""
+
+import re
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+from hourglass.cli.common.arguments import address_of, execution_known, phase_of
+from hourglass.cli.common.context import Context
+from hourglass.cli.common.refusals import unknown_name
+from hourglass.cli.executions.delivery_states import DeliveryState, delivery_states
+from hourglass.cli.executions.open_records import open_records, task_named
+from hourglass.extensions.delivery.contracts.client import open_deliveries
+from hourglass.extensions.schedules.contracts.client import open_schedules
+from hourglass.extensions.schedules.contracts.status_reader import inquire
+from hourglass.records.explanation import Explanation, explain_attempt, explain_execution
+from hourglass.records.node_logs import log_files
+from hourglass.records.verdict_text import VerdictText
+from hourglass.workflow.identifiers import PhaseIndex
+
+ADDRESS = re.compile(r"0x[0-9a-fA-F]{40}")
+"""A schedule's. Nobody writes forty digits of an execution's id."""
+WITHOUT_EXECUTION = {"execution": None, "phase": None, "attempt": None, "ticks": (), "proofs": ()}
+
+
+async def explain(
+    context: Context, text: str, phase: str | None, attempt: int | None, log_options: Sequence[Path]
+) -> dict[str, Any]:
+    """The answer about an execution, a plain task or a schedule. Raises ConfigError, ChainError."""
+    if ADDRESS.fullmatch(text):
+        return await _about_schedule(context, text)
+    network, files = context.network, log_files(context.file, log_options)
+    execution_id = await execution_known(text, network.chain)
+    async with open_records(network, files, execution_id) as (chain, log, sources):
+        task = await task_named(chain, network, execution_id)
+        if task is not None:
+            return as_row(await explain_attempt(sources, task), network.names)
+        await log.read_execution(execution_id)
+        index = None
+        if phase is not None:
+            workflow = await log.workflow_of(log.execution(execution_id))
+            index = phase_of(workflow.definition, phase)
+        found = await explain_execution(log, sources, execution_id, index, attempt)
+        states = await delivery_states(chain, log, network, execution_id) or {}
+    return as_row(_with_delivery(found, states, index), network.names)
+
+
+async def _about_schedule(context: Context, address: str) -> dict[str, Any]:
+    """Raises ConfigError(UNKNOWN_NAME) if there is no such schedule."""
+    schedules = await open_schedules(await context.chain(), context.network.chain)
+    if schedules is None:
+        raise unknown_name(
+            f"{address} may be a schedule's address, but the network's file names no `chain.schedules`."
+        )
+    deliveries = await open_deliveries(schedules.chain, context.network.chain)
+    found = (await inquire(schedules, address_of(address), deliveries)).standing
+    cause = None if found.cause is None else found.cause.code
+    told = {"sentence": found.sentence, "cause": cause, "advice": found.advice, "schedule": address}
+    return told | WITHOUT_EXECUTION
+
+
+def _with_delivery(
+    found: Explanation, states: Mapping[int, tuple[DeliveryState, ...]], asked: PhaseIndex | None
+) -> Explanation:
+    """A phase may be complete, and its consumer refuse the result. `asked`: about which phase; None: any."""
+    explained = None if asked is None or found.verdict is None else found.verdict.attempt.slot.phase_index
+    relevant = [
+        (phase, state) for phase, known in states.items() for state in known if explained in (None, phase)
+    ]
+    for phase, state in relevant:
+        if state.has_failed:
+            sentence = f"{found.sentence} {state.sentence(phase)}"
+            return replace(found, sentence=sentence, cause=found.cause or state.cause)
+    for phase, state in relevant:
+        if state.blocks_left:
+            # Waiting for finality is no failure, so it has no cause.
+            return replace(found, sentence=f"{found.sentence} {state.sentence(phase)}")
+    return found
+
+
+def as_row(found: Explanation, names: dict[str, str]) -> dict[str, Any]:
+    """Everything that is told. Weights are decimal strings: they exceed what JSON readers keep."""
+    verdict, cause = found.verdict, found.cause
+    row: dict[str, Any] = {
+        "sentence": found.sentence,
+        "cause": None if cause is None else cause.code,
+        "advice": "" if cause is None else cause.advice,
+    }
+    if verdict is None:
+        return row | WITHOUT_EXECUTION
+    attempt = verdict.attempt
+    return row | {
+        "cause": verdict.code or row["cause"],
+        "advice": verdict.advice or row["advice"],
+        "execution": "0x" + attempt.slot.execution_id.hex(),
+        "phase": attempt.slot.phase_index,
+        "attempt": attempt.slot.attempt,
+        "status": attempt.status.name,
+        "threshold_bps": attempt.threshold,
+        "stake_signed": str(verdict.stake_signed),
+        "stake_total": str(verdict.stake_total),
+        "ticks": [
+            {"tick": one.attempt.slot.tick, "status": one.attempt.status.name, "cause": one.code or None}
+            for one in verdict.ticks
+        ],
+        "proofs": VerdictText(verdict, names).proofs(),
+    }

@@ -1,0 +1,104 @@
+"""Opens all that commands read of phase attempts: the chain's events, aggregators, the bus and nodes' logs."""
+
+import logging
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from contextlib import AsyncExitStack, asynccontextmanager
+from functools import partial
+from pathlib import Path
+from typing import TypeVar
+
+from hourglass.bus.port import StreamReader
+from hourglass.chain.client import EvmChain
+from hourglass.chain.tables.operator_sets import bn254_end
+from hourglass.chain.tasks.mailbox import open_mailbox
+from hourglass.chain.tasks.values import TaskHash
+from hourglass.cli.common.log_setup import log_only
+from hourglass.cli.common.network import token_of
+from hourglass.cli.common.network_config import NetworkConfig
+from hourglass.cli.common.progress import got_to
+from hourglass.errors import BusError
+from hourglass.extensions.delivery.contracts.execution_numbers import executions_until
+from hourglass.records.attempt import PhaseAttempt
+from hourglass.records.chain import task_attempt
+from hourglass.records.event_log import EventLog
+from hourglass.records.node_logs import read_logs
+from hourglass.records.sources import Sources
+from hourglass.workflow.identifiers import ExecutionId
+
+T = TypeVar("T")
+
+
+@asynccontextmanager
+async def open_records(
+    network: NetworkConfig, logs: Sequence[Path] = (), about: ExecutionId | None = None
+) -> AsyncIterator[tuple[EvmChain, EventLog, Sources]]:
+    """The chain, its events, which are still to be read, and whoever knows more.
+
+    `logs` are read for this execution. For others the caller reads them, once it knows which.
+    """
+    async with EvmChain.connect(network.chain) as chain, bus_if_any(network) as bus:
+        sources = Sources(
+            network.aggregators,
+            token_of(network),
+            network.names,
+            bus,
+            [] if about is None else read_logs(logs, [about]),
+            await bn254_end(chain),
+            _tell_bus_failure,
+        )
+        yield chain, EventLog(chain, on_progress=got_to, count=partial(executions_until, chain)), sources
+
+
+async def task_named(chain: EvmChain, network: NetworkConfig, named: ExecutionId) -> PhaseAttempt | None:
+    """The plain task with this hash; None if there is none."""
+    mailbox = await open_mailbox(chain, network.chain)
+    task = None if mailbox is None else await mailbox.task(TaskHash(named))
+    return None if mailbox is None or task is None else await task_attempt(chain, mailbox, task)
+
+
+@asynccontextmanager
+async def bus_if_any(network: NetworkConfig, without: str = "") -> AsyncIterator[StreamReader | None]:
+    """The network's bus; None if it cannot be read, and then it says why.
+
+    `without`: what the command lacks then. With it, a network's file without a bus is worth a message, too.
+    """
+    log_only(logging.ERROR)
+    if network.bus is None:
+        if without:
+            _tell("The network's file names no `bus`.", without)
+        yield None
+        return
+    from hourglass.bus.nats import NatsBus
+
+    async with AsyncExitStack() as stack:
+        try:
+            bus = await stack.enter_async_context(NatsBus.connect(network.bus))
+        except BusError as error:
+            _tell(f"The bus was not asked: {error}", without)
+            yield None
+            return
+        yield bus
+
+
+async def read_from_bus(
+    network: NetworkConfig, read: Callable[[StreamReader], Awaitable[T]], without: str
+) -> T | None:
+    """What `read` reads; None if the bus fails, before or meanwhile, and then it says why."""
+    async with bus_if_any(network, without) as bus:
+        if bus is None:
+            return None
+        try:
+            return await read(bus)
+        except BusError as error:
+            _tell_bus_failure(error, without)
+            return None
+
+
+def _tell_bus_failure(error: BusError, without: str = "") -> None:
+    _tell(f"The bus was not heard out: {error}", without)
+
+
+def _tell(why: str, without: str) -> None:
+    from hourglass.cli.common.screen import note
+
+    note(f"{why}\n{without}".rstrip())

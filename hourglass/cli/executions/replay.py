@@ -1,0 +1,210 @@
+"""`hourglass replay`: replays a recorded execution offline, with the code that nodes run."""
+
+import os
+import secrets
+import sys
+from collections import Counter
+from collections.abc import Sequence
+from contextlib import redirect_stdout
+from pathlib import Path
+from typing import Annotated, Any
+
+import typer
+from rich.text import Text
+
+from agent.handlers import Handlers
+from hourglass.bls.signatures import default_backend
+from hourglass.chain.client import EvmChain
+from hourglass.cli.common.arguments import BEGINNING, execution_known
+from hourglass.cli.common.completion import executions_by_id, workflows
+from hourglass.cli.common.context import Context
+from hourglass.cli.common.exit_codes import Exit
+from hourglass.cli.common.network import load_network_if_any
+from hourglass.cli.common.output import Format, Output, show
+from hourglass.cli.common.progress import working
+from hourglass.cli.common.refusals import unknown_name
+from hourglass.cli.common.screen import out
+from hourglass.cli.executions.export import read_recording
+from hourglass.errors import ChainError, ConfigError
+from hourglass.project.contract_addresses import CHAIN
+from hourglass.project.workflow_files import load_workflow
+from hourglass.reasons import Reason
+from hourglass.replay.findings import ReplayedAttempt, ReplayFinding, ReplayVerdict
+from hourglass.replay.new_code import NO_TICKS, RerunResult, rerun
+from hourglass.replay.operator_results import ReplayTools
+from hourglass.replay.past_chain import PastChain
+from hourglass.replay.recording import Recording
+from hourglass.replay.recording_file import MAX_FILE_BYTES, decode_recording
+from hourglass.replay.replaying import replay as replay_attempts
+from hourglass.replay.replaying import replay_definition
+from hourglass.workflow.identifiers import Address
+
+HANDLER_TIMEOUT_S = 60.0
+STYLES = {"exact": "green", "differs": "bold red", "gap": "yellow"}
+
+
+async def replay(
+    context: Context,
+    execution: Annotated[
+        str,
+        typer.Argument(
+            metavar="EXECUTION|FILE",
+            help="An execution's id, or a file that `export` wrote.",
+            autocompletion=executions_by_id,
+        ),
+    ],
+    handlers: Annotated[
+        str | None,
+        typer.Option(
+            metavar="MODULE:NAME",
+            help="New code to compare with, also as FILE.py:NAME.",
+            autocompletion=workflows,
+        ),
+    ] = None,
+    output: Output = Format.table,
+) -> None:
+    """Replay a recorded execution offline with the code of agents and aggregators, and compare every bit.
+
+    With --handlers, the deterministic handlers and reducers of new code run on the recorded inputs, and their results
+    are compared with the certified ones: do that before you deploy. The exit code is 1 if anything differs. What the
+    recording lacks is shown as a gap, which does not count as a difference. A recording without any result
+    or tick to compare is an error.
+    """
+    recording = _file_content(execution)
+    if recording is None:
+        with working("Reading the chain and the bus"):
+            found = await execution_known(execution, context.network.chain)
+            recording = await read_recording(context.network, found)
+    if handlers is None:
+        await _replay(recording, output)
+    else:
+        await _rerun(recording, handlers, context, output)
+
+
+def _file_content(named: str) -> Recording | None:
+    """None if no file has this name, but an execution may."""
+    path = Path(named)
+    if (named.startswith("0x") or BEGINNING.fullmatch(named)) and not path.exists():
+        return None
+    try:
+        with path.open("rb") as opened:
+            return decode_recording(opened.read(MAX_FILE_BYTES + 1))
+    except FileNotFoundError as error:
+        raise unknown_name(f"{named!r} is neither a file nor an execution's id.") from error
+
+
+async def _replay(recording: Recording, output: Format) -> None:
+    definition = replay_definition(recording)
+    with working("Replaying it"):
+        attempts = await replay_attempts(recording, default_backend(), secrets.token_bytes)
+    if output is Format.json:
+        show(output, "", [_row(definition, None), *(_row(one, at) for at in attempts for one in at.findings)])
+    else:
+        workflow = recording.workflow
+        _line(
+            f"{workflow.definition.name}, version {workflow.version}: 0x{recording.execution_id.hex()}",
+            "bold",
+        )
+        _finding(definition)
+        for attempt in attempts:
+            _attempt(attempt)
+    found = [definition, *(one for attempt in attempts for one in attempt.findings)]
+    _conclude([one.verdict.value for one in found], "Bit-exact", output)
+
+
+def _row(finding: ReplayFinding, replayed: ReplayedAttempt | None) -> dict[str, Any]:
+    terms = None if replayed is None else replayed.attempt.terms
+    return {
+        "phase": None if terms is None else terms.slot.phase_index,
+        "attempt": None if terms is None else terms.slot.attempt,
+        "what": finding.what,
+        "verdict": finding.verdict.value,
+        "detail": finding.detail,
+    }
+
+
+def _attempt(replayed: ReplayedAttempt) -> None:
+    attempt, terms = replayed.attempt, replayed.attempt.terms
+    status = attempt.status.name if attempt.ended_at is not None else "still open when it was recorded"
+    name = f"phase {terms.slot.phase_index}, {terms.phase.name}"
+    _line(f"\n{name}: {terms.phase.phase_type.name}, attempt {terms.slot.attempt}, {status}", "bold")
+    for finding in replayed.findings:
+        _finding(finding)
+
+
+def _finding(finding: ReplayFinding) -> None:
+    verdict = finding.verdict.value
+    text = Text.assemble((f"  {verdict:8}", STYLES[verdict]), f"{finding.what}: {finding.detail}")
+    out.print(text, soft_wrap=True)
+
+
+async def _rerun(recording: Recording, spec: str, context: Context, output: Format) -> None:
+    from hourglass.testing.direct_performer import DirectPerformer
+
+    os.environ[CHAIN] = str(recording.chain_id)
+    workflow = load_workflow(spec)
+    performer = DirectPerformer({recording.workflow.definition_hash: workflow})
+    handlers = Handlers(performer, HANDLER_TIMEOUT_S)
+    with working("Running the handlers"), redirect_stdout(sys.stderr):
+        past = await _past_chain(recording, context)
+        tools = ReplayTools(recording.workflow, handlers, default_backend(), secrets.token_bytes, past)
+        found = await rerun(recording, workflow, tools)
+    if all(result.now == NO_TICKS for result in found):
+        raise ConfigError(
+            Reason.RECORDING_UNUSABLE,
+            "There is nothing to compare: it holds no phase result and no certified tick. The bus keeps ticks for a "
+            "day at most, so export a stream while it runs.",
+        )
+    # The table has what differs, JSON everything.
+    rows = [one for one in found if output is Format.json or one.verdict is not ReplayVerdict.EXACT]
+    show(output, f"{recording.workflow.definition.name}, {spec}", [_compared(one) for one in rows])
+    _conclude([one.verdict.value for one in found], "It signs what was signed", output)
+
+
+async def _past_chain(recording: Recording, context: Context) -> PastChain | None:
+    """The chain that the handlers read; None if no network is named or near by, or if it is another one.
+
+    Raises ChainError if a network was named and does not answer.
+    """
+    network = load_network_if_any(None if context.named is None else str(context.named))
+    if network is None:
+        return None
+    settings, recorded = network.chain, (recording.chain_id, recording.state_machine)
+    if (settings.chain_id, Address.parse(settings.state_machine)) != recorded:
+        return None
+    try:
+        chain = await context.opened(EvmChain.connect(settings))
+    except ChainError:
+        if context.named is not None:
+            raise
+        return None
+    return PastChain(chain, None if settings.deliveries is None else Address.parse(settings.deliveries))
+
+
+def _compared(one: RerunResult) -> dict[str, Any]:
+    return {
+        "phase": f"{one.phase_index} {one.phase}",
+        "attempt": one.attempt,
+        "tick": one.tick or "",
+        "recorded": one.recorded,
+        "now": one.now,
+        "verdict": one.verdict.value,
+    }
+
+
+def _conclude(verdicts: Sequence[str], fine: str, output: Format) -> None:
+    count = Counter(verdicts)
+    if output is Format.table:
+        gaps = f", {count['gap']} could not be told: the recording has gaps" if count["gap"] else ""
+        if count["differs"]:
+            _line(f"\n{count['differs']} of {len(verdicts)} differ{gaps}.", "bold red")
+        elif not count["exact"]:
+            _line(f"\nNothing was compared{gaps}.", "bold yellow")
+        else:
+            _line(f"\n{fine}: {count['exact']} of {len(verdicts)}{gaps}.", "bold")
+    if count["differs"]:
+        raise typer.Exit(Exit.FAILED)
+
+
+def _line(text: str, style: str) -> None:
+    out.print(Text(text, style=style), soft_wrap=True)

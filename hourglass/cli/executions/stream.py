@@ -1,0 +1,112 @@
+"""`hourglass stream`: a stream's values, each checked against the stake behind it."""
+
+import json
+import logging
+from contextlib import aclosing
+from datetime import UTC, datetime
+from typing import Annotated
+
+import typer
+
+from hourglass.certificate.stream_proofs import StreamProof
+from hourglass.cli.common.arguments import (
+    RegisteredWorkflowArgument,
+    StreamInput,
+    StreamOption,
+    address_of,
+    payload_of,
+    span_of,
+)
+from hourglass.cli.common.context import Context
+from hourglass.cli.common.log_setup import log_only
+from hourglass.cli.common.network import token_of
+from hourglass.cli.common.output import Format, Output, say
+from hourglass.cli.common.refusals import invalid_config
+from hourglass.cli.common.signals import until_told_to_stop
+from hourglass.cli.deploy.stream_feed import stream_in
+from hourglass.cli.executions.feed_updates import FeedUpdates
+from hourglass.client.connection import Connection
+from hourglass.client.streaming import proofs
+from hourglass.errors import DefinitionError
+from hourglass.records.result_text import read
+from hourglass.records.sources import Sources
+from hourglass.workflow.feed_updates import UpdateRule
+from hourglass.workflow.phase_arguments import basis_points
+
+POLL_S = 0.1
+
+
+async def stream(
+    context: Context,
+    workflow: RegisteredWorkflowArgument,
+    phase: StreamOption = None,
+    payload: StreamInput = "",
+    once: Annotated[bool, typer.Option(help="End after one value, which a feed gets if it is due.")] = False,
+    feed: Annotated[
+        str | None,
+        typer.Option(
+            metavar="ADDRESS",
+            help="Bring values to this StreamFeed, and pay the gas: show only those that it gets.",
+        ),
+    ] = None,
+    on_chain: Annotated[
+        int | None,
+        typer.Option("--chain", metavar="ID", help="The feed's chain, as in the network file's `chains`."),
+    ] = None,
+    deviation: Annotated[
+        str, typer.Option(help="A feed gets a new price if it is at least so far from its own.")
+    ] = "0.5%",
+    heartbeat: Annotated[
+        str, typer.Option(help="It also gets one if its own is older than this, such as 30s or 1h.")
+    ] = "1h",
+    output: Output = Format.table,
+) -> None:
+    """Show each new value of a phase with `keep="latest"`, until Ctrl-C.
+
+    Aggregators tell the values, and none is believed: each is checked against the stake that has signed it. JSON has
+    one object a line, with the proof that a `StreamFeed` takes.
+
+    With --feed it keeps that contract up to date, for readers who bring no price themselves.
+    """
+    log_only(logging.WARNING)
+    network, chain = context.network, await context.chain()
+    found = await context.workflow(workflow)
+    index = stream_in(found.definition, phase)
+    sources = Sources(network.aggregators, token_of(network), network.names)
+    connection = Connection(chain, None, POLL_S, sources=sources)
+    updates = None
+    if feed is not None:
+        try:
+            moved = basis_points(deviation, "--deviation")
+        except DefinitionError as error:
+            raise invalid_config(error.detail) from error
+        rule = UpdateRule(moved, span_of(heartbeat, "--heartbeat"))
+        updates = FeedUpdates(await context.payer(on_chain), address_of(feed), rule)
+        await updates.check()
+
+    async def follow() -> None:
+        async with aclosing(proofs(connection, found, index, payload_of(payload))) as proven:
+            async for proof in proven:
+                if updates is None or await updates.bring(proof):
+                    _print(proof, output)
+                if once:
+                    return
+
+    await until_told_to_stop(follow())
+
+
+def _print(proof: StreamProof, output: Format) -> None:
+    signed = proof.signed
+    value = read(signed.value)
+    if output is Format.json:
+        told = {
+            "time": signed.time,
+            # Numbers stay text: they exceed what JSON readers keep.
+            "value": value.whole if value.number is None else str(value.number),
+            "count": signed.count,
+            "raw": "0x" + signed.value.hex(),
+            "proof": "0x" + proof.encode().hex(),
+        }
+        typer.echo(json.dumps(told))
+    else:
+        say(f"{datetime.fromtimestamp(signed.time, UTC):%Y-%m-%d %H:%M:%S} UTC  {value.text}")

@@ -1,0 +1,180 @@
+"""The events of executions in causal order, for `hourglass logs`: read once, or followed."""
+
+import json
+from collections.abc import Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+import typer
+
+from hourglass.chain.block_time import SETTLED, measure_block_s
+from hourglass.chain.execution_events import block_at
+from hourglass.chain.port import Chain
+from hourglass.chain.watcher import HeadAdvanced, Reorged, watch
+from hourglass.cli.common.arguments import phase_of, since_of
+from hourglass.cli.common.context import Context, find_workflow
+from hourglass.cli.common.output import Format, harmless, show, styled
+from hourglass.cli.common.progress import working
+from hourglass.cli.common.refusals import unknown_name
+from hourglass.cli.executions.open_records import open_records
+from hourglass.errors import HourglassError
+from hourglass.records.answers import Source
+from hourglass.records.event_log import EventLog
+from hourglass.records.node_logs import LogReader, log_files
+from hourglass.records.read_position import ReadPosition, with_cursor
+from hourglass.records.sources import Sources
+from hourglass.records.timeline import TimelineEntry, all_read, concerns, not_before, unread
+from hourglass.records.timeline_reader import read_timeline
+from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
+from hourglass.workflow.identifiers import BlockNumber, ChainTime, ExecutionId, PhaseIndex, WorkflowId
+
+FOLLOW_S = 0.5
+"""How often a followed chain is asked for its newest block."""
+
+
+@dataclass(frozen=True, slots=True)
+class Asked:
+    """The entries that the options ask for; `operator` by its name."""
+
+    workflow: str | None
+    execution: ExecutionId | None
+    phase: str | None
+    operator: str | None
+    since: str | None
+    limit: int | None
+    """The most executions of a workflow; None: all."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Reader:
+    """Reads the timeline of one execution, or of all of a workflow's."""
+
+    log: EventLog
+    sources: Sources
+    execution: ExecutionId | None
+    workflow: WorkflowId
+    phase: PhaseIndex | None
+    operator: str | None
+
+    def executions(self) -> list[ExecutionId]:
+        """The executions as of now, with those that have started meanwhile."""
+        return self.log.executions_of(self.workflow) if self.execution is None else [self.execution]
+
+    async def timeline(self) -> list[TimelineEntry]:
+        """The entries as of now."""
+        executions = self.executions()
+        found = await read_timeline(self.log, self.sources, executions, with_bus=self.execution is not None)
+        return [each for each in found if concerns(each, frozenset(executions), self.phase, self.operator)]
+
+
+async def print_timeline(
+    context: Context, asked: Asked, log_options: Sequence[Path], follow: bool, output: Format
+) -> None:
+    """Print what is known now; with `follow`, go on until cancelled. Raises ConfigError, ChainError."""
+    network, files = context.network, log_files(context.file, log_options)
+    async with open_records(network) as (chain, log, sources):
+        with working("Reading the chain, the bus and logs"):
+            one = asked.execution
+            workflow = None if asked.workflow is None else await find_workflow(chain, network, asked.workflow)
+            if one is None:
+                assert workflow is not None, "an execution or a workflow is named"
+                head = await _read_workflow(log, workflow, asked)
+            else:
+                head = await log.read_execution(one)
+                mine = log.execution(one).workflow_id
+                if workflow is not None and mine != workflow.workflow_id:
+                    raise unknown_name(
+                        f"0x{one.hex()} is an execution of workflow 0x{mine.hex()}, not of {asked.workflow}."
+                    )
+                workflow = await log.workflow_of(log.execution(one))
+            phase = None if asked.phase is None else phase_of(workflow.definition, asked.phase)
+            reader = _Reader(log, sources, one, workflow.workflow_id, phase, asked.operator)
+            logs = [LogReader(path, frozenset(reader.executions())) for path in files]
+            sources.logs = [line for each in logs for line in each.lines()]
+            timeline = await reader.timeline()
+            depth = SETTLED.blocks(await measure_block_s(log.chain, await log.chain.head()))
+        shown = timeline if asked.since is None else _since(asked.since, timeline, log.now)
+        if not follow and output is Format.json:
+            show(output, "", with_cursor([one.row() for one in shown], all_read(timeline, head, depth)))
+            return
+        _print_all(shown, output, all_read(timeline, head, depth))
+        if follow:
+            await _follow(reader, logs, set(timeline), BlockNumber(head + 1), output)
+
+
+async def _read_workflow(log: EventLog, workflow: RegisteredWorkflow, asked: Asked) -> BlockNumber:
+    """Read the events of its executions, the latest first, as far back as is asked for. Returns the newest block."""
+    which, limit = workflow.workflow_id, asked.limit
+    if asked.since is not None:
+        head = await log.read_since(await _first_block(log.chain, asked.since, workflow.definition))
+    else:
+
+        async def is_enough(log: EventLog) -> bool:
+            is_full = limit is not None and len(log.executions_of(which)) >= limit
+            return is_full or log.has_registration(which)
+
+        head = await log.read_latest(is_enough)
+    executions = log.executions_of(which)
+    if limit is not None and (len(executions) > limit or not (log.is_whole or log.has_registration(which))):
+        log.leave_out(executions[:-limit])
+        from hourglass.cli.common.screen import note
+
+        note(f"Executions shown: {limit}, the latest. --limit shows more.")
+    return head
+
+
+async def _first_block(chain: Chain, since: str, definition: WorkflowDefinition) -> BlockNumber:
+    """The first block that may concern what is new since then."""
+    now, position = (await chain.head()).timestamp, ReadPosition.parse(since)
+    # Aggregators may have news of a phase that has been open since before.
+    opened = ChainTime(now - max(phase.timeout_s for phase in definition.phases))
+    if position is None:
+        return await block_at(chain, min(opened, since_of(since, now)))
+    return min(BlockNumber(position.block), await block_at(chain, opened))
+
+
+def _since(text: str, timeline: Sequence[TimelineEntry], now: ChainTime) -> list[TimelineEntry]:
+    """After a cursor, or a time. Raises ConfigError(INVALID_CONFIG)."""
+    position = ReadPosition.parse(text)
+    return not_before(timeline, since_of(text, now)) if position is None else unread(timeline, position)
+
+
+async def _follow(
+    reader: _Reader, logs: Sequence[LogReader], seen: set[TimelineEntry], first: BlockNumber, output: Format
+) -> None:
+    """Show what is new with every block, for ever. Say which blocks a reorg has replaced."""
+    from hourglass.cli.common.screen import note
+
+    log = reader.log
+    if reader.execution is None:
+        for each in logs:
+            each.about = None  # Nodes may hear of new executions before this command does.
+    async for news in watch(log.chain, first, FOLLOW_S, heads=log.chain.heads):
+        match news:
+            case Reorged(first_removed):
+                log.forget(first_removed)
+                note(f"Blocks from {first_removed} on were replaced: what they held no longer counts.")
+            case HeadAdvanced(block, _, block_s):
+                reader.sources.logs = [line for one in logs for line in one.lines()]
+                try:
+                    if reader.execution is None:
+                        await log.complete(reader.workflow)
+                    timeline = await reader.timeline()
+                except HourglassError:
+                    continue  # The endpoint is away, or a block was replaced: the next block brings it as well.
+                fresh = [one for one in timeline if one not in seen]
+                seen.update(fresh)
+                if fresh:
+                    _print_all(fresh, output, all_read(timeline, block.number, SETTLED.blocks(block_s)))
+            case event:
+                log.events.append(event)
+
+
+def _print_all(entries: Sequence[TimelineEntry], output: Format, cursor: ReadPosition) -> None:
+    if output is Format.json:
+        for row in with_cursor([one.row() for one in entries], cursor):
+            typer.echo(json.dumps(row))
+        return
+    styles = {Source.CHAIN: {"bold": True}, Source.LOG: {"dim": True}}
+    for one in entries:
+        typer.echo(styled(harmless(one.line()), **styles.get(one.source, {})))

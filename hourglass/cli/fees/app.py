@@ -1,0 +1,223 @@
+"""`hourglass fees`: prices, operators' shares, credit and allowances in the fee vault."""
+
+from dataclasses import asdict
+from typing import Annotated, Any
+
+import typer
+
+from hourglass.chain.client import EvmChain
+from hourglass.chain.fees.tokens import ETHER, currency_of
+from hourglass.chain.fees.vault import FeeVault
+from hourglass.cli.common.arguments import (
+    ExecutionArgument,
+    address_of,
+    executed_workflow,
+    execution_of,
+    phase_of,
+)
+from hourglass.cli.common.context import AccountContext, Context
+from hourglass.cli.common.exit_codes import Exit
+from hourglass.cli.common.output import Format, Output, show, show_one
+from hourglass.cli.common.progress import during, working
+from hourglass.cli.common.refusals import invalid_config
+from hourglass.cli.common.screen import note
+from hourglass.cli.fees.claims import Claims
+from hourglass.errors import ConfigError
+from hourglass.reasons import Reason
+from hourglass.workflow.identifiers import Address, PhaseIndex
+
+app = typer.Typer()
+
+VaultOption = Annotated[
+    str | None,
+    typer.Option(
+        "--vault",
+        help="Another fee vault than the state machine's current one, which earlier executions may use.",
+    ),
+]
+PERCENT_BPS = 100
+NO_TOKEN = "ether"
+MOST_WEI = 2**96 - 1
+"""The vault's highest limit: 79 billion ether."""
+WEI_PER_GWEI = 10**9
+
+
+@app.command(name="show")
+async def show_(
+    context: Context,
+    address: Annotated[str | None, typer.Argument(help="The account. Default: the network's own.")] = None,
+    vault: VaultOption = None,
+    output: Output = Format.table,
+) -> None:
+    """Show the fee vault's prices, and an account's credit."""
+    who = context.address(address)
+    with working("Asking the fee vault"):
+        chain = await context.chain()
+        found = await _find_vault(chain, vault)
+        fields = await _prices(found) | {"account": str(who)}
+        for token in await found.tokens():
+            currency = await currency_of(chain, token)
+            fields[f"credit in {token or NO_TOKEN}"] = currency.shown(await found.credit(token, who))
+        fields |= await _allowance(found, who, context.network.chain.deliveries)
+    show_one(output, fields)
+
+
+@app.command()
+async def claim(
+    context: AccountContext,
+    execution: ExecutionArgument,
+    phase: Annotated[
+        str | None, typer.Argument(help="The phase's name, or its number from 0. Default: all phases.")
+    ] = None,
+    operator: Annotated[
+        str | None, typer.Option(help="The operator's address. Default: the account itself.")
+    ] = None,
+    vault: VaultOption = None,
+    output: Output = Format.table,
+) -> None:
+    """Turn an operator's shares of completed phases into credit.
+
+    Anybody may do this for any operator. Exits with 1 if there was nothing to claim.
+    """
+    who, execution_id = context.address(operator), execution_of(execution)
+    payer = await context.payer()
+    claims = Claims(payer, await _find_vault(payer.chain, vault), execution_id, who)
+    definition = (await executed_workflow(payer.chain, execution_id)).definition
+    every = map(PhaseIndex, range(len(definition.phases)))
+    rows = []
+    for index in every if phase is None else [phase_of(definition, phase)]:
+        claim = await during("Claiming", claims.claim(index))
+        rows.append({"phase": index, "name": definition.phases[index].name, **asdict(claim)})
+    show(output, f"Shares of {who}", rows)
+    raise typer.Exit(Exit.FINE if any(row["claimed"] for row in rows) else Exit.FAILED)
+
+
+@app.command()
+async def withdraw(
+    context: AccountContext,
+    to: Annotated[str | None, typer.Option(help="The receiver. Default: the account itself.")] = None,
+    token: Annotated[
+        str | None, typer.Option(help="Only this token's credit, or `ether`. Default: all.")
+    ] = None,
+    vault: VaultOption = None,
+    output: Output = Format.table,
+) -> None:
+    """Pay out the account's whole credit.
+
+    Exits with 1 if there is none.
+    """
+    receiver = address_of(to) if to else None
+    named = None if token is None else (None if token == NO_TOKEN else address_of(token),)
+    payer, rows = await context.payer(), []
+    found = await _find_vault(payer.chain, vault)
+    for one in named or await found.tokens():
+        amount = await found.credit(one, payer.address)
+        if amount:
+            await payer.send(found.withdraw(one, receiver), "Paying out")
+            currency = await currency_of(payer.chain, one)
+            rows.append({"withdrawn": currency.shown(amount), "to": str(receiver or payer.address)})
+    if not rows:
+        note(f"{payer.address} has no credit in {found.address}.")
+    show(output, "Paid out", rows)
+    raise typer.Exit(Exit.FINE if rows else Exit.FAILED)
+
+
+@app.command()
+async def deposit(
+    context: AccountContext,
+    amount: Annotated[str, typer.Argument(help="Ether, such as 0.5.")],
+    to: Annotated[
+        str | None, typer.Option(help="The account that gets the credit. Default: the paying account.")
+    ] = None,
+    vault: VaultOption = None,
+    output: Output = Format.table,
+) -> None:
+    """Add ether to an account's credit. The account can withdraw it at any time, or allow contracts to spend it."""
+    whose, amount_wei = context.address(to), wei_of(amount)
+    payer = await context.payer()
+    found = await _find_paying_vault(payer.chain, vault)
+    await payer.send(found.deposit(amount_wei, whose), "Depositing")
+    credit = await found.credit(None, whose)
+    shown = {"deposited": ETHER.shown(amount_wei), "account": str(whose)}
+    show_one(output, shown | {"credit in ether": ETHER.shown(credit)})
+
+
+@app.command()
+async def allow(
+    context: AccountContext,
+    per_day: Annotated[
+        str, typer.Argument(metavar="PER_DAY", help="Ether, such as 0.01. 0 ends the permission.")
+    ],
+    spender: Annotated[
+        str | None, typer.Option(help="The contract's address. Default: the network's Deliveries.")
+    ] = None,
+    vault: VaultOption = None,
+    output: Output = Format.table,
+) -> None:
+    """Let a contract spend some of the account's ether credit each day (UTC), to pay for deliveries.
+
+    Whoever delivers a result of the account's workflows then gets the gas back, within credit and limit.
+    """
+    wei_per_day, named = wei_of(per_day), spender or context.network.chain.deliveries
+    if named is None:
+        raise invalid_config("The network's file has no `chain.deliveries`: set it, or name a --spender.")
+    who, payer = address_of(named), await context.payer()
+    found = await _find_paying_vault(payer.chain, vault)
+    await payer.send(found.allow(who, wei_per_day), "Allowing")
+    allowance = await found.allowance(payer.address, who)
+    left = 0 if allowance is None else allowance.available
+    if wei_per_day and not (await found.schedule()).max_gas_price_wei:
+        note("The vault refunds no gas until its fee manager sets a `maxGasPrice`.")
+    elif wei_per_day and not left:
+        note(f"{payer.address} has no credit to spend: add some with `hourglass fees deposit`.")
+    shown = {"account": str(payer.address), "spender": str(who), "a day": ETHER.shown(wei_per_day)}
+    show_one(output, shown | {"left now": ETHER.shown(left)})
+
+
+def wei_of(text: str) -> int:
+    """Parse an amount of ether. Raises ConfigError(INVALID_CONFIG) if it is invalid or too large for a vault."""
+    amount = ETHER.parsed(text)
+    if amount > MOST_WEI:
+        raise invalid_config(f"{text} ether is more than exists.")
+    return amount
+
+
+async def _prices(vault: FeeVault) -> dict[str, Any]:
+    schedule = await vault.schedule()
+    currency = await currency_of(vault.chain, schedule.token)
+    execution = currency.shown(schedule.phase_fee)
+    return {
+        "vault": str(vault.address),
+        "fees are in": str(schedule.token or NO_TOKEN),
+        "to register a workflow": currency.shown(schedule.workflow_fee),
+        "to execute, by the phase": f"as {schedule.pricer} says" if schedule.pricer else execution,
+        "of it the protocol's": f"{schedule.protocol_bps / PERCENT_BPS:g} %",
+        "for submitting a result": currency.shown(schedule.submitter_bounty),
+        "gas is paid back at up to": f"{schedule.max_gas_price_wei / WEI_PER_GWEI:g} gwei",
+    }
+
+
+async def _allowance(vault: FeeVault, who: Address, deliveries: str | None) -> dict[str, str]:
+    """How much deliveries may still cost the account today; empty if there are no deliveries, or the vault can't pay
+    for them."""
+    allowance = None if deliveries is None else await vault.allowance(who, address_of(deliveries))
+    if allowance is None:
+        return {}
+    return {
+        "deliveries may cost it a day": ETHER.shown(allowance.per_day),
+        "of that is left now": ETHER.shown(allowance.available),
+    }
+
+
+async def _find_vault(chain: EvmChain, named: str | None) -> FeeVault:
+    """The named vault, or the state machine's. Raises ConfigError(NO_FEE_VAULT) if there is none."""
+    return await FeeVault.require(chain) if named is None else FeeVault(chain, address_of(named))
+
+
+async def _find_paying_vault(chain: EvmChain, named: str | None) -> FeeVault:
+    """The same. Raises ConfigError(CONTRACT_OUTDATED) if it does not support spending another account's credit."""
+    found = await _find_vault(chain, named)
+    if await found.allowance(found.address, found.address) is None:
+        detail = f"The fee vault {found.address} can't pay for deliveries. Use a vault of this release."
+        raise ConfigError(Reason.CONTRACT_OUTDATED, detail)
+    return found

@@ -1,0 +1,1 @@
+"""The `hourglass cover` commands, which sell and buy insurance."""

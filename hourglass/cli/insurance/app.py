@@ -1,0 +1,252 @@
+"""`hourglass cover`: pays ether if an execution fails or is late."""
+
+from typing import Annotated, Any
+
+import typer
+
+from hourglass.chain.fees.tokens import ETHER, currency_of
+from hourglass.chain.fees.vault import FeeVault
+from hourglass.cli.common.arguments import (
+    CreatorOption,
+    ExecutionArgument,
+    address_of,
+    execution_of,
+    payload_of,
+)
+from hourglass.cli.common.completion import workflows
+from hourglass.cli.common.context import AccountContext, Context
+from hourglass.cli.common.exit_codes import Exit
+from hourglass.cli.common.output import Format, Output, show, show_one
+from hourglass.cli.common.screen import note
+from hourglass.cli.common.sending import Payer
+from hourglass.cli.fees.app import wei_of
+from hourglass.common.keccak import keccak
+from hourglass.errors import ConfigError
+from hourglass.extensions.insurance.contract import CoverOffer, EvmCover, from_account
+from hourglass.reasons import Reason
+from hourglass.workflow.identifiers import ZERO_ADDRESS
+
+app = typer.Typer()
+
+BPS_PER_PERCENT = 100
+MOST_PREMIUM = 100.0
+
+CoverContract = Annotated[
+    str | None,
+    typer.Option(
+        "--contract", help="The address of another ExecutionCover contract. Default: this release's."
+    ),
+]
+
+
+@app.command(name="list")
+async def list_(
+    context: Context,
+    workflow: Annotated[
+        str | None, typer.Argument(metavar="WORKFLOW", help="The workflow's name or id. Default: all.")
+    ] = None,
+    creator: CreatorOption = None,
+    contract: CoverContract = None,
+    output: Output = Format.table,
+) -> None:
+    """List the offers to cover executions, the cheapest first."""
+    payer = await context.payer()
+    cover = await _find_cover(payer, contract)
+    await _warn_of_released_offers(payer)
+    which = None if workflow is None else (await context.workflow(workflow, creator)).workflow_id
+    rows = [await _row(cover, one) for one in await cover.offers(which)]
+    show(output, "" if rows else "There is no offer yet: create one with `hourglass cover offer`.", rows)
+
+
+@app.command()
+async def offer(
+    context: AccountContext,
+    workflow: Annotated[
+        str,
+        typer.Argument(metavar="WORKFLOW", help="The workflow's name, or its id.", autocompletion=workflows),
+    ],
+    deposit: Annotated[str, typer.Argument(help="The ether that covers executions.")],
+    premium: Annotated[
+        float, typer.Option(min=0, max=MOST_PREMIUM, help="The premium in percent of the covered amount.")
+    ],
+    most: Annotated[
+        str | None,
+        typer.Option(help="The most ether that is covered at a time. Default: a tenth of the deposit."),
+    ] = None,
+    input: Annotated[
+        str,
+        typer.Option(
+            "--input", "-i", help="The payload of covered executions: text, 0x-hexadecimal, or @FILE."
+        ),
+    ] = "",
+    creator: CreatorOption = None,
+    contract: CoverContract = None,
+    output: Output = Format.table,
+) -> None:
+    """Offer cover for a workflow: you pay if an execution fails, and earn the premium if not.
+
+    The offer covers executions with one payload. After it has paid out, it covers no more until you renew it, so an
+    outage costs you `--most`. The workflow's definition needs a timeout for the whole execution. Cover only definitions
+    that you have read and operators that you trust.
+    """
+    deposit_wei, payload_hash = wei_of(deposit), keccak(payload_of(input))
+    most_wei = deposit_wei // 10 if most is None else wei_of(most)
+    payer = await context.payer()
+    cover = await _find_cover(payer, contract)
+    await _warn_of_released_offers(payer)
+    which = (await context.workflow(workflow, creator)).workflow_id
+    terms = which, payload_hash, most_wei, round(premium * BPS_PER_PERCENT)
+    await payer.send(cover.call("offerFor", *terms, value_wei=deposit_wei))
+    mine = [one for one in await cover.offers(which) if one.underwriter == payer.address]
+    show_one(output, await _row(cover, max(mine, key=lambda one: one.number)))
+
+
+@app.command()
+async def renew(
+    context: AccountContext,
+    offer: Annotated[int, typer.Argument(min=0, help="The offer's number, see `hourglass cover list`.")],
+    contract: CoverContract = None,
+    output: Output = Format.table,
+) -> None:
+    """Let an offer of yours that has paid out cover executions again.
+
+    First find out why the execution failed: `hourglass why EXECUTION`.
+    """
+    payer = await context.payer()
+    cover = await _find_cover(payer, contract)
+    await payer.send(cover.call("renew", offer))
+    show_one(output, await _row(cover, await cover.offer(offer)))
+
+
+@app.command()
+async def buy(
+    _context: AccountContext,
+    execution: ExecutionArgument,
+    amount: Annotated[str, typer.Argument(help="The ether to receive if the execution fails or is late.")],
+    contract: CoverContract = None,
+    output: Output = Format.table,
+) -> None:
+    """Refuses: cover is sold when an execution starts. Use `hourglass workflow execute --cover`."""
+    execution_of(execution)
+    raise ConfigError(
+        Reason.COVER_TOO_LATE, f"For a new one, run `hourglass workflow execute NAME --cover {amount}`."
+    )
+
+
+@app.command()
+async def claim(
+    context: AccountContext,
+    execution: ExecutionArgument,
+    contract: CoverContract = None,
+    output: Output = Format.table,
+) -> None:
+    """Settle the cover of an execution that has ended or is late, and withdraw what the account is owed.
+
+    Anybody may settle it. Exits with 1 if the account is owed nothing.
+    """
+    payer = await context.payer()
+    covers, which = await _find_all_covers(payer, contract), execution_of(execution)
+    for cover in covers:
+        if await cover.covered_wei(which):
+            await payer.send(cover.call("settle", which))
+    await _withdraw(payer, covers, None, output)
+
+
+@app.command()
+async def withdraw(
+    context: AccountContext,
+    contract: CoverContract = None,
+    vault: Annotated[
+        str | None, typer.Option(help="A replaced fee vault, which may still owe fees of covered executions.")
+    ] = None,
+    output: Output = Format.table,
+) -> None:
+    """End the account's offers, and withdraw unused deposits, all premiums, and fees of covered executions.
+
+    Deposits that cover running executions can be withdrawn once those are settled.
+    """
+    payer = await context.payer()
+    covers = await _find_all_covers(payer, contract)
+    for cover in covers:
+        for one in await cover.offers():
+            if one.underwriter == payer.address and one.free_wei:
+                await payer.send(cover.call("reduce", one.number, one.free_wei))
+    await _withdraw(payer, covers, vault, output)
+
+
+async def _find_cover(payer: Payer, contract: str | None) -> EvmCover:
+    """The named contract, or this release's."""
+    return await EvmCover.find(payer.chain, address_of(contract) if contract else None)
+
+
+async def _find_all_covers(payer: Payer, contract: str | None) -> list[EvmCover]:
+    """The named contract, or all that may owe the account something, also the first version."""
+    released = None if contract else await EvmCover.find_released(payer.chain)
+    covers = [] if released is None else [released]
+    try:
+        covers.insert(0, await _find_cover(payer, contract))
+    except ConfigError:
+        if released is None:
+            raise
+    return covers
+
+
+async def _row(cover: EvmCover, one: CoverOffer) -> dict[str, Any]:
+    covered = await cover.chain.workflow(one.workflow_id)
+    return {
+        "offer": one.number,
+        "workflow": "" if covered is None else covered.definition.name,
+        "version": None if covered is None else covered.version,
+        "premium": f"{one.premium_bps / BPS_PER_PERCENT:g} %",
+        "for one execution": ETHER.shown(one.available_wei),
+        "free": ETHER.shown(one.free_wei),
+        "underwriter": str(one.underwriter),
+        "payload hash": "0x" + one.payload_hash.hex(),
+        "to be renewed": one.rests,
+    }
+
+
+async def _warn_of_released_offers(payer: Payer) -> None:
+    """Warn an underwriter whose deposit can still be covered by the terms of the first version."""
+    released = await EvmCover.find_released(payer.chain)
+    offers = () if released is None else await released.offers()
+    free = sum(one.free_wei for one in offers if one.underwriter == payer.address)
+    if free:
+        note(
+            f"{ETHER.shown(free)} of yours can still be covered by offers in an earlier contract, which buyers can "
+            "accept after an execution has failed. → hourglass cover withdraw"
+        )
+
+
+async def _withdraw(payer: Payer, covers: list[EvmCover], vault: str | None, output: Format) -> None:
+    owed = 0
+    for cover in covers:
+        amount = await cover.owed_wei(payer.address)
+        if amount:
+            await payer.send(cover.call("withdraw"))
+        owed += amount
+    fees = await _collect_fees(payer, vault)
+    shown = {"account": str(payer.address), "paid out": ETHER.shown(owed)}
+    show_one(output, shown | ({"fees paid back": ", ".join(fees)} if fees else {}))
+    if not owed and not fees:
+        note("The account is owed nothing.")
+        raise typer.Exit(Exit.FAILED)
+
+
+async def _collect_fees(payer: Payer, named: str | None) -> list[str]:
+    """Have the fee vault pay back fees of covered executions; the amounts."""
+    chain = payer.chain
+    vault = FeeVault(chain, address_of(named)) if named else await FeeVault.find(chain)
+    if vault is None:
+        return []
+    try:
+        account = await (await EvmCover.find(chain)).account_of(payer.address)
+    except ConfigError:
+        return []
+    fees = []
+    for token in await vault.tokens():
+        credit = await vault.credit(token, account)
+        if credit:
+            await payer.send(from_account(account, "collect", str(vault.address), str(token or ZERO_ADDRESS)))
+            fees.append((await currency_of(chain, token)).shown(credit))
+    return fees

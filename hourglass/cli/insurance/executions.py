@@ -1,0 +1,68 @@
+"""Executions under cover: starts them for `hourglass workflow execute --cover`, and cancels them."""
+
+from hourglass.chain.calls import CallContract
+from hourglass.chain.fees.tokens import ETHER
+from hourglass.chain.fees.vault import FeeVault
+from hourglass.cli.common.screen import note
+from hourglass.cli.common.sending import Payer
+from hourglass.errors import ConfigError
+from hourglass.extensions.delivery.contracts.client import open_deliveries
+from hourglass.extensions.insurance.contract import EvmCover, from_account, started_in
+from hourglass.workflow.definition import RegisteredWorkflow
+from hourglass.workflow.identifiers import Address, ExecutionId
+
+
+def print_fee(fee: str) -> None:
+    """Print a fee before it is paid."""
+    note(f"Fee: {fee}")
+
+
+async def start_covered(
+    payer: Payer, workflow: RegisteredWorkflow, payload: bytes, amount_wei: int, max_fee: str | None
+) -> ExecutionId:
+    """Start an execution by the cheapest offer. Raises ConfigError(UNKNOWN_NAME) without one, and
+    ConfigError(FEE_NOT_MET) above `max_fee`."""
+    # The client's package loads structlog.
+    from hourglass.client.paying import pay
+
+    chain, fee_wei = payer.chain, 0
+    cover = await EvmCover.find(chain)
+    offer = await cover.cheapest(workflow.workflow_id, amount_wei, payload)
+    account = await cover.account_of(payer.address)
+    vault = await FeeVault.find(chain)
+    if vault is not None:
+        phases = len(workflow.definition.phases)
+        price = await vault.quote(workflow.workflow_id, account, payload, phases)
+        fee_wei, _ = await pay(chain, payer.sender, vault, price, max_fee, print_fee, taken_by=account)
+    await _have_trusted(payer, workflow.creator, account)
+    call = cover.starting(offer, amount_wei, payload, fee_wei)
+    receipt = await payer.send(call, f"Starting {workflow.definition.name}")
+    note(f"Covered for {ETHER.shown(amount_wei)}: {ETHER.shown(offer.premium_wei(amount_wei))}")
+    return started_in(receipt)
+
+
+async def _have_trusted(payer: Payer, creator: Address, account: Address) -> None:
+    """Let consumers accept what the account starts, if they accept what the payer starts."""
+    deliveries = await open_deliveries(payer.chain, payer.network.chain)
+    if deliveries is None or await deliveries.starts_for(creator, account):
+        return
+    if creator == payer.address:
+        await payer.send(deliveries.trusting(account), "Trusting the account that starts covered executions")
+        note(f"Consumers now accept the executions that {account} starts for you.")
+    elif await deliveries.starts_for(creator, payer.address):
+        note(
+            f"Consumers refuse this execution's results until {creator} calls `setStarter({account}, true)` of "
+            f"{deliveries.address}."
+        )
+
+
+async def cancelling_covered(payer: Payer, execution_id: ExecutionId) -> CallContract | None:
+    """The call that cancels the payer's covered execution; None if the execution is not one."""
+    view = await payer.chain.execution(execution_id)
+    if view is None or view.initiator == payer.address:
+        return None
+    try:
+        account = await (await EvmCover.find(payer.chain)).account_of(payer.address)
+    except ConfigError:
+        return None
+    return from_account(account, "cancel", execution_id) if view.initiator == account else None

@@ -1,0 +1,75 @@
+"""`hourglass agent`: run one operator's agent."""
+
+from contextlib import AsyncExitStack
+from pathlib import Path
+
+import typer
+
+from agent.config import AgentConfig
+from agent.handlers import Handlers
+from agent.node import AgentNode
+from agent.node import run as run_agent
+from agent.node_io import Connections
+from agent.performers.code_files import CodeFiles
+from agent.performers.opening import open_performer
+from agent.remote_deliveries import WatchedChains
+from agent.self_check.watch import keep_looking
+from agent.signer.opening import open_signer
+from hourglass.bls.signatures import default_backend
+from hourglass.bus.nats import NatsBus
+from hourglass.chain.client import EvmChain
+from hourglass.chain.initiators import EvmInitiators
+from hourglass.chain.tasks.mailbox import open_mailbox
+from hourglass.cli.common.arguments import ConfigFile
+from hourglass.cli.common.signals import Stop, run_node, say_ready
+from hourglass.cli.nodes.node_start import prepare_node
+from hourglass.extensions.delivery.contracts.client import open_deliveries
+from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote
+from hourglass.extensions.schedules.contracts.client import open_schedules
+from hourglass.workflow.identifiers import ChainId
+
+app = typer.Typer()
+
+
+@app.command()
+def run(config: ConfigFile = None) -> None:
+    """Run an operator's agent until Ctrl-C or SIGTERM.
+
+    It receives requests from the bus, checks each against the chain, runs your handlers and signs the results. Prints
+    `ready` once it takes requests, and the port of its status API if it has one. A stopping agent finishes its work
+    for at most `stop_grace_s`; a second signal ends it at once. Never run two agents with one key.
+    """
+    stop = Stop()
+    run_node(_run(config, stop), stop)
+
+
+async def _run(path: Path | None, stop: Stop) -> None:
+    config = prepare_node(path, AgentConfig)
+    files = CodeFiles(config.reload)
+    async with (
+        open_signer(config, default_backend()) as signer,
+        open_performer(config, signer.operator, files) as performer,
+        EvmChain.connect(config.chain, votes_on_head=True) as chain,
+        NatsBus.connect(config.bus) as bus,
+        AsyncExitStack() as others,
+    ):
+        handlers = Handlers(performer, config.handler_timeout_s, files)
+        await chain.require_table_source()
+        mailbox = await open_mailbox(chain, config.chain)
+        # A wrong address must show at the start, not when a phase first waits for a delivery.
+        deliveries = await open_deliveries(chain, config.chain)
+        schedules = await open_schedules(chain, config.chain)
+        initiators = EvmInitiators(chain, deliveries, schedules) if deliveries or schedules else None
+        remotes = {
+            ChainId(one.chain_id): await others.enter_async_context(open_remote(one.settings()))
+            for one in config.chains
+        }
+
+        def ready(node: AgentNode) -> None:
+            stop.grace_s = config.stop_grace_s
+            say_ready(node.port)
+            node.group.create_task(keep_looking(chain, config, node))
+
+        watched = WatchedChains(deliveries, remotes)
+        connections = Connections(chain, bus, signer, handlers, mailbox, watched, initiators)
+        await run_agent(config, connections, ready, stop.asked)

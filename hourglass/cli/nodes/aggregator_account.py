@@ -1,0 +1,96 @@
+"""`hourglass aggregator change-account`: moves an aggregator to another account."""
+
+from collections.abc import Sequence
+from typing import Any
+
+from hourglass.chain.calls import CallContract, SigningAccount
+from hourglass.chain.fees.vault import FeeVault
+from hourglass.chain.gas_limits import GAS_MARGIN_PERCENT
+from hourglass.cli.common.confirmation import require_consent
+from hourglass.cli.common.context import Context
+from hourglass.cli.common.output import Format, show_one
+from hourglass.cli.common.progress import during
+from hourglass.cli.common.refusals import invalid_config, unusable_key
+from hourglass.cli.common.sending import Payer, sender_of
+from hourglass.errors import ChainError
+from hourglass.reasons import Reason
+from hourglass.workflow.identifiers import WORD_BYTES, Address
+
+ADMIN = bytes(WORD_BYTES)
+"""DEFAULT_ADMIN_ROLE."""
+LISTED = (
+    "Admit the new account to the bus with `hourglass bus init`. Give aggregator.yaml its key and its bus.nk. Then "
+    "stop the aggregator, and run this command again."
+)
+MOVED = "Start the aggregator with the new account."
+
+
+async def change_account(
+    context: Context, former: SigningAccount, new: Address, yes: bool, output: Format
+) -> None:
+    """List the new account first; once the aggregator has stopped, move the money and take the former one off."""
+    if new == former.address:
+        raise unusable_key(f"Both files have the key of {new}: make a new one.")
+    admin = await context.payer()
+    listed = list(await admin.chain.aggregators())
+    shown: dict[str, Any] = {"former account": str(former.address), "new account": str(new)}
+    if new not in listed:
+        require_consent(f"List {new} as an aggregator?", yes)
+        missing = await _set_list(admin, [*listed, new])
+        show_one(output, shown | ({"next": LISTED} | missing))
+        return
+    require_consent(
+        f"Is the aggregator stopped? All that {former.address} has goes to {new}, and it is taken off the list.",
+        yes,
+    )
+    moved = await _move_money(admin, former, new)
+    missing = {}
+    if former.address in listed:
+        missing = await _set_list(admin, [one for one in listed if one != former.address])
+    show_one(output, shown | {"ether moved": f"{moved / 10**18:g}"} | ({"next": MOVED} | missing))
+
+
+async def _set_list(admin: Payer, wanted: Sequence[Address]) -> dict[str, Any]:
+    """Have the state machine list these aggregators, or print the call for its admin."""
+    chain = admin.chain
+    call = chain.machine.call("setAggregators", [str(one) for one in wanted])
+    (may,) = await chain.view(chain.machine, chain.state_machine, "hasRole", ADMIN, str(admin.address))
+    if not may:
+        told = "Have the state machine's admin send this call, then run the command again."
+        return {"next": told, "to": str(chain.state_machine), "data": "0x" + call.hex()}
+    receipt = await admin.send(CallContract(chain.state_machine, call), "Changing the list")
+    block = await chain.block(receipt.block)
+    assert block is not None
+    answer = await chain.call_at(chain.state_machine, chain.machine.call("aggregators"), block)
+    (found,) = chain.machine.answer("aggregators", answer)
+    if tuple(found) != tuple(wanted):
+        detail = f"In block {receipt.block} it lists {', '.join(map(str, found))}."
+        raise ChainError(Reason.TRANSACTION_FAILED, detail)
+    return {}
+
+
+async def _move_money(admin: Payer, former: SigningAccount, new: Address) -> int:
+    """Send credit and ether to the new account; the ether in wei.
+
+    Raises ConfigError while the former account has transactions under way.
+    """
+    chain, address = admin.chain, former.address
+    if await chain.next_nonce(address) != await chain.mined_nonce(address):
+        raise invalid_config(f"{address} has transactions under way: wait until they are mined.")
+    sender = sender_of(chain, admin.network, former)
+    vault = await FeeVault.find(chain)
+    if vault is not None:
+        for token in await vault.tokens():
+            if await vault.credit(token, address):
+                await during("Paying out credit", sender.send(vault.withdraw(token, new)))
+    quote = await chain.fees()
+    if not (balance := await chain.balance(address)):
+        return 0
+    # Since the Amsterdam fork a transfer that creates its recipient takes ten times the usual gas.
+    gas = await chain.estimate_gas(CallContract(new, b"", 1), address) * (100 + GAS_MARGIN_PERCENT) // 100
+    # The offer for the transfer is at most twice the base fee and the tip; the base fee may rise meanwhile.
+    kept = gas * 2 * (2 * quote.base_fee_wei + quote.priority_fee_wei)
+    if (left := balance - kept) <= 0:
+        return 0
+    await during("Moving the ether", sender.send(CallContract(new, b"", left)))
+    return left

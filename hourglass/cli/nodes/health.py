@@ -1,0 +1,28 @@
+"""`hourglass health`: checks whether a node is ready."""
+
+from typing import Annotated
+
+import typer
+
+from hourglass.cli.common.exit_codes import Exit
+from hourglass.cli.common.screen import note, out
+from hourglass.monitoring.probe import NODE, complaint
+
+
+def health(
+    url: Annotated[
+        str,
+        typer.Argument(
+            help="The URL of the node's `api`. With /livez at its end the command asks only whether the node runs."
+        ),
+    ] = NODE,
+) -> None:
+    """Ask a node whether it is ready. Otherwise print each check that fails, and exit with 1.
+
+    For a container's health check use the file hourglass/monitoring/probe.py, which starts faster.
+    """
+    wrong = complaint(url)
+    if wrong is not None:
+        note(wrong)
+        raise typer.Exit(Exit.FAILED)
+    out.print(f"{url} is ready.", soft_wrap=True)

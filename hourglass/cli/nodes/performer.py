@@ -1,0 +1,66 @@
+"""`hourglass performer`: serves a workflow's Python handlers as a gRPC performer."""
+
+import asyncio
+import os
+from typing import Annotated
+
+import typer
+
+from hourglass.cli.common.duration_options import duration_option
+from hourglass.cli.common.refusals import invalid_config
+from hourglass.cli.common.signals import say_ready, until_told_to_stop
+
+GRACE_S = 10.0
+"""How long running handlers may take to finish after a stop signal."""
+
+app = typer.Typer()
+
+
+@app.command()
+def serve(
+    workflow: Annotated[
+        str,
+        typer.Argument(
+            metavar="WORKFLOW",
+            help="The workflow: MODULE:NAME or FILE.py:NAME. The name may be omitted if there is only one.",
+        ),
+    ],
+    listen: Annotated[
+        str,
+        typer.Option(
+            "--listen", help="host:port, in a container 0.0.0.0:8080. Everybody who reaches it can use it."
+        ),
+    ] = "127.0.0.1:8080",
+    timeout: Annotated[
+        float,
+        duration_option("--timeout", min=0.001, help="The time limit of a handler, in seconds or as 10m."),
+    ] = 600.0,
+) -> None:
+    """Serve a workflow's handlers as a gRPC performer until Ctrl-C or SIGTERM.
+
+    Works with this project's agents and with stock Hourglass. The handler marked `@workflow.task` runs plain tasks, the
+    others run phases. Handlers see this command's environment. Prints `ready` and the port once it serves.
+    """
+    asyncio.run(until_told_to_stop(_serve(workflow, listen, timeout), GRACE_S))
+
+
+async def _serve(workflow: str, listen: str, timeout_s: float) -> None:
+    from agent.performers.avs_process import PASSED_ON
+    from agent.performers.python import PythonPerformer
+    from hourglass.cli.common.log_setup import set_up_logs
+    from hourglass.secrets.files import remember_environment
+
+    try:
+        from agent.performers.grpc_server import serving
+    except ImportError as error:
+        raise invalid_config(
+            f"`performer serve` needs {error.name}: install hourglass-workflow[grpc]."
+        ) from error
+    set_up_logs()
+    remember_environment("environment", {name: os.environ[name] for name in os.environ.keys() - PASSED_ON})
+    async with (
+        PythonPerformer.start((workflow,), dict(os.environ)) as performer,
+        serving(performer, listen, timeout_s, GRACE_S) as port,
+    ):
+        say_ready(port)
+        await asyncio.Event().wait()

@@ -1,0 +1,36 @@
+"""`hourglass signer`: keeps an operator's keys and journal in a separate process."""
+
+import asyncio
+from pathlib import Path
+
+import typer
+
+from agent.config import SignerConfig
+from agent.signer.opening import open_own_signer
+from agent.signer.server import serving
+from hourglass.bls.signatures import default_backend
+from hourglass.cli.common.arguments import ConfigFile
+from hourglass.cli.common.signals import say_ready, until_told_to_stop
+from hourglass.cli.nodes.node_start import prepare_node
+
+app = typer.Typer()
+
+
+@app.command()
+def serve(config: ConfigFile = None) -> None:
+    """Sign for an operator's agent until Ctrl-C or SIGTERM.
+
+    The signer has the keys and the journal; the agent has neither. It computes each digest itself, and signs only one
+    per slot. Prints `ready`, or `ready PORT`, once it answers.
+    """
+    asyncio.run(until_told_to_stop(_serve(config)))
+
+
+async def _serve(path: Path | None) -> None:
+    config = prepare_node(path, SignerConfig)
+    async with (
+        open_own_signer(config, config.journal, default_backend()) as signer,
+        serving(config, signer) as port,
+    ):
+        say_ready(port)
+        await asyncio.Event().wait()

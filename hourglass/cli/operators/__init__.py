@@ -1,0 +1,1 @@
+"""Commands that score operators and handle slashing evidence."""

@@ -1,0 +1,206 @@
+"""`hourglass evidence`: shows, checks and submits proof of double-signing, and manages commitments to the judge."""
+
+from pathlib import Path
+from typing import Annotated, Any
+
+import typer
+
+from agent.config import AgentConfig
+from agent.signer.opening import open_signer
+from hourglass.bls.signatures import default_backend
+from hourglass.certificate.evidence import Equivocation, Statement, is_covered
+from hourglass.certificate.evidence_file import MAX_FILE_BYTES, decode_evidence
+from hourglass.chain.equivocation_judge import Judge
+from hourglass.chain.tables.operator_sets import operator_set_state
+from hourglass.chain.transactions.account import open_account
+from hourglass.cli.common.arguments import ConfigFile, address_of, operator_set_of, read_file
+from hourglass.cli.common.confirmation import Yes, require_consent
+from hourglass.cli.common.context import AccountContext, Context
+from hourglass.cli.common.exit_codes import Exit
+from hourglass.cli.common.output import Format, Output, clock, show, show_one
+from hourglass.cli.common.refusals import invalid_config
+from hourglass.cli.config.loading import load_node_settings
+from hourglass.workflow.identifiers import Address
+from hourglass.workflow.speculation import round_name
+
+app = typer.Typer()
+
+File = Annotated[Path, typer.Argument(metavar="FILE", help="The file of evidence that an aggregator wrote.")]
+JudgeOption = Annotated[
+    str | None, typer.Option("--judge", help="The judge's address. Default: the one in the network's file.")
+]
+
+
+@app.command(name="show")
+def show_(file: File, output: Output = Format.table) -> None:
+    """Show a file of evidence, without checking it."""
+    show_one(output, _fields(_read(file)))
+
+
+@app.command()
+def verify(file: File, output: Output = Format.table) -> None:
+    """Check a file of evidence offline.
+
+    The file names the operator; only the chain can confirm that the key is the operator's, which `submit` checks. For
+    BN254 keys the command prints the root of the operator table with the key. Evidence across rounds also needs the
+    operator's commitment, which only `submit` checks. Exits with 2 if the evidence proves nothing.
+    """
+    evidence = _read(file)
+    evidence.check(default_backend())
+    verdict = (
+        "two digests in one slot, both signed with one key"
+        if evidence.second_round is None
+        else "two results across rounds, both signed with one key; an offence if the operator had committed"
+    )
+    show_one(output, {"verdict": verdict} | _fields(evidence))
+
+
+@app.command()
+async def submit(
+    context: AccountContext, file: File, judge: JudgeOption = None, output: Output = Format.table
+) -> None:
+    """Submit evidence to the judge on the chain, which checks it and slashes the operator.
+
+    Anybody may do this, and pays the gas. The command checks the evidence first. Exits with 1 if the operator was
+    already judged for this offence.
+    """
+    evidence = _read(file)
+    evidence.check(default_backend())
+    address, payer = _judge_address(context, judge), await context.payer()
+    contract = Judge(payer.chain, address)
+    if evidence.second_round is not None:
+        await _require_judging_across_rounds(contract)
+    if await contract.has_judged(evidence):
+        show_one(output, {"operator": str(evidence.operator), "judged": "before, for this very slot"})
+        raise typer.Exit(Exit.FAILED)
+    call = contract.call(evidence)
+    await contract.check_owner(evidence)
+    receipt = await payer.send(call, "Submitting the evidence")
+    shown = {"operator": str(evidence.operator), "judged": "guilty"}
+    show_one(output, shown | {"transaction": "0x" + receipt.tx_hash.hex(), "gas used": receipt.gas_used})
+
+
+@app.command()
+async def commit(
+    context: AccountContext,
+    config: ConfigFile = None,
+    judge: JudgeOption = None,
+    yes: Yes = False,
+    output: Output = Format.table,
+) -> None:
+    """Make your operator slashable for conflicting results across rounds. This cannot be undone.
+
+    First update every agent and signer of the operator, set `committed_to_judge: true` for each agent, and restart
+    them. `--config` is an agent's file, and `--key` the key of the operator's address. The commitment covers the
+    operator tables that follow it.
+    """
+    settings = load_node_settings(config, AgentConfig)
+    if not settings.committed_to_judge:
+        raise invalid_config(
+            "The agent's settings lack `committed_to_judge: true`, without which an honest operator could be "
+            "slashed: add it, restart the agent, and run this command again."
+        )
+    operator = await _operator_of(settings)
+    address, payer = _judge_address(context, judge), await context.payer()
+    if payer.address != operator:
+        raise invalid_config(
+            f"The account is {payer.address}, but the agent's operator is {operator}: give its key with --key."
+        )
+    contract = Judge(payer.chain, address)
+    await _require_judging_across_rounds(contract)
+    committed_at = await contract.committed_at(operator)
+    if committed_at is None:
+        require_consent(
+            f"Do all agents of {operator} run with `committed_to_judge`? The commitment cannot be undone.",
+            yes,
+        )
+        await payer.send(contract.commit(), "Committing")
+        committed_at = await contract.committed_at(operator)
+    show_one(output, {"operator": str(operator), "committed": committed_at and clock(committed_at)})
+
+
+@app.command()
+async def commitments(
+    context: Context,
+    operator_set: Annotated[str, typer.Argument(metavar="AVS/NUMBER", help="The operator set.")],
+    judge: JudgeOption = None,
+    output: Output = Format.table,
+) -> None:
+    """List the operators of a set's latest table, and whether the judge can slash each across rounds.
+
+    Exits with 1 unless all have committed before that table.
+    """
+    which, address, chain = (
+        operator_set_of(operator_set),
+        _judge_address(context, judge),
+        await context.chain(),
+    )
+    contract = Judge(chain, address)
+    await _require_judging_across_rounds(contract)
+    table = (await operator_set_state(chain, which)).table
+    if table is None:
+        raise invalid_config(f"Operator set {which} has no operator table: check its AVS and number.")
+    rows = []
+    for member in table.operators:
+        committed_at = await contract.committed_at(member.address)
+        rows.append(
+            {
+                "operator": str(member.address),
+                "stake": str(member.weights[0]),
+                "committed": committed_at and clock(committed_at),
+                "slashable": is_covered(table.reference_timestamp, committed_at),
+            }
+        )
+    show(output, "Commitments", rows)
+    if not all(row["slashable"] for row in rows):
+        raise typer.Exit(Exit.FAILED)
+
+
+def _judge_address(context: Context, option: str | None) -> Address:
+    where = option or context.network.judge
+    if where is None:
+        raise invalid_config("The network's file names no `judge`: give --judge ADDRESS.")
+    return address_of(where)
+
+
+async def _require_judging_across_rounds(contract: Judge) -> None:
+    if not await contract.judges_across_rounds():
+        raise invalid_config(
+            f"The judge at {contract.address} is of an earlier release and does not judge across rounds: "
+            "have the AVS deploy a new EquivocationJudge."
+        )
+
+
+async def _operator_of(settings: AgentConfig) -> Address:
+    """The agent's operator. Raises SignerError for a remote signer of an earlier release."""
+    if settings.operator_key is not None:
+        return (await open_account(settings.operator_key)).address
+    async with open_signer(settings, default_backend()) as signer:
+        return signer.operator
+
+
+def _read(file: Path) -> Equivocation:
+    return read_file(file, decode_evidence, "a file of evidence by an aggregator", MAX_FILE_BYTES + 1)
+
+
+def _fields(evidence: Equivocation) -> dict[str, Any]:
+    slot = evidence.slot
+    first, second = evidence.digests
+    rounds = {} if evidence.second_round is None else {"rounds": [slot.round, evidence.second_round]}
+    return {
+        "operator": str(evidence.operator),
+        "operator set": str(evidence.operator_set),
+        "chain": slot.chain_id,
+        "contract": str(slot.state_machine),
+        slot.kind.value: "0x" + slot.execution_id.hex(),
+        "slot": f"phase {slot.phase_index}, attempt {slot.attempt}, tick {slot.tick}, {round_name(slot.round)}",
+        **rounds,
+        "first": _said(evidence.first, first),
+        "second": _said(evidence.second, second),
+    }
+
+
+def _said(statement: Statement, digest: bytes) -> str:
+    root = "" if statement.membership is None else f", table root 0x{statement.membership.root.hex()}"
+    shown = statement.result[:64].hex() + ("…" if len(statement.result) > 64 else "")
+    return f"digest 0x{digest.hex()}, result 0x{shown}, table of {statement.reference_timestamp}{root}"

@@ -1,0 +1,172 @@
+"""Measures an aggregator from a phase's event to the calldata of its certificate, when operators answer at once.
+
+Each operator's answer is signed and packed ahead, and handed to a real session as the bus would hand it over. So there
+are no networks, no handlers and no signing in these figures: they are what the aggregator itself adds.
+"""
+
+import asyncio
+import gc
+import secrets
+import statistics
+import time
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
+from typing import Any, cast
+
+from aggregator.attempt.events import AttestationReceived, ClockMoved, Opened
+from aggregator.attempt.session import PhaseSession
+from aggregator.attempt.terms import AttemptTerms
+from aggregator.attempt.timings import StepTimes
+from aggregator.session_driver import Driver, Edges
+from hourglass.bls.curve import hash_to_g1
+from hourglass.bls.signatures import default_backend, sign
+from hourglass.certificate.digests import inputs_hash, phase_message_hash
+from hourglass.certificate.ecdsa import address_of
+from hourglass.certificate.slots import ObservationSlot
+from hourglass.chain.calldata import calldata
+from hourglass.chain.calls import Account, Call, Receipt
+from hourglass.chain.codec import load_contract
+from hourglass.cli.common.signals import RARELY
+from hourglass.devtools.bench.certify import Members, prepare
+from hourglass.workflow.definition import PhaseDefinition
+from hourglass.workflow.events import PhaseStarted
+from hourglass.workflow.identifiers import (
+    ADDRESS_BYTES,
+    WORD_BYTES,
+    Address,
+    Attempt,
+    BasisPoints,
+    ChainId,
+    ChainTime,
+    ExecutionId,
+    PhaseIndex,
+    Round,
+    Tick,
+)
+from hourglass.workflow.phases import PhaseType
+from messages.subjects import check_subject, subject_of
+from messages.types import Attestation
+from messages.wire import decode, encode
+
+NOW, TIMEOUT_S = ChainTime(1_700_000_100), 600
+PAYLOAD = b"payload"
+PERCENTILES = 100
+
+
+@dataclass(slots=True)
+class _Edges:
+    """What the session acts through: a bus on which everybody has answered, and a chain that takes all."""
+
+    answers: Sequence[tuple[str, bytes]]
+    hear: Callable[[str, bytes], None]
+    machine: Any = field(default_factory=lambda: load_contract("WorkflowStateMachine"))
+    ready: asyncio.Event = field(default_factory=asyncio.Event)
+
+    async def publish(self, _subject: str, _data: bytes, _traceparent: str | None = None) -> None:
+        """A request: all answers come, once."""
+        answers, self.answers = self.answers, ()
+        for subject, data in answers:
+            self.hear(subject, data)
+
+    async def send(self, call: Call) -> Receipt:
+        """Calldata is ready."""
+        calldata(self.machine, call)
+        self.ready.set()
+        return await asyncio.Future()
+
+
+async def measure(sizes: Sequence[int], runs: int) -> list[dict[str, Any]]:
+    """A row for each size of operator set."""
+    gc.set_threshold(*RARELY)  # as nodes do
+    rows = []
+    for size in sizes:
+        members = prepare(default_backend(), size)
+        taken = [await _run(members) for _ in range(runs + 1)][1:]
+        wall, cpu = [one for one, _ in taken], [used for _, used in taken]
+        rows.append(
+            {
+                "operators": size,
+                "median (ms)": round(statistics.median(wall), 1),
+                "p99 (ms)": _p99(wall),
+                "CPU, median (ms)": round(statistics.median(cpu), 1),
+                "CPU, p99 (ms)": _p99(cpu),
+            }
+        )
+    return rows
+
+
+def _p99(values: Sequence[float]) -> float:
+    return round(statistics.quantiles(values, n=PERCENTILES, method="inclusive")[-1], 1)
+
+
+async def _run(members: Members) -> tuple[float, float]:
+    """Milliseconds, and those of CPU."""
+    terms = _opening(members)
+    answers = [(str(subject_of(one)), encode(one)) for one in _answers(members, terms)]
+    hash_to_g1.cache_clear()  # signing may have found the digest's point already; an aggregator has not signed
+
+    def hear(subject: str, data: bytes) -> None:
+        message = decode(data)
+        check_subject(message, subject)
+        driver.put(AttestationReceived(cast(Attestation, message)))
+
+    edges = _Edges(answers, hear)
+    account = Account(terms.me, bytes(WORD_BYTES))
+    driver = Driver(
+        PhaseSession(terms), Edges(cast(Any, edges), edges.send, account, default_backend()), StepTimes()
+    )
+    began, used = time.perf_counter(), time.process_time()
+    driver.put(Opened())
+    driver.put(ClockMoved(NOW))
+    running = asyncio.create_task(driver.run())
+    await edges.ready.wait()
+    taken = 1_000 * (time.perf_counter() - began), 1_000 * (time.process_time() - used)
+    running.cancel()
+    await asyncio.gather(running, return_exceptions=True)
+    return taken
+
+
+def _opening(members: Members) -> AttemptTerms:
+    table, me = members.table, address_of(secrets.token_bytes(WORD_BYTES))
+    execution, machine = (
+        ExecutionId(secrets.token_bytes(WORD_BYTES)),
+        Address(secrets.token_bytes(ADDRESS_BYTES)),
+    )
+    slot = ObservationSlot(ChainId(31_337), machine, execution, PhaseIndex(0), Attempt(1), Tick(0))
+    inputs, ends = inputs_hash(PAYLOAD, ()), ChainTime(NOW + TIMEOUT_S)
+    started = PhaseStarted(
+        *(execution, PhaseIndex(0), Attempt(1), table.operator_set, table.reference_timestamp, ends, inputs)
+    )
+    phase = PhaseDefinition(
+        *(
+            "answer",
+            PhaseType.IMMEDIATE,
+            TIMEOUT_S,
+            (),
+            b"",
+            table.operator_set.number,
+            b"",
+            0,
+            BasisPoints(6_667),
+        )
+    )
+    return AttemptTerms(me, slot, started, NOW, phase, PAYLOAD, (), None, table, (me,))
+
+
+def _answers(members: Members, terms: AttemptTerms) -> list[Attestation]:
+    """Everybody's."""
+    table, backend, slot = members.table, default_backend(), terms.slot.in_round(Round(0))
+    about = phase_message_hash(slot, table.operator_set, terms.inputs_hash, PAYLOAD)
+    digest = table.digest(about)
+    return [
+        Attestation(
+            slot,
+            table.operator_set,
+            operator.address,
+            terms.inputs_hash,
+            table.reference_timestamp,
+            PAYLOAD,
+            sign(secret, digest, backend).to_bytes(),
+        )
+        for operator, secret in zip(table.operators, members.secret_keys, strict=True)
+    ]

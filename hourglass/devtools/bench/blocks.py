@@ -1,0 +1,75 @@
+"""Measures how many blocks, and how much gas, a workflow of several phases takes where blocks are slow.
+
+Two workflows take turns on one local network. They differ in one line: the code of one reads the deadline, so that each
+phase waits until the chain has started it.
+"""
+
+import asyncio
+import statistics
+from typing import Any
+
+from hourglass.chain.client import EvmChain
+from hourglass.cli.workflow.executing import start_execution
+from hourglass.devtools.bench.network import network_serving, until_over
+from hourglass.workflow.events import PhaseCompleted, WorkflowExecutionStarted
+from hourglass.workflow.identifiers import BlockNumber, ExecutionId
+
+TOGETHER, APART = "together", "apart"
+ROWS = {TOGETHER: "nothing but results", APART: "the deadline, too"}
+FIRST = """\
+from hourglass import Context, Workflow
+
+{name} = Workflow("{name}")
+
+
+@{name}.immediate(operator_set=1, threshold="66.67%", timeout=600)
+async def phase_0(ctx: Context) -> int:
+    return len(ctx.payload)
+"""
+NEXT = """
+
+@{name}.immediate(after=[phase_{before}], operator_set=1, threshold="66.67%", timeout=600)
+async def phase_{number}(ctx: Context) -> int:
+    {reads}return ctx.result(phase_{before}) + 1
+"""
+SETTLED = 4
+"""Blocks after which aggregators know the chain's pace, and the first execution, which stores what later ones find."""
+
+
+async def measure(block_s: int, phases: int, runs: int) -> list[dict[str, Any]]:
+    """A row per workflow."""
+    code = {name: _code(name, phases) for name in ROWS}
+    taken: dict[str, list[tuple[int, int]]] = {name: [] for name in ROWS}
+    async with network_serving(code, block_s=block_s) as (_, payer):
+        await asyncio.sleep(SETTLED * block_s)
+        for number in range(1 + runs):
+            for name, found in taken.items():
+                execution = await start_execution(payer, name, b"%d" % number)
+                found.append(await _taken(payer.chain, execution))
+    return [
+        {
+            "code reads": ROWS[name],
+            "blocks from the start to the last phase": round(statistics.median(one[0] for one in found[1:])),
+            "gas": round(statistics.median(one[1] for one in found[1:])),
+        }
+        for name, found in taken.items()
+    ]
+
+
+def _code(name: str, phases: int) -> str:
+    reads = "assert ctx.deadline\n    " if name == APART else ""
+    following = (
+        NEXT.format(name=name, before=number - 1, number=number, reads=reads) for number in range(1, phases)
+    )
+    return FIRST.format(name=name) + "".join(following)
+
+
+async def _taken(chain: EvmChain, execution: ExecutionId) -> tuple[int, int]:
+    """Blocks, and the gas of all transactions with its results, once it has completed."""
+    await until_over(chain, execution, 0.5)
+    head = await chain.head()
+    events = await chain.events_about(execution, BlockNumber(0), head.number)
+    (start,) = (one.block for one in events if isinstance(one.event, WorkflowExecutionStarted))
+    completed = [one for one in events if isinstance(one.event, PhaseCompleted)]
+    receipts = [await chain.receipt(which) for which in {one.tx_hash for one in completed}]
+    return completed[-1].block - start, sum(one.gas_used for one in receipts if one is not None)

@@ -1,0 +1,157 @@
+"""Measures the web console's pages on an aggregator that knows many executions: a whole network in this process.
+
+A few executions are real, with all that the aggregator remembers of their answers; the others are told to its
+history as the chain would have told them. Client and server share one core, so that a page takes no less than is said.
+The last pages show the largest execution that the contract allows, worked by a thousand operators.
+"""
+
+import asyncio
+import gc
+import logging
+import statistics
+import time
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import replace
+from typing import Any
+
+import aiohttp
+
+from aggregator.sources.phases import PhaseSource
+from hourglass.cli.common.log_setup import set_up_logs
+from hourglass.devtools.bench.largest_execution import remember_largest
+from hourglass.testing.network import MemoryNetwork, memory_network
+from hourglass.workflow.authoring import Workflow
+from hourglass.workflow.context import Context
+from hourglass.workflow.history import History
+from hourglass.workflow.identifiers import WORD_BYTES, ExecutionId
+
+REAL = 30
+"""Executions of three phases, which is about what an aggregator remembers."""
+WARM_UP = 3
+"""First visits: templates are compiled, blocks' times read."""
+SETTLED_BY_S = 30.0
+POLL_S = 0.01
+TURN_S = 0.001
+OPERATORS = 1_024
+
+steps = Workflow("bench-console")
+
+
+@steps.immediate(operator_set=1, threshold="66.67%", timeout=600)
+async def first(ctx: Context) -> bytes:
+    """What was asked."""
+    return ctx.payload
+
+
+@steps.immediate(operator_set=1, threshold="66.67%", timeout=600)
+async def second(ctx: Context) -> int:
+    """How long it was."""
+    return len(ctx.payload)
+
+
+@steps.immediate(after=[first, second], operator_set=1, threshold="66.67%", timeout=600)
+async def third(ctx: Context) -> str:
+    """Both."""
+    return f"{ctx.result(first).decode()}, {ctx.result(second)}"
+
+
+async def measure(executions: int, visits: int) -> list[dict[str, Any]]:
+    """A row per page: how long it took, from the request to its last byte."""
+    set_up_logs(logging.CRITICAL)
+    async with memory_network(steps) as network:
+        latest = [await _run(network, b"%d" % number) for number in range(REAL)][-1]
+        node = network.aggregator_nodes[0]
+        assert isinstance(node.phases.source, PhaseSource)
+        history = node.phases.source.history
+        # The chain knows of an end before the aggregator does, which would find thousands of open phases to work.
+        async with asyncio.timeout(SETTLED_BY_S):
+            while history.running or latest not in history.executions:
+                await asyncio.sleep(POLL_S)
+        _fill(history, latest, executions)
+        pages = {
+            "executions": "console/",
+            "the last page": f"console/?page={executions // 50}",
+            "a search": "console/?q=bench&state=completed",
+            "a search for nothing": "console/?q=nothing+of+that+name",
+            "one execution": f"console/executions/0x{latest.hex()}",
+            "results over time": f"console/workflows/0x{network.workflow_id.hex()}",
+            "operators": "console/operators",
+        }
+        home = f"http://127.0.0.1:{node.port}/"
+        usual = await _visit(home, pages, visits, WARM_UP)
+        largest = pages_of_largest(remember_largest(node, OPERATORS))
+        return usual + await _visit(home, largest, 1, 1)
+
+
+def pages_of_largest(execution: ExecutionId) -> dict[str, str]:
+    """Everything whose size depends on the operators and phases that an aggregator remembers."""
+    return {
+        "the largest execution": f"console/executions/0x{execution.hex()}",
+        "its data": f"executions/0x{execution.hex()}",
+        "a thousand operators": "console/operators",
+        "status": "status",
+        "metrics": "metrics",
+    }
+
+
+async def _run(network: MemoryNetwork, payload: bytes) -> ExecutionId:
+    execution = await network.execute(payload)
+    await network.ended(execution)
+    return execution
+
+
+def _fill(history: History, like: ExecutionId, count: int) -> None:
+    """Add executions until there are so many, each with the events of this one."""
+    events = tuple(history.events[like])
+    for number in range(count - len(history.executions)):
+        execution = ExecutionId(number.to_bytes(WORD_BYTES, "big"))
+        for block, event in events:
+            history.add(block, replace(event, execution_id=execution))
+
+
+@contextmanager
+def measured_stops() -> Iterator[list[float]]:
+    """How long each turn of the event loop kept its other tasks waiting, in seconds of CPU time."""
+    stops = [0.0]
+
+    async def measure() -> None:
+        while True:
+            began = time.thread_time()
+            await asyncio.sleep(TURN_S)
+            stops.append(time.thread_time() - began)
+
+    task = asyncio.create_task(measure())
+    # Garbage of the whole process is nobody's stop. Nodes have it collected seldom, too.
+    gc.disable()
+    try:
+        yield stops
+    finally:
+        gc.enable()
+        task.cancel()
+
+
+async def _visit(home: str, pages: Mapping[str, str], visits: int, warm_up: int) -> list[dict[str, Any]]:
+    rows = []
+    async with aiohttp.ClientSession() as session:
+        for name, address in pages.items():
+            took, size = [], 0
+            with measured_stops() as stops:
+                for _ in range(warm_up + visits):
+                    began = time.perf_counter()
+                    async with session.get(home + address) as answer:
+                        answer.raise_for_status()
+                        size = len(await answer.read())
+                    took.append(1000 * (time.perf_counter() - began))
+            ordered = sorted(took[warm_up:])
+            rows.append(
+                {
+                    "page": name,
+                    "first (ms)": round(took[0], 1),
+                    "median (ms)": round(statistics.median(ordered), 1),
+                    "max (ms)": round(ordered[-1], 1),
+                    "longest stop (ms)": round(1000 * max(stops), 1),
+                    "KiB": round(size / 1024, 1),
+                }
+            )
+    return rows

@@ -1,0 +1,108 @@
+"""Measures what it takes to name a consumer contract, and to call it with results of 32 bytes."""
+
+from dataclasses import dataclass
+from typing import Any
+
+from hourglass.chain.calls import CallContract, ExecuteWorkflow
+from hourglass.chain.codec import load_contract
+from hourglass.chain.fees.vault import FeeVault
+from hourglass.devtools.bench.gas_meter import Meter
+from hourglass.extensions.delivery.contracts.client import EvmDeliveries
+from hourglass.extensions.delivery.contracts.consumers import naming
+from hourglass.extensions.delivery.contracts.port import DeliverResult, DeliveryArguments
+from hourglass.testing.deployment import DEPLOY_GAS, DeploymentScript
+from hourglass.testing.development_chain import DevelopmentChain
+from hourglass.workflow.definition import Consumer
+from hourglass.workflow.events import WorkflowExecutionStarted
+from hourglass.workflow.identifiers import Address, PhaseIndex, WorkflowId
+
+FIRST = PhaseIndex(0)
+PRICE = 5_008
+CONSUMER_GAS = 2_000_000
+"""More than any of them takes, on chains where storage is dear, too."""
+BARE = bytes.fromhex(
+    "602780600b6000396000f3"  # creates what follows
+    "60003560e01c6301ffc9a714601057005b60043560e01c63ffffffff18151560005260206000f3"
+)
+"""A consumer that says that it takes results (ERC-165), and does nothing with them."""
+BARE_NAME = "a bare consumer"
+CREDIT_WEI = 10**18
+
+
+@dataclass(frozen=True, slots=True)
+class DeliveryMeter:
+    """Measures `Deliveries` with each of the ready-made consumers, and with one that does nothing."""
+
+    meter: Meter
+    chain: DevelopmentChain
+    deliveries: Address
+
+    async def measure(self) -> None:
+        """Two deliveries to each: the first of 256 executions takes a slot, which the others share."""
+        bare = await create_bare_consumer(self.chain)
+        following = await self.meter.registered("following")
+        machine = str(self.meter.chain.state_machine)
+        await self._measure(BARE_NAME, await self.meter.registered("bare"), bare)
+        for contract, arguments in (
+            ("PriceFeed", (2, "ETH / USD")),
+            ("FixedCall", (str(bare), b"")),
+            ("WorkflowStarter", (machine, following, 0)),
+        ):
+            await self._measure(
+                contract,
+                await self.meter.registered(contract),
+                await self._ready_made(contract, contract, arguments),
+            )
+
+    async def measure_refund(self, vault: FeeVault, fee_wei: int) -> None:
+        """What the workflow's creator pays back. The first time is not measured: it creates the credit's slot."""
+        admin, submitter = self.meter.admin, self.meter.submitter
+        await admin.send(vault.deposit(CREDIT_WEI, admin.account.address))
+        await admin.send(vault.allow(self.deliveries, CREDIT_WEI))
+        workflow = await self.meter.registered("paid")
+        await admin.send(self._naming(workflow, await create_bare_consumer(self.chain)))
+        await submitter.send(await self._delivery(workflow, fee_wei))
+        call = await self._delivery(workflow, fee_wei)
+        await self.meter.measure(f"deliver, to {BARE_NAME}, paid for", call, vault)
+
+    async def _measure(self, name: str, workflow: WorkflowId, consumer: Address) -> None:
+        named = self._naming(workflow, consumer)
+        if name == BARE_NAME:
+            await self.meter.measure("setConsumer", named, by=self.meter.admin)
+        else:
+            await self.meter.admin.send(named)
+        await self.meter.measure(f"deliver, to {name}, first of 256", await self._delivery(workflow))
+        await self.meter.measure(f"deliver, to {name}", await self._delivery(workflow))
+
+    def _naming(self, workflow: WorkflowId, consumer: Address) -> CallContract:
+        return naming(self.deliveries, workflow, FIRST, Consumer(consumer, CONSUMER_GAS))
+
+    async def _delivery(self, workflow: WorkflowId, fee_wei: int = 0) -> DeliverResult:
+        """The delivery of another execution, which the workflow's creator starts: consumers trust nobody else."""
+        event = (await self.meter.admin.send(ExecuteWorkflow(workflow, b"", fee_wei))).events[0].event
+        assert isinstance(event, WorkflowExecutionStarted)
+        certified = await self.meter.submission(event.execution_id, PRICE)
+        await self.meter.submitter.send(certified)
+        deliveries = EvmDeliveries(self.meter.chain, self.deliveries)
+        number = await deliveries.number_of(event.execution_id)
+        arguments = DeliveryArguments(event.execution_id, FIRST, number, certified.result)
+        ready = await deliveries.prepare(arguments, self.meter.submitter.account.address)
+        assert isinstance(ready, DeliverResult), ready.error
+        return ready
+
+    async def _ready_made(self, contract: str, workflow: str, arguments: tuple[Any, ...]) -> Address:
+        creator = str(self.meter.admin.account.address)
+        code = load_contract(contract).creation(str(self.deliveries), creator, workflow, *arguments)
+        return await _create(self.chain, code)
+
+
+async def create_bare_consumer(chain: DevelopmentChain) -> Address:
+    """One that does nothing."""
+    return await _create(chain, BARE)
+
+
+async def _create(chain: DevelopmentChain, code: bytes) -> Address:
+    script = await DeploymentScript.by(chain, chain.accounts[0])
+    created = script.create("a consumer", code, DEPLOY_GAS)
+    await script.run()
+    return created

@@ -1,0 +1,78 @@
+"""Measures the way of a result from its certificate's block to its consumer's, on a local network."""
+
+import asyncio
+import statistics
+from typing import Any
+
+from hourglass.chain.past_events import AllEvents
+from hourglass.chain.port import Block
+from hourglass.cli.workflow.executing import newest, start_execution
+from hourglass.devtools.bench.deliveries import create_bare_consumer
+from hourglass.devtools.bench.network import network_serving
+from hourglass.devtools.bench.phase import WORKFLOW
+from hourglass.extensions.delivery.contracts.client import EvmDeliveries
+from hourglass.extensions.delivery.contracts.consumers import naming, require_deliveries
+from hourglass.extensions.delivery.contracts.port import Delivered
+from hourglass.workflow.definition import Consumer
+from hourglass.workflow.events import PhaseCompleted
+from hourglass.workflow.identifiers import ExecutionId, PhaseIndex
+
+WARM_UP = 2
+LOOK_S = 0.01
+"""How exactly a block's arrival is seen."""
+TIMEOUT_S = 120.0
+ONLY = PhaseIndex(0)
+
+
+async def measure(block_times_s: list[int], runs: int) -> list[dict[str, Any]]:
+    """Two rows for each time between blocks, in seconds and in blocks; 0: each transaction has a block at once."""
+    async with network_serving({"echo": WORKFLOW}) as (network, payer):
+        deliveries = await require_deliveries(payer.chain, payer.network.chain)
+        workflow = await newest(payer.chain, payer.address, "bench-echo")
+        bare = Consumer(await create_bare_consumer(network.anvil))
+        await payer.sender.send(naming(deliveries.address, workflow.workflow_id, ONLY, bare))
+        rows = []
+        for block_s in block_times_s:
+            if block_s:
+                await network.anvil.mine_every(block_s)
+            ways = []
+            for number in range(WARM_UP + runs):
+                execution = await start_execution(payer, "bench-echo", b"%d" % number)
+                ways.append(await _way(deliveries, execution))
+            rows += _rows(block_s, ways[WARM_UP:])
+        return rows
+
+
+async def _way(deliveries: EvmDeliveries, execution: ExecutionId) -> tuple[float, int]:
+    """Seconds and blocks from the certificate's to the effect's. Raises TimeoutError."""
+    clock, certified = asyncio.get_running_loop().time, None
+    async with asyncio.timeout(TIMEOUT_S):
+        told = AllEvents(deliveries.chain, (deliveries,))
+        seen: Block = await told.head()
+        first = seen.number
+        while True:
+            now = clock()
+            for one in await told.events(first, seen.number):
+                match one.event:
+                    case PhaseCompleted(execution_id=which) if which == execution and certified is None:
+                        certified = now, one.block
+                    case Delivered(execution_id=which) if which == execution and certified is not None:
+                        return now - certified[0], one.block - certified[1]
+            before = seen
+            while seen.number == before.number:
+                await asyncio.sleep(LOOK_S)
+                seen = await told.head()
+
+
+def _rows(block_s: int, ways: list[tuple[float, int]]) -> list[dict[str, Any]]:
+    blocks = f"a block every {block_s} s" if block_s else "a block for each transaction"
+    return [
+        {
+            "blocks": blocks,
+            "from certificate to effect": unit,
+            "min": round(min(found), 2),
+            "median": round(statistics.median(found), 2),
+            "max": round(max(found), 2),
+        }
+        for unit, found in (("seconds", [way[0] for way in ways]), ("blocks", [way[1] for way in ways]))
+    ]

@@ -1,0 +1,171 @@
+"""Measures what it brings an aggregator when its endpoint announces new blocks: two of them side by side on one chain,
+one that polls over HTTP and one that has subscribed over WebSocket.
+
+Each has a proxy that counts what it asks. Both see the same blocks, so that whatever else this machine does is shared.
+"""
+
+import asyncio
+import logging
+import random
+import statistics
+from collections.abc import AsyncIterator, Mapping
+from contextlib import AsyncExitStack, asynccontextmanager
+from dataclasses import dataclass, field
+from typing import Any
+
+import yaml
+
+from hourglass.bus.nats import NatsBus
+from hourglass.cli.common.log_setup import set_up_logs
+from hourglass.cli.common.sending import Payer
+from hourglass.cli.workflow.executing import start_execution
+from hourglass.devtools.bench.endpoint_proxy import EndpointProxy, endpoint_proxy
+from hourglass.devtools.bench.network import network_serving, until_over
+from hourglass.devtools.bench.phase import WARM_UP
+from hourglass.testing.local_network import LocalNetwork
+from hourglass.workflow.aggregator_order import submission_order
+from hourglass.workflow.identifiers import Address, PhaseIndex
+from messages.subjects import PHASES
+from messages.types import PhaseRequest
+from messages.wire import decode
+
+WORKFLOW = """\
+import asyncio
+
+from hourglass import Context, Workflow
+
+slow = Workflow("bench-slow")
+
+
+@slow.immediate(operator_set=1, threshold="66.67%", timeout=600)
+async def repeat(ctx: Context) -> bytes:
+    await asyncio.sleep(2)  # or the one that polls would find the phase over
+    return ctx.payload
+"""
+BLOCK_S = 12
+"""The time between Ethereum's blocks."""
+POLL_S = 1.0
+"""The default interval."""
+HOUR_S = 3_600
+PHASE_S = 60.0
+"""The limit for an aggregator to ask for a phase, and for its end."""
+
+
+@dataclass(slots=True)
+class _Bus:
+    """When each aggregator first asked for the phase with a payload, by the event loop's clock."""
+
+    asked_at: dict[tuple[bytes, Address], float] = field(default_factory=dict)
+
+    async def listen(self, bus: NatsBus) -> None:
+        async with bus.subscribe(PHASES.name, "bench", ("phase.>",)) as deliveries:
+            async for delivery in deliveries:
+                message = decode(delivery.data)
+                if isinstance(message, PhaseRequest):
+                    self.asked_at.setdefault((message.payload, message.aggregator), _now())
+                await delivery.ack()
+
+    async def until_asked(self, payload: bytes, aggregator: Address) -> float:
+        """Raises TimeoutError."""
+        async with asyncio.timeout(PHASE_S):
+            while (payload, aggregator) not in self.asked_at:
+                await asyncio.sleep(0.01)
+        return self.asked_at[payload, aggregator]
+
+
+async def measure(seconds: int, runs: int) -> list[dict[str, Any]]:
+    """A row for the requests of an idle aggregator, and one for how soon it asks for a phase."""
+    set_up_logs(logging.ERROR)
+    async with _network() as (network, payer, proxies):
+        delays = await _delays(network, payer, runs)
+        requests = await _idle(network, proxies, seconds)
+    return [
+        _row(f"requests an hour, idle, with a block every {BLOCK_S} s", requests),
+        _row("from the block with PhaseStarted to the first request on the bus, median (ms)", delays),
+    ]
+
+
+def _row(what: str, measured: tuple[float, float]) -> dict[str, Any]:
+    polling, subscribed = measured
+    return {
+        "measured": what,
+        "polling": round(polling),
+        "subscribed": round(subscribed),
+        "ratio": round(polling / subscribed, 1),
+    }
+
+
+@asynccontextmanager
+async def _network() -> AsyncIterator[tuple[LocalNetwork, Payer, list[EndpointProxy]]]:
+    """One operator and two aggregators, of which the second has subscribed."""
+    proxies: list[EndpointProxy] = []
+    async with AsyncExitStack() as stack:
+
+        async def part(network: LocalNetwork) -> None:
+            proxies.extend(
+                [await stack.enter_async_context(endpoint_proxy(network.anvil.rpc_url)) for _ in range(2)]
+            )
+            urls = (proxies[0].url, proxies[1].websocket_url)
+            for node, url in zip(network.aggregators, urls, strict=True):
+                _change(network, node.name, {"rpc_url": url, "poll_interval_s": POLL_S})
+
+        async with network_serving({"slow": WORKFLOW}, 1, part, aggregators=2) as (network, payer):
+            yield network, payer, proxies
+
+
+def _change(network: LocalNetwork, node: str, chain: Mapping[str, Any]) -> None:
+    path = network.folder / node / "config.yaml"
+    settings = yaml.safe_load(path.read_text("utf-8"))
+    settings["chain"] |= chain
+    path.write_text(yaml.safe_dump(settings), "utf-8")
+
+
+async def _idle(network: LocalNetwork, proxies: list[EndpointProxy], seconds: int) -> tuple[float, float]:
+    """Requests an hour."""
+    await network.anvil.request("evm_setIntervalMining", BLOCK_S)
+    await asyncio.sleep(BLOCK_S)
+    before = [proxy.asked.total() for proxy in proxies]
+    await asyncio.sleep(seconds)
+    polling, subscribed = (
+        (proxy.asked.total() - count) * HOUR_S / seconds for proxy, count in zip(proxies, before, strict=True)
+    )
+    return polling, subscribed
+
+
+async def _delays(network: LocalNetwork, payer: Payer, runs: int) -> tuple[float, float]:
+    """Medians, in ms. Blocks come when they are told to, so that it is known when.
+
+    Only the aggregator whose turn comes first asks at once. So executions go on until each has had enough phases.
+    """
+    config, chain, anvil, found = payer.network, payer.chain, network.anvil, _Bus()
+    assert config.bus is not None
+    delays: dict[Address, list[float]] = {node.account.address: [] for node in network.aggregators}
+    async with NatsBus.connect(config.bus) as bus:
+        await anvil.request("evm_setIntervalMining", 0)
+        listening = asyncio.create_task(found.listen(bus))
+        try:
+            while min(map(len, delays.values())) < runs + WARM_UP:
+                payload = b"%d" % sum(map(len, delays.values()))
+                await anvil.set_automine(False)
+                starting = asyncio.create_task(start_execution(payer, "bench-slow", payload))
+                while await chain.next_nonce(payer.address) == await chain.mined_nonce(payer.address):
+                    await asyncio.sleep(0.01)
+                began = _now()
+                await anvil.mine()
+                await anvil.set_automine(True)
+                execution = await starting
+                first, _ = submission_order(list(delays), execution, PhaseIndex(0))
+                delays[first].append(1_000 * (await found.until_asked(payload, first) - began))
+                async with asyncio.timeout(PHASE_S):
+                    await until_over(chain, execution, 0.05)
+                # Anywhere between two polls.
+                await asyncio.sleep(random.uniform(0, POLL_S))
+        finally:
+            listening.cancel()
+            await asyncio.gather(listening, return_exceptions=True)
+    polling, subscribed = (statistics.median(one[WARM_UP:]) for one in delays.values())
+    return polling, subscribed
+
+
+def _now() -> float:
+    return asyncio.get_running_loop().time()

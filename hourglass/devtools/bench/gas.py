@@ -1,0 +1,121 @@
+"""Measures transactions on a local chain, one by one: their gas, and the storage slots that they create."""
+
+from pathlib import Path
+from typing import Any
+
+from hourglass.chain.client import EvmChain
+from hourglass.chain.codec import Contract, load_contract, read_contract
+from hourglass.chain.config import ChainConfig
+from hourglass.chain.fees.vault import FeeVault
+from hourglass.chain.transactions.sender import TransactionSender
+from hourglass.chain.transactions.storage_costs import read_storage_prices
+from hourglass.cli.common.refusals import invalid_config
+from hourglass.devtools.bench.deliveries import DeliveryMeter
+from hourglass.devtools.bench.gas_meter import ETHER, KEYS, PHASE_FEE_WEI, QUORUM, Meter
+from hourglass.extensions.schedules.contracts.client import EvmSchedules, Limits
+from hourglass.extensions.schedules.contracts.port import Occurrence, StartOccurrence
+from hourglass.testing.anvil import Anvil
+from hourglass.testing.chain_under_test import SET
+from hourglass.testing.deployment import (
+    DEPLOY_GAS,
+    SETUP_GAS,
+    Deployment,
+    DeploymentScript,
+    OperatorRegistration,
+    deploy_local,
+)
+from hourglass.testing.development_chain import DevelopmentChain
+from hourglass.workflow.identifiers import ZERO_ADDRESS, Address
+from hourglass.workflow.schedules import schedule
+
+
+async def measure(contracts: Path | None) -> list[dict[str, Any]]:
+    """A row for each transaction. `contracts`: a folder with those to measure instead of this release's."""
+    people = [
+        OperatorRegistration(who, key, {SET: (1_000 if number < QUORUM else 1,)})
+        for number, (who, key) in enumerate(KEYS.items())
+    ]
+    async with Anvil.start() as anvil:
+        admin, submitter = anvil.accounts[:2]
+        deployed = await deploy_local(anvil, people, [submitter.address])
+        if contracts is not None:
+            await _replace(anvil, deployed, contracts)
+        machine = str(deployed.state_machine)
+        config = ChainConfig(rpc_url=anvil.rpc_url, chain_id=anvil.chain_id, state_machine=machine)
+        async with EvmChain.connect(config) as chain:
+            meter = Meter(chain, TransactionSender(chain, admin), TransactionSender(chain, submitter))
+            meter.add("a new storage slot", (await read_storage_prices(anvil.rpc)).slot, 1)
+            workflow = await meter.measure_results()
+            await meter.measure_batch(workflow)
+            await meter.measure_hash_only()
+            await _measure_schedule(meter, anvil, deployed.schedules)
+            deliveries = DeliveryMeter(meter, anvil, deployed.deliveries)
+            await deliveries.measure()
+            vault = FeeVault(chain, await _open_vault(anvil, deployed, contracts))
+            await meter.measure_refund(workflow, vault)
+            await deliveries.measure_refund(vault, 2 * PHASE_FEE_WEI)
+            return meter.rows
+
+
+async def _measure_schedule(meter: Meter, chain: DevelopmentChain, contract: Address) -> None:
+    """What a schedule's start takes, and how much of that the schedule pays back. The first one creates its slots."""
+    schedules, owner, starter = (
+        EvmSchedules(meter.chain, contract),
+        meter.admin.account,
+        meter.submitter.account,
+    )
+    now, hourly = (await meter.chain.head()).timestamp, schedule("1h", overlap="start")
+    limits = Limits(ETHER, ETHER // 10**6)
+    await meter.admin.send(schedules.create(owner.address, "results", hourly, limits, now, ETHER))
+    made = await schedules.newest_of(owner.address)
+    for is_measured in (False, True):
+        await chain.increase_time(3_600)
+        ready = await schedules.prepare(Occurrence(made, 0), starter.address)
+        assert isinstance(ready, StartOccurrence)
+        if not is_measured:
+            await meter.submitter.send(ready)
+            continue
+        before = await meter.chain.balance(made)
+        cost = await meter.measure("start of a schedule", ready)
+        paid = before - await meter.chain.balance(made)
+        meter.rows[-1]["paid back"] = f"{100 * paid / cost:.0f} %"
+
+
+# ── Contracts ─────────────────────────────────────────────────────────────────────────────────────────
+
+
+def _contract(name: str, folder: Path | None) -> Contract:
+    if folder is None:
+        return load_contract(name)
+    file = folder / f"{name}.json"
+    try:
+        return read_contract(file.read_text("utf-8"))
+    except (OSError, ValueError, LookupError, TypeError) as error:
+        raise invalid_config(f"{file} is not a compiled contract: {error!r}") from error
+
+
+async def _replace(chain: DevelopmentChain, deployed: Deployment, folder: Path) -> None:
+    """Have the state machine run the folder's code, as an upgrade does."""
+    script = await DeploymentScript.by(chain, deployed.admin)
+
+    def create(name: str, *arguments: str) -> str:
+        return str(script.create(name, _contract(name, folder).creation(*arguments), DEPLOY_GAS))
+
+    parts = create("WorkflowRegistry"), create("TriggerConditions")
+    code = create("WorkflowStateMachine", *parts)
+    machine = deployed.state_machine
+    script.call("WorkflowStateMachine", machine, SETUP_GAS, "upgradeToAndCall", code, b"")
+    await script.run()
+
+
+async def _open_vault(chain: DevelopmentChain, deployed: Deployment, folder: Path | None) -> Address:
+    """A vault that gives submitters their gas back, at any price of gas."""
+    nobody, machine = str(ZERO_ADDRESS), deployed.state_machine
+    script = await DeploymentScript.by(chain, deployed.admin)
+    code = _contract("FeeVault", folder).creation(str(machine), str(deployed.operator_table))
+    vault = script.create("FeeVault", code, DEPLOY_GAS)
+    schedule = (nobody, 0, nobody, PHASE_FEE_WEI, nobody, 0, ETHER, 0, ETHER)
+    script.call("FeeVault", vault, SETUP_GAS, "setSchedule", schedule)
+    script.call("WorkflowStateMachine", machine, SETUP_GAS, "setFeeVault", str(vault))
+    await script.run()
+    return vault

@@ -1,0 +1,127 @@
+"""An old chain for tests: millions of mostly empty blocks, behind an endpoint that limits ranges."""
+
+import asyncio
+from bisect import bisect_left, bisect_right
+from collections import Counter
+from collections.abc import AsyncIterator, Iterator
+from contextlib import asynccontextmanager
+from dataclasses import dataclass, field
+
+from aggregator.node import AggregatorNode, run
+from hourglass.chain.calls import Account
+from hourglass.chain.port import Block, LoggedEvent
+from hourglass.common.keccak import keccak
+from hourglass.errors import ChainError
+from hourglass.reasons import Reason
+from hourglass.testing.fakes.bus import MemoryBus, MemoryHub
+from hourglass.testing.fakes.chain.chain import MemoryChain
+from hourglass.testing.fakes.chain.ledger import Ledger, Mined
+from hourglass.testing.memory_settings import aggregator_settings, memory_chain
+from hourglass.workflow.identifiers import WORD_BYTES, BlockNumber, ChainTime, ExecutionId, PhaseIndex
+from messages.subjects import PHASES
+from messages.types import PhaseRequest
+from messages.wire import Message, decode
+
+
+@dataclass(slots=True)
+class LongLedger(Ledger):
+    """A `Ledger` that stores only blocks with content, and creates the others on demand."""
+
+    def skip(self, blocks: int, block_s: int = 2) -> None:
+        """Advance by this many empty blocks."""
+        last = self.newest
+        number = BlockNumber(last.header.number + blocks)
+        parent = _empty_hash(last.header, number - 1) if blocks > 1 else last.header.hash
+        time = ChainTime(last.header.timestamp + blocks * block_s)
+        header = Block(number, _empty_hash(last.header, number), parent, time)
+        self._blocks.append(Mined(header, last.state, last.nonces))
+
+    def mined(self, number: int) -> Mined | None:
+        """The block of this number; None if there is none."""
+        after = bisect_left(self._blocks, number, key=_number)
+        if number < 0 or after == len(self._blocks):
+            return None
+        if _number(self._blocks[after]) == number:
+            return self._blocks[after]
+        begun, ended = self._blocks[after - 1], self._blocks[after].header
+        before = begun.header
+        share = (number - before.number) / (ended.number - before.number)
+        time = ChainTime(before.timestamp + int(share * (ended.timestamp - before.timestamp)))
+        parent = before.hash if number - 1 == before.number else _empty_hash(before, number - 1)
+        header = Block(BlockNumber(number), _empty_hash(before, number), parent, time)
+        return Mined(header, begun.state, begun.nonces)
+
+    def held(self, first: int, last: int) -> Iterator[Mined]:
+        """The blocks in this range that may have content."""
+        start, end = (
+            bisect_left(self._blocks, first, key=_number),
+            bisect_right(self._blocks, last, key=_number),
+        )
+        yield from self._blocks[start:end]
+
+
+@dataclass(slots=True)
+class CountingChain(MemoryChain):
+    """An endpoint of a `LongLedger`. It returns events of at most `most_blocks` at once, and counts requests."""
+
+    most_blocks: int = 10_000
+    latency_s: float = 0.0
+    asked: Counter[str] = field(default_factory=Counter)
+
+    def __post_init__(self) -> None:
+        self.before = self._answer
+
+    async def _answer(self, method: str) -> None:
+        self.asked[method] += 1
+        await asyncio.sleep(self.latency_s)
+
+    async def events(self, first: BlockNumber, last: BlockNumber) -> tuple[LoggedEvent, ...]:
+        """Raises ChainError for too many blocks, like real endpoints."""
+        await self.before("events")
+        if last - first >= self.most_blocks:
+            raise ChainError(Reason.ENDPOINT_REFUSED, f"Ask for {self.most_blocks} blocks at most.")
+        assert isinstance(self.ledger, LongLedger)
+        return tuple(event for block in self.ledger.held(first, last) for event in block.events)
+
+
+def _number(block: Mined) -> int:
+    return block.header.number
+
+
+def _empty_hash(before: Block, number: int) -> bytes:
+    """The hash of an empty block after this one."""
+    return keccak(before.hash + number.to_bytes(WORD_BYTES, "big"))
+
+
+@asynccontextmanager
+async def aggregator_on(chain: CountingChain, account: Account) -> AsyncIterator["Asking"]:
+    """A production aggregator that starts now, without agents. It sends requests for each open phase."""
+    hub, ready = MemoryHub(), asyncio.get_running_loop().create_future()
+    config = aggregator_settings(memory_chain(chain.chain_id, chain.state_machine))
+    running = asyncio.create_task(run(config, chain, MemoryBus(hub), account, ready.set_result))
+    try:
+        yield Asking(hub, await ready)
+    finally:
+        running.cancel()
+        await asyncio.gather(running, return_exceptions=True)
+
+
+@dataclass(slots=True)
+class Asking:
+    """An aggregator and its requests."""
+
+    hub: MemoryHub
+    node: AggregatorNode
+
+    async def until_asked(self, execution_id: ExecutionId, phase: PhaseIndex) -> None:
+        """Wait until the aggregator works on this phase."""
+        while not any(
+            isinstance(message, PhaseRequest)
+            and (message.slot.execution_id, message.slot.phase_index) == (execution_id, phase)
+            for message in self._asked()
+        ):
+            await asyncio.sleep(0.05)
+
+    def _asked(self) -> Iterator[Message]:
+        stream = self.hub.streams.get(PHASES.name)
+        return (decode(one.data) for one in (() if stream is None else stream.messages))

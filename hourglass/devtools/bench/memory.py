@@ -1,0 +1,304 @@
+"""Measures the memory of an aggregator and an agent after many executions.
+
+Both are the production nodes, on virtual time. They work some executions; of the others the aggregator reads all
+events, as if another one had worked them, and the agent, which follows no events, hears nothing. Chain and bus are in
+memory and forget what is over, so that what grows is the nodes' own. The agent's journal is a file, as always.
+"""
+
+import asyncio
+import gc
+import logging
+import os
+import pickle
+import secrets
+import sys
+from collections.abc import AsyncIterator, Sequence
+from contextlib import asynccontextmanager
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from types import ModuleType
+from typing import Any
+
+from agent import node as agent_node
+from agent.handlers import Handlers
+from agent.journal.sqlite import Journal
+from agent.node_io import Connections
+from agent.signer.signer import Signer
+from aggregator import node as aggregator_node
+from hourglass.bls.signatures import default_backend
+from hourglass.certificate.digests import definition_hash
+from hourglass.chain.calls import Account, Call, ExecuteWorkflow, RegisterWorkflow, RevertedCall
+from hourglass.chain.port import LoggedEvent
+from hourglass.cli.common.log_setup import set_up_logs
+from hourglass.devtools.bench.console import steps
+from hourglass.devtools.bench.long_chain import LongLedger
+from hourglass.devtools.simulator.cached_pairings import CachingBackend
+from hourglass.testing.direct_performer import DirectPerformer
+from hourglass.testing.fakes.bus import MemoryBus, MemoryHub
+from hourglass.testing.fakes.chain.chain import MemoryChain
+from hourglass.testing.fakes.chain.deliveries import MemoryDeliveries
+from hourglass.testing.fakes.chain.ledger import Mined
+from hourglass.testing.fakes.chain.rules import ContractState, MachineSettings
+from hourglass.testing.memory_settings import agent_settings, aggregator_settings, members_of, memory_chain
+from hourglass.testing.node_files import new_account, operator_keys
+from hourglass.testing.virtual_time import run_simulated
+from hourglass.workflow.authoring import Workflow
+from hourglass.workflow.events import WorkflowCompleted
+from hourglass.workflow.execution import ExecutionStatus
+from hourglass.workflow.identifiers import Address, ChainId, ExecutionId, OperatorSetId, WorkflowId
+
+BLOCK_S = 2
+PER_BLOCK = 10
+"""Executions that start in each block: five a second."""
+KEPT_BLOCKS = 300
+"""More than a reorg may replace."""
+KEPT_S = 60
+"""How long the chain still knows an execution that has started: some phases end late."""
+SETTLED_S = 120
+"""The time after which everything that was under way is over."""
+MIB = 2**20
+
+
+class AcceptingBackend(CachingBackend):
+    """The contract's: nobody measures how it checks certificates."""
+
+    def pairing_is_one(self, pairs: Sequence[Any]) -> bool:
+        """Always."""
+        return True
+
+    def g2_in_subgroup(self, point: Any) -> bool:
+        """Always."""
+        return True
+
+
+@dataclass(frozen=True, slots=True)
+class WorkedExecution:
+    """An execution that others are to resemble."""
+
+    execution_id: ExecutionId
+    events: bytes
+
+    def another(self) -> list[LoggedEvent]:
+        """The events of another one. They share no memory with these, like events that an endpoint sends."""
+        which = secrets.token_bytes(len(self.execution_id))
+        found: list[LoggedEvent] = pickle.loads(self.events.replace(self.execution_id, which))
+        return found
+
+
+@dataclass(slots=True)
+class ForgetfulLedger(LongLedger):
+    """A chain that keeps its latest blocks only, and the latest executions."""
+
+    def simulate(
+        self, call: Call, sender: Address, at: Mined, after_pool: bool = False, gas_price_wei: int = 0
+    ) -> tuple[RevertedCall, ...]:
+        """Simulate as if nothing were pending: the many results that wait do not depend on each other."""
+        return LongLedger.simulate(self, call, sender, at, False, gas_price_wei)
+
+    def latest_execution(self) -> "WorkedExecution":
+        """The latest that has ended."""
+        events = [one for block in self._blocks for one in block.events]
+        latest = next(one.event for one in reversed(events) if isinstance(one.event, WorkflowCompleted))
+        mine = [one for one in events if getattr(one.event, "execution_id", None) == latest.execution_id]
+        return WorkedExecution(latest.execution_id, pickle.dumps(mine))
+
+    def tell(self, executions: Sequence[Sequence[LoggedEvent]]) -> None:
+        """Put these executions' events into the newest block."""
+        events = list(self.newest.events)
+        for one in (one for each in executions for one in each):
+            events.append(
+                replace(one, block=self.head.number, block_hash=self.head.hash, log_index=len(events))
+            )
+        self._blocks[-1] = replace(self.newest, events=tuple(events))
+
+    def forget(self) -> None:
+        """Drop what is old."""
+        for block in self._blocks[1:-KEPT_BLOCKS]:
+            for one in block.transactions:
+                self._receipts.pop(one.tx_hash, None)
+        del self._blocks[1:-KEPT_BLOCKS]
+        state, since = self.newest.state, self.head.timestamp - KEPT_S
+        running = {which for which, one in state.executions.items() if one.status is ExecutionStatus.RUNNING}
+        kept = {
+            which: one for which, one in state.spans.items() if one.started_at >= since or which in running
+        }
+        state = replace(
+            state,
+            spans=kept,
+            executions={which: one for which, one in state.executions.items() if which in kept},
+            openings={slot: one for slot, one in state.openings.items() if slot[0] in kept},
+        )
+        self._blocks[-1] = replace(self.newest, state=state)
+
+
+@dataclass(slots=True)
+class ClockedChain(MemoryChain):
+    """The chain of a node whose own clock goes on between blocks."""
+
+    began: float = 0.0
+    """What that clock said at the event loop's time 0."""
+
+    def clock(self) -> float:
+        """Seconds since 1970."""
+        return self.began + asyncio.get_running_loop().time()
+
+
+@dataclass(slots=True)
+class Nodes:
+    """An aggregator and an agent, with the chain and the bus between them."""
+
+    ledger: ForgetfulLedger
+    hub: MemoryHub
+    admin: Account
+    workflow: WorkflowId
+    tasks: dict[str, asyncio.Task[None]] = field(default_factory=dict)
+    executions: int = 0
+    worked: int = 0
+    """The executions that these nodes work. The others seem to be worked by other aggregators."""
+    _dropped: dict[str, int] = field(default_factory=dict)
+    """Messages that the bus has dropped, by stream."""
+
+    async def work(self, executions: int, worked: int) -> None:
+        """Go on until there have been so many, and all are over. `worked`: how many of the new ones both nodes work."""
+        worked = min(worked, executions - self.executions)
+        for first in range(0, worked, PER_BLOCK):
+            for _ in range(min(PER_BLOCK, worked - first)):
+                self.worked += 1
+                payload = b"execution %d" % self.worked
+                self.ledger.send(ExecuteWorkflow(self.workflow, payload), self.admin)
+            await self._next_block()
+        for _ in range(SETTLED_S // BLOCK_S):
+            await self._next_block()
+        self.executions += worked
+        like = self.ledger.latest_execution()
+        while self.executions < executions:
+            others = min(PER_BLOCK, executions - self.executions)
+            await self._next_block([like.another() for _ in range(others)])
+            self.executions += others
+
+    async def _next_block(self, others: Sequence[Sequence[LoggedEvent]] = ()) -> None:
+        self.ledger.mine(BLOCK_S)
+        self.ledger.tell(others)
+        await asyncio.sleep(BLOCK_S)
+        running = self.ledger.newest.state.executions.values()
+        if sum(one.status is ExecutionStatus.RUNNING for one in running) > PER_BLOCK * KEPT_S // BLOCK_S // 2:
+            raise RuntimeError("The nodes do not keep up with the executions.")
+        self.forget()
+
+    def forget(self) -> None:
+        """Have chain and bus drop what is old. Raises what has ended a node."""
+        for task in self.tasks.values():
+            if task.done():
+                task.result()
+        self.ledger.forget()
+        for name, stream in self.hub.streams.items():
+            # Consumers count messages by their place, so places stay.
+            first, end = self._dropped.get(name, 0), len(stream.messages) - PER_BLOCK * KEPT_S
+            if first < end:
+                stream.messages[first:end] = [stream.messages[0]] * (end - first)
+                self._dropped[name] = end
+
+    def sizes(self) -> dict[str, float]:
+        """MiB that each node holds, and those of the whole process."""
+        gc.collect()
+        # The bus's own, to which a consumer that waits refers.
+        shared = [
+            *self.hub.streams.values(),
+            *(one for each in self.hub.streams.values() for one in each.durables.values()),
+        ]
+        modules = [vars(one) for one in tuple(sys.modules.values())]
+        outside = {id(one) for one in (*shared, *modules)}
+        held = {name: _bytes_held(task, outside) / MIB for name, task in self.tasks.items()}
+        return held | {"process": _resident_bytes() / MIB}
+
+
+NOT_HELD = type, ModuleType, asyncio.AbstractEventLoop, LongLedger, Mined, ContractState, MemoryHub
+"""What nodes refer to, but belongs to the program, the chain or the bus."""
+
+
+def _bytes_held(root: object, outside: set[int]) -> int:
+    """The size of all objects that can be reached from this one."""
+    seen, left, total = set(outside), [root], 0
+    while left:
+        one = left.pop()
+        if id(one) not in seen and not isinstance(one, NOT_HELD):
+            seen.add(id(one))
+            total += sys.getsizeof(one)
+            left += gc.get_referents(one)
+    return total
+
+
+def _resident_bytes() -> int:
+    pages = int(Path("/proc/self/statm").read_text("ascii").split()[1])
+    return pages * os.sysconf("SC_PAGE_SIZE")
+
+
+def measure(counts: Sequence[int], worked: int) -> list[dict[str, Any]]:
+    """A row for each number of executions, in rising order. `worked`: how many both nodes work before each."""
+    set_up_logs(logging.ERROR)
+    return run_simulated(lambda: _rows(counts, worked), 0)
+
+
+async def _rows(counts: Sequence[int], worked: int) -> list[dict[str, Any]]:
+    rows = []
+    async with started(steps) as nodes:
+        for count in counts:
+            await nodes.work(count, worked)
+            sizes = {f"{name} (MiB)": round(size, 1) for name, size in nodes.sizes().items()}
+            rows.append({"executions": count, "worked by these": nodes.worked} | sizes)
+    return rows
+
+
+@asynccontextmanager
+async def started(served: Workflow) -> AsyncIterator[Nodes]:
+    """Nodes that are ready to work this workflow."""
+    admin, submitter, operator = new_account(), new_account(), new_account()
+    home = MachineSettings(
+        ChainId(31_337),
+        Address(b"\xaa" * 20),
+        Address(b"\xbb" * 20),
+        admin.address,
+        AcceptingBackend(default_backend()),
+    )
+    ledger = ForgetfulLedger(home, (submitter.address,), auto_mine=False)
+    operators = OperatorSetId(home.avs, 1)
+    keys = operator_keys(operator, [operators], ())
+    ledger.publish_table(operators, members_of(operators, [100], [keys]))
+    ledger.send(RegisterWorkflow(served.compile()), admin)
+    ledger.mine()
+    (workflow,) = ledger.newest.state.workflows
+    nodes = Nodes(ledger, MemoryHub(), admin, workflow)
+    with TemporaryDirectory(prefix="hourglass-") as folder, Journal.open(Path(folder) / "journal") as journal:
+        signer = Signer(journal, keys)
+        signer.stay_alive(ledger.head.timestamp)
+        began = ledger.head.timestamp - asyncio.get_running_loop().time()
+        nodes.tasks = {
+            "aggregator": _aggregator(nodes, ClockedChain(ledger, began=began), submitter),
+            "agent": _agent(nodes, ClockedChain(ledger, began=began), signer, operators, served),
+        }
+        try:
+            yield nodes
+        finally:
+            for task in nodes.tasks.values():
+                task.cancel()
+            await asyncio.gather(*nodes.tasks.values(), return_exceptions=True)
+
+
+def _aggregator(nodes: Nodes, chain: MemoryChain, submitter: Account) -> asyncio.Task[None]:
+    config = aggregator_settings(memory_chain(chain.chain_id, chain.state_machine))
+    contracts = aggregator_node.Contracts(deliveries=MemoryDeliveries(chain))
+    return asyncio.create_task(
+        aggregator_node.run(config, chain, MemoryBus(nodes.hub), submitter, contracts=contracts)
+    )
+
+
+def _agent(
+    nodes: Nodes, chain: MemoryChain, signer: Signer, operators: OperatorSetId, served: Workflow
+) -> asyncio.Task[None]:
+    config = agent_settings(memory_chain(chain.chain_id, chain.state_machine), [operators])
+    handlers = Handlers(
+        DirectPerformer({definition_hash(served.compile()): served}), config.handler_timeout_s
+    )
+    connections = Connections(chain, MemoryBus(nodes.hub), signer, handlers)
+    return asyncio.create_task(agent_node.run(config, connections))

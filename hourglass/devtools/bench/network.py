@@ -1,0 +1,56 @@
+"""The local network on which benchmarks run their workflows."""
+
+import asyncio
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from contextlib import asynccontextmanager
+from typing import Any
+
+from hourglass.chain.calls import RegisterWorkflow
+from hourglass.chain.client import EvmChain
+from hourglass.cli.common.network import load_network
+from hourglass.cli.common.sending import Payer, quiet_payer
+from hourglass.client.execution import if_ended
+from hourglass.project.workflow_files import load_workflow
+from hourglass.testing.local_network import (
+    LocalNetwork,
+    NetworkPlan,
+    OperatorPlan,
+    start_local,
+    temporary_folder,
+)
+from hourglass.workflow.identifiers import ExecutionId
+
+Prepare = Callable[[LocalNetwork], Awaitable[None]]
+
+WEIGHTS = (400, 250, 150, 120, 80)
+
+
+@asynccontextmanager
+async def network_serving(
+    code: Mapping[str, str],
+    operators: int = len(WEIGHTS),
+    prepare: Prepare | None = None,
+    **plan: Any,
+) -> AsyncIterator[tuple[LocalNetwork, Payer]]:
+    """A local network that serves these workflows, and the account that has registered them.
+
+    `code`: each workflow's source text, by the name of its variable. `plan`: further fields of `NetworkPlan`.
+    """
+    with temporary_folder() as folder:
+        for name, text in code.items():
+            (folder / f"{name}.py").write_text(text, "utf-8")
+        specs = tuple(f"{folder / name}.py:{name}" for name in code)
+        plans = tuple(OperatorPlan(f"operator-{n + 1}", WEIGHTS[n], specs) for n in range(operators))
+        async with (
+            start_local(NetworkPlan(plans, **plan), prepare=prepare) as network,
+            quiet_payer(load_network(network.network_file)) as payer,
+        ):
+            for spec in specs:
+                await payer.sender.send(RegisterWorkflow(load_workflow(spec).compile()))
+            yield network, payer
+
+
+async def until_over(chain: EvmChain, execution: ExecutionId, poll_s: float) -> None:
+    """Wait for an execution's end. Raises ChainError."""
+    while if_ended(await chain.execution(execution)) is None:
+        await asyncio.sleep(poll_s)

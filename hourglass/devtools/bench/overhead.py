@@ -1,0 +1,132 @@
+"""Measures what it costs to be watched: two local networks side by side, of which one serves metrics, is scraped, and
+sends traces.
+
+They take turns with the same executions, so that whatever else this machine does is shared by both.
+"""
+
+import asyncio
+import os
+import statistics
+from collections.abc import AsyncIterator, Sequence
+from contextlib import asynccontextmanager
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
+
+import aiohttp
+from aiohttp import web
+
+from hourglass.cli.common.sending import Payer
+from hourglass.cli.workflow.executing import start_execution
+from hourglass.devtools.bench.network import network_serving
+from hourglass.devtools.bench.phase import WARM_UP, WORKFLOW, journey
+from hourglass.testing.local_network import LocalNetwork
+
+SCRAPE_S = 15.0
+"""A usual interval; Prometheus' default is a minute."""
+USER_TIME, SYSTEM_TIME = 11, 12
+"""Among what follows the name in /proc/PID/stat: clock ticks."""
+
+
+@dataclass(slots=True)
+class _Side:
+    """One of the two networks."""
+
+    network: LocalNetwork
+    payer: Payer
+    latencies_ms: list[float] = field(default_factory=list)
+
+    async def run(self, payload: bytes) -> None:
+        """One execution, from PhaseStarted to mined."""
+        execution = await start_execution(self.payer, "bench-echo", payload)
+        self.latencies_ms.append(1_000 * (await journey(self.payer.network, execution))["mined"])
+
+    def cpu_ms(self) -> float:
+        """What the nodes' processes have used so far; handlers are the AVS's, and not in it."""
+        nodes = (*self.network.agents, *self.network.aggregators)
+        return sum(cpu_ms(node.process.pid) for node in nodes)
+
+
+async def measure(operators: int, runs: int) -> list[dict[str, Any]]:
+    """A row for the latency of a phase and one for the CPU time that it takes: unwatched, watched, and their ratio."""
+    async with (
+        _collector() as collector,
+        network_serving({"echo": WORKFLOW}, operators) as unwatched,
+        network_serving({"echo": WORKFLOW}, operators, _serve_metrics, collector=collector) as watched,
+    ):
+        sides = [_Side(*unwatched), _Side(*watched)]
+        scraping = asyncio.create_task(_scrape(sides[1].network))
+        try:
+            await _take_turns(sides, WARM_UP)
+            before = [side.cpu_ms() for side in sides]
+            for side in sides:
+                side.latencies_ms.clear()
+            await _take_turns(sides, runs)
+        finally:
+            scraping.cancel()
+        used = [(side.cpu_ms() - start) / runs for side, start in zip(sides, before, strict=True)]
+    latencies = [statistics.median(side.latencies_ms) for side in sides]
+    return [
+        _row("from PhaseStarted to mined, median", latencies),
+        _row("CPU time of all nodes, a phase", used),
+    ]
+
+
+def _row(what: str, measured: Sequence[float]) -> dict[str, Any]:
+    unwatched, watched = measured
+    return {
+        "measured": what,
+        "unwatched (ms)": round(unwatched, 1),
+        "watched (ms)": round(watched, 1),
+        "ratio": round(watched / unwatched, 3),
+    }
+
+
+async def _take_turns(sides: Sequence[_Side], rounds: int) -> None:
+    """Each is first as often as the other."""
+    for number in range(rounds):
+        for side in sides if number % 2 else reversed(sides):
+            await side.run(b"%d" % number)
+
+
+async def _serve_metrics(network: LocalNetwork) -> None:
+    """Aggregators do so anyway."""
+    for node in network.agents:
+        with (network.folder / node.name / "config.yaml").open("a", encoding="utf-8") as settings:
+            settings.write("api: {port: 0}\n")
+
+
+async def _scrape(network: LocalNetwork) -> None:
+    async with aiohttp.ClientSession() as session:
+        while True:
+            for node in (*network.agents, *network.aggregators):
+                async with session.get(f"http://127.0.0.1:{node.process.announced}/metrics") as answer:
+                    answer.raise_for_status()
+                    await answer.read()
+            await asyncio.sleep(SCRAPE_S)
+
+
+@asynccontextmanager
+async def _collector() -> AsyncIterator[str]:
+    """Takes traces and forgets them."""
+
+    async def accept(request: web.Request) -> web.Response:
+        await request.read()
+        return web.Response()
+
+    application = web.Application()
+    application.router.add_post("/v1/traces", accept)
+    runner = web.AppRunner(application, access_log=None)
+    await runner.setup()
+    try:
+        await web.TCPSite(runner, "127.0.0.1", 0).start()
+        yield f"http://127.0.0.1:{runner.addresses[0][1]}"
+    finally:
+        await runner.cleanup()
+
+
+def cpu_ms(pid: int | None) -> float:
+    """CPU time of a process so far, all its threads together."""
+    after_name = Path(f"/proc/{pid}/stat").read_text("ascii").rpartition(")")[2].split()
+    ticks = int(after_name[USER_TIME]) + int(after_name[SYSTEM_TIME])
+    return 1_000 * ticks / os.sysconf("SC_CLK_TCK")

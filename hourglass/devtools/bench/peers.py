@@ -1,0 +1,169 @@
+"""Measures how answers become a certificate: in stock Hourglass' way, and in this aggregator's, in turn.
+
+Stock's aggregator takes one answer after another. For each it asks the chain for the message hash and for the digest,
+and verifies the signature. Both ways run here on the same code for points, pairings and calls: read the ratios. On a
+busy machine read those of CPU time: others' turns come between, and lengthen the shorter way more.
+"""
+
+import secrets
+import statistics
+import time
+from collections.abc import AsyncIterator, Sequence
+from contextlib import asynccontextmanager
+from dataclasses import dataclass
+from typing import Any
+
+from aggregator.attempt.events import AttestationReceived, Certify, Effects, Opened
+from aggregator.attempt.session import PhaseSession
+from aggregator.attempt.terms import AttemptTerms
+from hourglass.bls.curve import G1Point, hash_to_g1
+from hourglass.bls.signatures import default_backend, sign, verify
+from hourglass.certificate.certificates import Certificate, certify
+from hourglass.certificate.certification import certify_or_blame
+from hourglass.certificate.digests import task_message_hash
+from hourglass.certificate.operator_table import OperatorTable
+from hourglass.certificate.slots import task_slot
+from hourglass.certificate.stake_tally import FULL
+from hourglass.chain.codec import load_contract
+from hourglass.chain.tasks.as_phase import started_by, task_phase
+from hourglass.chain.tasks.values import TaskCreated, TaskHash
+from hourglass.devtools.bench.certify import Members, prepare
+from hourglass.testing.anvil import Anvil
+from hourglass.testing.deployment import DeploymentScript
+from hourglass.workflow.identifiers import WORD_BYTES, Address, BasisPoints, ChainId, ChainTime, Digest, Round
+from messages.types import Attestation
+
+COMPARED = (
+    "From the first answer until all operators are in the certificate, medians of {runs} runs in turn. Stock "
+    "Hourglass' way is two calls to the chain and one pairing check for each answer, ours one pairing check for "
+    "all. Both run in this program, beside a local chain. Left out: stock's own code, its second signature of each "
+    "answer, the bus and the submission."
+)
+SLA_S = 120
+MAILBOX, VERIFIER = "TaskMailbox", "OperatorTable"
+
+
+@dataclass(frozen=True, slots=True)
+class Contracts:
+    """Those that stock's aggregator asks about each answer."""
+
+    anvil: Anvil
+    addresses: dict[str, Address]
+
+    async def ask(self, contract: str, function: str, *arguments: object) -> Any:
+        """One call: the value that it gives."""
+        abi = load_contract(contract)
+        call = {"to": str(self.addresses[contract]), "data": "0x" + abi.call(function, *arguments).hex()}
+        answer: str = await self.anvil.rpc.request("eth_call", call, "latest")
+        (value,) = abi.answer(function, bytes.fromhex(answer[2:]))
+        return value
+
+
+@dataclass(frozen=True, slots=True)
+class Answered:
+    """A task, and every operator's answer to it, in the order in which they arrive."""
+
+    table: OperatorTable
+    opening: AttemptTerms
+    answers: tuple[Attestation, ...]
+
+
+async def measure(sizes: Sequence[int], runs: int) -> list[dict[str, Any]]:
+    """A row for each size of operator set."""
+    async with deployed() as contracts:
+        return [await _row(size, runs, contracts) for size in sizes]
+
+
+@asynccontextmanager
+async def deployed() -> AsyncIterator[Contracts]:
+    """A local chain with a mailbox and its verifier."""
+    async with Anvil.start() as anvil:
+        script = await DeploymentScript.by(anvil, anvil.accounts[0])
+        verifier = script.deploy(VERIFIER, str(script.admin.address))
+        mailbox = script.deploy(MAILBOX, str(verifier), str(verifier))
+        await script.run()
+        yield Contracts(anvil, {VERIFIER: verifier, MAILBOX: mailbox})
+
+
+def answer_all(members: Members, contracts: Contracts) -> Answered:
+    """Everybody answers a new task; not measured."""
+    table, backend = members.table, default_backend()
+    task, result = TaskHash(secrets.token_bytes(WORD_BYTES)), secrets.token_bytes(WORD_BYTES)
+    mailbox, me = contracts.addresses[MAILBOX], contracts.anvil.accounts[0].address
+    timestamp, deadline = table.reference_timestamp, ChainTime(SLA_S)
+    started = started_by(TaskCreated(me, task, table.operator_set, timestamp, me, 0, deadline, b""))
+    slot = task_slot(ChainId(contracts.anvil.chain_id), mailbox, task)
+    phase = task_phase(table.operator_set, SLA_S, BasisPoints(FULL))
+    digest = table.digest(task_message_hash(task, result))
+    answers = tuple(
+        Attestation(
+            slot.in_round(Round(0)),
+            table.operator_set,
+            operator.address,
+            started.inputs_hash,
+            timestamp,
+            result,
+            sign(secret, digest, backend).to_bytes(),
+        )
+        for operator, secret in zip(table.operators, members.secret_keys, strict=True)
+    )
+    opening = AttemptTerms(me, slot, started, ChainTime(0), phase, b"", (), None, table, (me,))
+    return Answered(table, opening, answers)
+
+
+async def in_stock_way(answered: Answered, contracts: Contracts) -> Certificate:
+    """Each answer is verified as it arrives, over the digest that the chain tells."""
+    table, backend = answered.table, default_backend()
+    signatures: dict[Address, G1Point] = {}
+    for one in answered.answers:
+        about = await contracts.ask(MAILBOX, "getMessageHash", one.slot.execution_id, one.result)
+        digest = await contracts.ask(VERIFIER, "calculateCertificateDigest", one.reference_timestamp, about)
+        key, signature = table.operator(one.operator).pubkey_g2, G1Point.from_bytes(one.signature)
+        if not verify(key, Digest(digest), signature, backend):
+            raise ValueError("a valid signature does not verify")
+        signatures[one.operator] = signature
+    return certify(table, about, signatures, backend)
+
+
+def in_our_way(answered: Answered) -> Certificate:
+    """A real session counts the answers, and wishes for a certificate as soon as they suffice."""
+    session = PhaseSession(answered.opening)
+    effects: Effects = session.receive(Opened(), 0.0)
+    for one in answered.answers:
+        effects = session.receive(AttestationReceived(one), 0.0)
+    (wish,) = (effect for effect in effects if isinstance(effect, Certify))
+    made = certify_or_blame(
+        answered.table, wish.message_hash, wish.signatures, default_backend(), secrets.token_bytes
+    )
+    if not isinstance(made, Certificate):
+        raise TypeError("the certificate of valid signatures does not verify")
+    return made
+
+
+async def _row(size: int, runs: int, contracts: Contracts) -> dict[str, Any]:
+    members = prepare(default_backend(), size)
+    stock: list[tuple[float, float]] = []
+    ours: list[tuple[float, float]] = []
+    for run in range(runs):
+        answered = answer_all(members, contracts)
+        for is_stock in (True, False) if run % 2 else (False, True):
+            hash_to_g1.cache_clear()  # no aggregator has seen the digest before
+            began, used = time.perf_counter(), time.process_time()
+            if is_stock:
+                await in_stock_way(answered, contracts)
+            else:
+                in_our_way(answered)
+            taken = time.perf_counter() - began, time.process_time() - used
+            (stock if is_stock else ours).append(taken)
+    (stock_s, stock_cpu_s), (our_s, our_cpu_s) = (
+        [statistics.median(column) for column in zip(*taken, strict=True)] for taken in (stock, ours)
+    )
+    return {
+        "operators": size,
+        "stock's way (ms)": round(1_000 * stock_s, 1),
+        "ours (ms)": round(1_000 * our_s, 1),
+        "times faster": round(stock_s / our_s, 1),
+        "stock's way, CPU (ms)": round(1_000 * stock_cpu_s, 1),
+        "ours, CPU (ms)": round(1_000 * our_cpu_s, 1),
+        "times less CPU": round(stock_cpu_s / our_cpu_s, 1),
+    }

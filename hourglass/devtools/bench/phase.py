@@ -1,0 +1,67 @@
+"""Measures the way of a phase on a local network: from PhaseStarted to calldata and to mined, step by step."""
+
+import asyncio
+import statistics
+from typing import Any
+
+from hourglass.cli.common.network_config import NetworkConfig
+from hourglass.cli.executions.status import ask_aggregators
+from hourglass.cli.workflow.executing import start_execution
+from hourglass.devtools.bench.network import network_serving
+from hourglass.workflow.identifiers import ExecutionId
+
+WORKFLOW = """\
+from hourglass import Context, Workflow
+
+echo = Workflow("bench-echo")
+
+
+@echo.immediate(operator_set=1, threshold="66.67%", timeout=600)
+async def repeat(ctx: Context) -> bytes:
+    return ctx.payload
+"""
+WARM_UP = 3
+"""First executions: tables are read, keys parsed, connections opened."""
+TIMEOUT_S = 60.0
+STEPS = ("opened", "asked", "first attestation", "quorum", "certified", "submitted", "mined")
+
+
+async def measure(operators: int, runs: int) -> list[dict[str, Any]]:
+    """A row per step: when it was reached, in ms after PhaseStarted was seen, and its share of the way."""
+    journeys = await _journeys(operators, runs)
+    reached = {step: [1000 * one[step] for one in journeys] for step in STEPS}
+    whole = statistics.median(reached["mined"]) or 1.0
+    rows, before = [], 0.0
+    for step in STEPS:
+        median = statistics.median(reached[step])
+        rows.append(
+            {
+                "step": "calldata ready" if step == "submitted" else step,
+                "min (ms)": round(min(reached[step]), 1),
+                "median (ms)": round(median, 1),
+                "max (ms)": round(max(reached[step]), 1),
+                "share": f"{100 * (median - before) / whole:.0f} %",
+            }
+        )
+        before = median
+    return rows
+
+
+async def _journeys(operators: int, runs: int) -> list[dict[str, float]]:
+    async with network_serving({"echo": WORKFLOW}, operators) as (_, payer):
+        journeys = []
+        for number in range(runs + WARM_UP):
+            execution = await start_execution(payer, "bench-echo", b"%d" % number)
+            journeys.append(await journey(payer.network, execution))
+        return journeys[WARM_UP:]
+
+
+async def journey(config: NetworkConfig, execution: ExecutionId) -> dict[str, float]:
+    """Seconds from PhaseStarted to each step, once the phase is mined. Raises TimeoutError."""
+    async with asyncio.timeout(TIMEOUT_S):
+        while True:
+            for phase in await asyncio.to_thread(ask_aggregators, config, execution):
+                reached: dict[str, float] = phase["journey"]
+                if "mined" in reached:
+                    return reached
+            await asyncio.sleep(0.1)

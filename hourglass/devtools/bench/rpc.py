@@ -1,0 +1,244 @@
+"""Counts the RPC requests of idle nodes, and measures how soon a follower has a new block's events.
+
+The nodes are the real ones with default settings, on virtual time. Their contract calls go to a local chain with the
+real contracts, whose state does not change. Headers are simulated and have no logs bloom, so no block is ruled out.
+"""
+
+import asyncio
+import json
+import logging
+import statistics
+from collections import Counter
+from collections.abc import Awaitable, Callable
+from contextlib import aclosing, suppress
+from dataclasses import dataclass, field, replace
+from functools import partial
+from typing import Any, TypeVar
+from unittest.mock import patch
+from urllib.request import ProxyHandler, Request, build_opener
+
+from agent import node as agent_node
+from agent.config import AgentConfig
+from agent.handlers import Handlers
+from agent.node_io import Connections
+from agent.self_check.watch import keep_looking
+from agent.signer.opening import open_signer
+from aggregator import node as aggregator_node
+from aggregator.config import AggregatorConfig
+from hourglass.bls.signatures import default_backend
+from hourglass.chain import followed_blocks, poll_schedule
+from hourglass.chain.calls import Account
+from hourglass.chain.client import EvmChain
+from hourglass.chain.endpoints.new_blocks import Heads
+from hourglass.chain.endpoints.rpc import RpcRefusedError
+from hourglass.chain.loop_time import loop_time
+from hourglass.chain.port import Block
+from hourglass.chain.watcher import watch
+from hourglass.cli.common.log_setup import set_up_logs
+from hourglass.cli.config.loading import load_settings
+from hourglass.devtools.bench.network import network_serving
+from hourglass.extensions.delivery.contracts.client import open_deliveries
+from hourglass.extensions.schedules.contracts.client import open_schedules
+from hourglass.monitoring.config import AlertsConfig
+from hourglass.testing.direct_performer import DirectPerformer
+from hourglass.testing.fakes.bus import MemoryBus, MemoryHub
+from hourglass.testing.paced_chain import PacedChain, PacedEvent
+from hourglass.testing.virtual_time import run_simulated
+from hourglass.workflow.identifiers import BlockNumber
+from messages.subjects import STREAMS
+
+WORKFLOW = """\
+from hourglass import Context, Workflow
+
+idle = Workflow("bench-idle")
+
+
+@idle.immediate(operator_set=1, threshold="66.67%", timeout=60)
+async def repeat(ctx: Context) -> bytes:
+    return ctx.payload
+"""
+HOUR_S, DAY_S = 3_600, 86_400
+WARM_UP_S = 120
+ROUND_TRIP_S = 0.08
+POLL_S = 1.0
+EVENT_EVERY = 7
+"""Blocks between events when delays are measured."""
+
+Config = TypeVar("Config", AgentConfig, AggregatorConfig)
+
+
+@dataclass(frozen=True, slots=True)
+class Pace:
+    """How a chain makes blocks."""
+
+    name: str
+    block_s: float
+    late_s: tuple[float, float] = (0.0, 0.0)
+
+    def chain(self, **more: Any) -> PacedChain:
+        """Return such a chain."""
+        return PacedChain(self.block_s, late_s=self.late_s, round_trip_s=ROUND_TRIP_S, **more)
+
+
+STEADY = Pace("12 s", 12, (0.5, 0.6))
+UNEVEN = Pace("12 s, 1 to 4 s late", 12, (1, 4))
+FAST = Pace("200 ms", 0.2, (0, 0.05))
+
+
+@dataclass(slots=True)
+class _Endpoint:
+    """A `Requests` that simulates headers and logs, and forwards the rest to a local chain once."""
+
+    url: str
+    blocks: PacedChain
+    requests: Counter[str] = field(default_factory=Counter)
+    _answers: dict[str, dict[str, Any]] = field(default_factory=dict)
+
+    async def request(self, method: str, *parameters: Any) -> Any:
+        self.requests[method] += 1
+        if method == "eth_getBlockByNumber":
+            which = parameters[0]
+            block = await (
+                self.blocks.head() if which == "latest" else self.blocks.block(BlockNumber(int(which, 16)))
+            )
+            return None if block is None else _as_json(block)
+        await asyncio.sleep(ROUND_TRIP_S)
+        if method == "eth_getLogs":
+            return []
+        if method == "eth_call":
+            parameters = (parameters[0], "latest", *parameters[2:])
+        body = json.dumps({"jsonrpc": "2.0", "id": 1, "method": method, "params": parameters})
+        if body not in self._answers:
+            self._answers[body] = self._post(body)
+        if "error" in self._answers[body]:
+            raise RpcRefusedError(self._answers[body]["error"])
+        return self._answers[body]["result"]
+
+    def _post(self, body: str) -> dict[str, Any]:
+        """Blocks, since the virtual loop has no sockets."""
+        request = Request(self.url, body.encode(), {"Content-Type": "application/json"})
+        with build_opener(ProxyHandler({})).open(request, timeout=60) as response:
+            return dict(json.load(response))
+
+
+def _as_json(block: Block) -> dict[str, str]:
+    return {
+        "number": hex(block.number),
+        "hash": "0x" + block.hash.hex(),
+        "parentHash": "0x" + block.parent_hash.hex(),
+        "timestamp": hex(block.timestamp),
+        "baseFeePerGas": hex(10**9),
+    }
+
+
+async def measure(hours: int) -> list[dict[str, Any]]:
+    """Return a row for each kind of node and pace of blocks."""
+    set_up_logs(logging.ERROR)
+    async with network_serving({"idle": WORKFLOW}, 1) as (network, payer):
+        nodes = network.agents[0], network.aggregators[0]
+        for node in nodes:
+            await node.process.stop()
+        agent_file, aggregator_file = (network.folder / node.name / "config.yaml" for node in nodes)
+        agent = _with_defaults(load_settings(agent_file, AgentConfig))
+        aggregator = _with_defaults(load_settings(aggregator_file, AggregatorConfig))
+        # No alert fires. The address is that of the network's own chain.
+        alerting = aggregator.model_copy(update={"alerts": AlertsConfig(url=network.anvil.rpc_url)})
+        plain, alerts = (partial(_aggregator, config, nodes[1].account) for config in (aggregator, alerting))
+        cases: tuple[tuple[str, Pace, Callable[[EvmChain], Awaitable[None]]], ...] = (
+            ("agent", STEADY, partial(_agent, agent)),
+            ("aggregator", STEADY, plain),
+            ("aggregator with alerts", STEADY, alerts),
+            ("aggregator", UNEVEN, plain),
+            ("aggregator", FAST, plain),
+        )
+        head, rows = await payer.chain.head(), []
+        for name, pace, run in cases:
+            endpoint = _Endpoint(
+                network.anvil.rpc_url, pace.chain(start=head.number, start_time=head.timestamp)
+            )
+            count = partial(_requests_a_day, run, payer.chain, endpoint, hours * HOUR_S)
+            row = {
+                "node": name,
+                "blocks": pace.name,
+                "requests_a_day": await asyncio.to_thread(run_simulated, count, 0),
+            }
+            rows.append(
+                row | await asyncio.to_thread(_delay_columns, None if name == "agent" else pace, hours)
+            )
+        return rows
+
+
+def _with_defaults(config: Config) -> Config:
+    chain = config.chain.model_copy(update={"poll_interval_s": POLL_S})
+    return config.model_copy(update={"chain": chain, "api": None})
+
+
+async def _requests_a_day(
+    run: Callable[[EvmChain], Awaitable[None]], chain: EvmChain, endpoint: _Endpoint, seconds: int
+) -> int:
+    clock = asyncio.get_running_loop().time
+    # Nodes compare block timestamps with the wall clock.
+    with patch("time.time", lambda: endpoint.blocks.start_time + clock()):
+        async with asyncio.TaskGroup() as group:
+            node = group.create_task(_awaited(run(replace(chain, rpc=endpoint))))
+            await asyncio.sleep(WARM_UP_S)
+            endpoint.requests.clear()
+            await asyncio.sleep(seconds)
+            node.cancel()
+    return endpoint.requests.total() * DAY_S // seconds
+
+
+async def _awaited(running: Awaitable[None]) -> None:
+    await running
+
+
+async def _agent(config: AgentConfig, chain: EvmChain) -> None:
+    def ready(node: agent_node.AgentNode) -> None:
+        node.group.create_task(keep_looking(chain, config, node))
+
+    bus, handlers = MemoryBus(MemoryHub()), Handlers(DirectPerformer({}), config.handler_timeout_s)
+    await bus.ensure_streams(STREAMS)
+    async with open_signer(config, default_backend()) as signer:
+        await agent_node.run(config, Connections(chain, bus, signer, handlers), ready)
+
+
+async def _aggregator(config: AggregatorConfig, account: Account, chain: EvmChain) -> None:
+    schedules = await open_schedules(chain, config.chain)
+    assert schedules is not None
+    contracts = aggregator_node.Contracts(
+        deliveries=await open_deliveries(chain, config.chain),
+        schedules=schedules,
+        schedule_creations=schedules.creations,
+    )
+    await aggregator_node.run(config, chain, MemoryBus(MemoryHub()), account, contracts=contracts)
+
+
+def _delay_columns(pace: Pace | None, hours: int) -> dict[str, str]:
+    """Delays, also of a follower that polls every second and reads every header."""
+    if pace is None:
+        return {"delay_ms": "", "plain_polling_ms": ""}
+    seconds = min(hours * HOUR_S * pace.block_s, DAY_S)
+    delays = run_simulated(partial(event_delays, pace, seconds), 0)
+    with patch.object(poll_schedule, "MAX_SLOT_S", 0), patch.object(followed_blocks, "FAST_BLOCK_S", 0):
+        # An interval that does not divide the block time meets blocks at every phase.
+        plain = run_simulated(partial(event_delays, pace, seconds, 0.997 * POLL_S), 0)
+    return {"delay_ms": _summary(delays), "plain_polling_ms": _summary(plain)}
+
+
+def _summary(delays_s: list[float]) -> str:
+    return f"mean {1_000 * statistics.mean(delays_s):.0f}, max {1_000 * max(delays_s):.0f}"
+
+
+async def event_delays(pace: Pace, seconds: float, poll_s: float = POLL_S) -> list[float]:
+    """Return the time from each event's appearance at the endpoint until a follower has it."""
+    chain, delays = pace.chain(has_event=lambda number, _: number % EVENT_EVERY == 1), []
+    await asyncio.sleep(pace.block_s)
+    with suppress(TimeoutError):
+        async with (
+            asyncio.timeout(seconds),
+            aclosing(watch(chain, BlockNumber(0), poll_s, heads=Heads())) as events,
+        ):
+            async for event in events:
+                if isinstance(event, PacedEvent):
+                    delays.append(loop_time() - chain.appears_at(event.block))  # noqa: PERF401
+    return delays

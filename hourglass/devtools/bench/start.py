@@ -1,0 +1,68 @@
+"""Measures how soon an aggregator that starts on an old chain works a new phase, against reading all events first.
+
+It runs the production aggregator on virtual time, so that each request takes exactly as long as it is said to.
+"""
+
+import asyncio
+import logging
+from contextlib import aclosing
+from typing import Any
+
+from hourglass.chain.watcher import HeadAdvanced, watch
+from hourglass.cli.common.log_setup import set_up_logs
+from hourglass.devtools.bench.long_chain import CountingChain, LongLedger, aggregator_on
+from hourglass.testing.chain_under_test import FIRST, ONE_PHASE, STRANGER, chain_in_memory
+from hourglass.testing.fakes.chain.chain import MemoryChain
+from hourglass.testing.virtual_time import run_simulated
+
+LATENCY_S = 0.05
+LIMITS = (10_000, 10)
+"""Blocks whose events an endpoint gives at once: usual ones, and some free plans."""
+MOST_RANGES = 1_600
+"""That are really read of a chain whose events are all read. Of a longer one the rest takes as long for each block."""
+
+
+def measure(blocks: int) -> list[dict[str, Any]]:
+    """A row for each kind of endpoint."""
+    set_up_logs(logging.ERROR)
+    return [run_simulated(lambda limit=limit: _row(blocks, limit), 0) for limit in LIMITS]  # type: ignore[misc]
+
+
+async def _row(blocks: int, limit: int) -> dict[str, Any]:
+    async with chain_in_memory(LongLedger) as world:
+        assert isinstance(world.chain, MemoryChain)
+        assert isinstance(world.chain.ledger, LongLedger)
+        ledger, workflow = world.chain.ledger, await world.registered(ONE_PHASE)
+        part = min(blocks, limit * MOST_RANGES)
+        ledger.skip(part)
+        endpoint = CountingChain(ledger, most_blocks=limit, latency_s=LATENCY_S)
+        all_s, all_requests = await _read_everything(endpoint)
+        ledger.skip(blocks - part + 1)
+        endpoint.asked.clear()
+        began = _now()
+        async with aggregator_on(endpoint, STRANGER) as aggregator:
+            await aggregator.until_asked(await world.executed(workflow), FIRST)
+            start_s, requests = _now() - began, endpoint.asked.total()
+    all_s, all_requests = all_s * blocks / part, all_requests * blocks // part
+    return {
+        "blocks a request": limit,
+        "requests": requests,
+        "seconds": round(start_s, 1),
+        "requests, reading all": all_requests,
+        "seconds, reading all": round(all_s),
+        "ratio": round(all_s / start_s),
+    }
+
+
+async def _read_everything(chain: CountingChain) -> tuple[float, int]:
+    """Seconds and requests until all events are known, as an aggregator of version 0.5.0 reads them."""
+    began = _now()
+    async with aclosing(watch(chain, await chain.start_block(), 1.0)) as events:
+        async for one in events:
+            if isinstance(one, HeadAdvanced):
+                break
+    return _now() - began, chain.asked.total()
+
+
+def _now() -> float:
+    return asyncio.get_running_loop().time()

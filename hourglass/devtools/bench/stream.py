@@ -1,0 +1,245 @@
+"""Measures streams of one value a second on a local network: how soon a client has a proof, what nodes use for it, and
+what a contract takes for an update. Beside it: what nodes use for the same value as a phase of its own."""
+
+import asyncio
+import json
+import statistics
+import time
+import urllib.request
+from collections.abc import AsyncIterator
+from contextlib import aclosing, asynccontextmanager
+from dataclasses import dataclass
+from typing import Any
+
+from hourglass.chain.codec import load_contract
+from hourglass.cli.common.sending import Payer
+from hourglass.cli.deploy.other_chains import verifier_of
+from hourglass.cli.workflow.executing import newest, start_execution
+from hourglass.client.connection import Connection
+from hourglass.client.execution import until_ended
+from hourglass.client.streaming import proofs
+from hourglass.common.keccak import keccak
+from hourglass.devtools.bench import stream_memory
+from hourglass.devtools.bench.network import network_serving
+from hourglass.devtools.bench.overhead import cpu_ms
+from hourglass.extensions.delivery.contracts.stream_feed import updating
+from hourglass.records.sources import Sources
+from hourglass.testing.anvil import Anvil
+from hourglass.testing.local_network import LocalNetwork
+from hourglass.workflow.definition import RegisteredWorkflow
+from hourglass.workflow.identifiers import Address, PhaseIndex
+
+WORKFLOW = """\
+from hourglass import Context, Workflow, stake_weighted_median
+
+ticker, single = Workflow("bench-ticker"), Workflow("bench-single")
+
+
+@ticker.continuous(operator_set=1, threshold="66.67%", timeout=86_400, interval=1, keep="latest")
+async def price(ctx: Context) -> int:
+    return 500_100
+
+
+@single.coordination(operator_set=1, threshold="66.67%", timeout=600, reduce=stake_weighted_median)
+async def agree(ctx: Context) -> int:
+    return 500_100
+"""
+WARM_UP_S = 10
+"""Until all streams have values, and tables are read."""
+PHASE_ROUNDS = 10
+UPDATES = 9
+SAMPLE_S = 0.1
+GAS_TIMEOUT_S = 60.0
+PRICE = PhaseIndex(0)
+
+
+async def measure(streams: list[int], seconds: int, block_s: int) -> list[dict[str, Any]]:
+    """A row for each number of streams at once, for each kind of update's gas, and for each number of phases."""
+    async with _running("ticker", block_s) as bench:
+        await _set_clock(bench.network.anvil, block_s)
+        rows = [await bench.serve(number, seconds) for number in sorted(streams)]
+        rows += await bench.updates()
+    async with _running("single", 0) as bench:
+        return rows + [await bench.phases(number) for number in sorted(streams)]
+
+
+def memory_rows(ticks: int) -> list[dict[str, Any]]:
+    """A row for a stream's first 1,000 ticks, for each ten times as many, and for all."""
+    counts = [count for power in range(3, 7) if (count := 10**power) < ticks]
+    return [
+        _row(
+            f"after {one.ticks:,} ticks",
+            missed=_missed(one.values, one.ticks),
+            agent_mib=round(one.agent_mib, 1),
+            aggregator_mib=round(one.aggregator_mib, 1),
+        )
+        for one in stream_memory.measure([*counts, ticks])
+    ]
+
+
+@asynccontextmanager
+async def _running(name: str, block_s: int) -> AsyncIterator["_Bench"]:
+    """A network on which this workflow of `WORKFLOW` is registered."""
+    async with network_serving({name: WORKFLOW}, block_s=block_s or None) as (network, payer):
+        yield _Bench(network, payer, await newest(payer.chain, payer.address, f"bench-{name}"))
+
+
+async def _set_clock(anvil: Anvil, block_s: int) -> None:
+    """Have the chain's clock agree with this machine's: one block for each transaction has moved it ahead."""
+    await anvil.request("evm_setIntervalMining", 0)
+    newest = int((await anvil.request("eth_getBlockByNumber", "latest", False))["timestamp"], 16)
+    now = time.time()
+    next_second = max(newest, int(now)) + 1
+    await asyncio.sleep(next_second - now)
+    await anvil.mine_at(next_second)
+    if block_s:
+        await anvil.mine_every(block_s)
+    else:
+        await anvil.set_automine(True)
+
+
+@dataclass(slots=True)
+class _Bench:
+    network: LocalNetwork
+    payer: Payer
+    registered: RegisteredWorkflow
+    started: int = 0
+    updated_at: int = 0
+    """What the feed's latest answer is of."""
+
+    async def serve(self, number: int, seconds: int) -> dict[str, Any]:
+        """So many streams at once; the client follows the first."""
+        new = range(self.started, number)
+        await asyncio.gather(*(start_execution(self.payer, "bench-ticker", _payload(one)) for one in new))
+        self.started = max(self.started, number)
+        await asyncio.sleep(WARM_UP_S)
+        before, used = await self._counts(), self._cpu_ms()
+        late_ms = await self._follow(seconds)
+        after = await self._counts()
+        due = sum(later["time"] - earlier["time"] for earlier, later in zip(before, after, strict=True))
+        had = sum(later["count"] - earlier["count"] for earlier, later in zip(before, after, strict=True))
+        return _row(
+            f"{number} stream{'s' if number > 1 else ''}, one value a second",
+            median_ms=round(statistics.median(late_ms)),
+            p99_ms=round(statistics.quantiles(late_ms, n=100, method="inclusive")[98]),
+            missed=_missed(had, due),
+            **self._cpu_since(used, had),
+        )
+
+    async def phases(self, number: int) -> dict[str, Any]:
+        """So many executions of one COORDINATION phase at once, each second if the machine can."""
+        connection = Connection(self.payer.chain, None, SAMPLE_S)
+
+        async def execute() -> None:
+            await until_ended(connection, await start_execution(self.payer, "bench-single", b""))
+
+        await execute()  # Tables are read.
+        used = self._cpu_ms()
+        for _ in range(PHASE_ROUNDS):
+            await asyncio.gather(asyncio.sleep(1), *(execute() for _ in range(number)))
+        what = f"{number} value{'s' if number > 1 else ''} at once, a phase each"
+        return _row(what, **self._cpu_since(used, PHASE_ROUNDS * number))
+
+    def _cpu_ms(self) -> dict[str, float]:
+        """What one node of each kind has used so far."""
+        kinds = {"agent_ms": self.network.agents, "aggregator_ms": self.network.aggregators}
+        return {
+            kind: statistics.mean(cpu_ms(one.process.pid) for one in nodes) for kind, nodes in kinds.items()
+        }
+
+    def _cpu_since(self, before: dict[str, float], values: int) -> dict[str, float]:
+        """What one node of each kind has used for a value."""
+        return {kind: round((now - before[kind]) / max(1, values), 1) for kind, now in self._cpu_ms().items()}
+
+    async def _follow(self, seconds: int) -> list[float]:
+        """From each value's time to its checked proof, in milliseconds by this machine's clock."""
+        late_ms, until = [], time.monotonic() + seconds
+        async with aclosing(self._proofs()) as proven:
+            async for proof in proven:
+                late_ms.append(1_000 * (time.time() - proof.signed.time))
+                if time.monotonic() > until:
+                    break
+        return late_ms[1:]
+
+    def _proofs(self) -> Any:
+        sources = Sources(self.payer.network.aggregators)
+        connection = Connection(self.payer.chain, None, SAMPLE_S, sources=sources)
+        return proofs(connection, self.registered, PRICE, _payload(0))
+
+    async def _counts(self) -> list[dict[str, Any]]:
+        return [await asyncio.to_thread(self._latest, stream) for stream in range(self.started)]
+
+    def _latest(self, stream: int) -> dict[str, Any]:
+        path = f"/streams/0x{self.registered.workflow_id.hex()}/latest?payload=0x{_payload(stream).hex()}"
+        with urllib.request.urlopen(self.network.api_url + path) as answer:
+            told: dict[str, Any] = json.loads(answer.read())
+        return told
+
+    async def updates(self) -> list[dict[str, Any]]:
+        """The gas of `StreamFeed.update`: all signed, then with one operator absent, for the first time and later."""
+        if not await self.network.anvil.request("anvil_getAutomine"):
+            await self.network.anvil.request("evm_setIntervalMining", 0)
+            await self.network.anvil.set_automine(True)
+        feed = await self._deploy()
+        await self._update(feed, everybody=True)
+        rows = [_row("update of a feed, all signed", gas=await self._usual_gas(feed, everybody=True))]
+        await self.network.agents[-1].process.stop()
+        first = await self._update(feed, everybody=False)
+        later = await self._usual_gas(feed, everybody=False)
+        return [
+            *rows,
+            _row("one absent, for the first time", gas=first),
+            _row("one absent, later", gas=later),
+        ]
+
+    async def _deploy(self) -> Address:
+        chain, found, operator_set = self.payer.chain, self.registered, self.registered.operator_set(PRICE)
+        verifier, is_ecdsa = await verifier_of(chain, operator_set.avs, operator_set.number)
+        source = (
+            *(chain.chain_id, str(chain.state_machine), str(found.creator)),
+            *(keccak(found.definition.name.encode()), PRICE, keccak(_payload(0))),
+            *((str(operator_set.avs), operator_set.number), str(verifier), is_ecdsa, 6_667, 0),
+        )
+        code = load_contract("StreamFeed").creation(source, 1, 3_600, 2, bytes(32), "")
+        return (await self.payer.deploy("StreamFeed", code))[0]
+
+    async def _usual_gas(self, feed: Address, everybody: bool) -> int:
+        """The median of several updates: the verifier tries points until one is on the curve, for 5,000 gas each."""
+        return statistics.median_high([await self._update(feed, everybody) for _ in range(UPDATES)])
+
+    async def _update(self, feed: Address, everybody: bool) -> int:
+        """The gas of bringing the next new value that as many have signed. Raises TimeoutError."""
+        async with asyncio.timeout(GAS_TIMEOUT_S), aclosing(self._proofs()) as proven:
+            async for proof in proven:
+                # A certificate of everybody has no proof of anybody who is absent.
+                is_new = proof.signed.time > self.updated_at
+                if is_new and (len(proof.certificate) <= WHOLE_BYTES) == everybody:
+                    self.updated_at = proof.signed.time
+                    return (await self.payer.sender.send(updating(feed, proof))).gas_used
+        raise TimeoutError
+
+
+WHOLE_BYTES = 11 * 32
+"""A BN254 certificate that everybody has signed, ABI-encoded."""
+COLUMNS = {
+    "median_ms": "median (ms)",
+    "p99_ms": "p99 (ms)",
+    "missed": "missed",
+    "agent_ms": "agent CPU (ms)",
+    "aggregator_ms": "aggregator CPU (ms)",
+    "gas": "gas",
+    "agent_mib": "agent (MiB)",
+    "aggregator_mib": "aggregator (MiB)",
+}
+
+
+def _row(what: str, **cells: object) -> dict[str, Any]:
+    return {"": what} | {title: cells.get(name, "") for name, title in COLUMNS.items()}
+
+
+def _missed(values: int, ticks: int) -> str:
+    return f"{100 * (1 - values / max(1, ticks)):.1f} %"
+
+
+def _payload(stream: int) -> bytes:
+    return b"%d" % stream

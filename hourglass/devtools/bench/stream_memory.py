@@ -1,0 +1,70 @@
+"""Measures the memory of an aggregator and an agent in one long stream, on virtual time as `memory.py` does."""
+
+import asyncio
+import logging
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from hourglass.chain.calls import ExecuteWorkflow
+from hourglass.cli.common.log_setup import set_up_logs
+from hourglass.cli.common.progress import got_to
+from hourglass.devtools.bench.memory import Nodes, started
+from hourglass.testing.virtual_time import run_simulated
+from hourglass.workflow.authoring import Workflow
+from hourglass.workflow.context import Context
+from hourglass.workflow.streams import StreamValue
+from messages.subjects import PHASES
+from messages.types import TickCertificate
+from messages.wire import decode
+
+BLOCK_S = 12
+
+ticker = Workflow("bench-week")
+
+
+@ticker.continuous(operator_set=1, threshold="66.67%", timeout="7d", interval="1s", keep="latest")
+async def price(ctx: Context) -> int:
+    """A new one each second."""
+    return 500_000 + ctx.tick
+
+
+@dataclass(frozen=True, slots=True)
+class StreamMemory:
+    """What nodes hold after some ticks."""
+
+    ticks: int
+    values: int
+    """How many of them were certified."""
+    agent_mib: float
+    aggregator_mib: float
+
+
+def measure(counts: Sequence[int]) -> list[StreamMemory]:
+    """A measurement for each number of ticks, in rising order."""
+    set_up_logs(logging.ERROR)
+    return run_simulated(lambda: _measure(counts), 0)
+
+
+async def _measure(counts: Sequence[int]) -> list[StreamMemory]:
+    found, elapsed_s = [], 0
+    async with started(ticker) as nodes:
+        nodes.ledger.send(ExecuteWorkflow(nodes.workflow, b""), nodes.admin)
+        for count in counts:
+            # The execution starts with the first block.
+            while elapsed_s < count + BLOCK_S:
+                await asyncio.sleep(BLOCK_S)
+                nodes.ledger.mine(BLOCK_S)
+                nodes.forget()
+                elapsed_s += BLOCK_S
+                got_to(elapsed_s, counts[-1])
+            sizes = nodes.sizes()
+            found.append(StreamMemory(*_latest(nodes), sizes["agent"], sizes["aggregator"]))
+    return found
+
+
+def _latest(nodes: Nodes) -> tuple[int, int]:
+    """The latest certified tick, and how many values there are with it; zeros before the first."""
+    for stored in reversed(nodes.hub.streams[PHASES.name].messages):
+        if isinstance(message := decode(stored.data), TickCertificate):
+            return message.certified.tick, StreamValue.decode(message.certified.value).count
+    return 0, 0

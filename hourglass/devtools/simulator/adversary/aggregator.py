@@ -1,0 +1,219 @@
+"""A Byzantine aggregator: a production aggregator whose output is replaced, and an attacker beside it.
+
+The attacker is rushing: it sees each block and each honest message first, and its own messages arrive before theirs.
+"""
+
+import asyncio
+from collections import Counter
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from random import Random
+
+from hourglass.certificate.digests import SignedObservation
+from hourglass.certificate.slots import ContractKind, ObservationSlot, Slot
+from hourglass.chain.calls import Account, Batch, Call, CallContract, SubmitPhaseResult, SubmitTaskResult
+from hourglass.devtools.simulator.adversary.chain_requests import Target, targets
+from hourglass.devtools.simulator.adversary.coalition import Coalition, Outgoing, observed_in, outgoing, wrong
+from hourglass.errors import ChainError
+from hourglass.extensions.delivery.contracts.port import DeliverResult
+from hourglass.extensions.schedules.contracts.port import StartOccurrence
+from hourglass.testing.fakes.bus import MemoryHub
+from hourglass.workflow.aggregator_order import proposer, round_at
+from hourglass.workflow.identifiers import Round
+from hourglass.workflow.series import TickSchedule
+from hourglass.workflow.speculation import FIRST_ROUND_AHEAD
+from messages.subjects import PHASES
+from messages.types import PhaseRequest, Proposal, ReportRequest, SeriesProposal, TickCertificate
+from messages.wire import Message
+
+OPENING_MUTATIONS = 2
+"""Mutated requests for a slot that has just appeared, before any honest request."""
+REVISITS = 0.4
+"""The probability of a second attack on an open slot, in each pass. It falls with the square of the attacks so far."""
+LATE_ATTACKS = 0.05
+"""The probability of an attack on any earlier slot, in each pass."""
+PASS_S = (0.2, 6.0)
+"""The range of the time between two passes over all open slots."""
+FRONT_RUNS = 0.15
+"""The share of honest aggregators' messages that a mutation precedes."""
+UNCHANGED = 0.4
+"""The share of its own messages that it sends without a mutation."""
+
+
+@dataclass(slots=True)
+class ByzantineAggregator:
+    """Attacks with the coalition's aggregator account."""
+
+    account: Account
+    relayer: Account
+    """Submits the attacker's certificates, so that the production node keeps its nonces."""
+    coalition: Coalition
+    hub: MemoryHub
+    random: Random
+    trace: Callable[[str], None]
+    clock: Callable[[], float]
+    report_request: Callable[[PhaseRequest], ReportRequest | None] = lambda _: None
+    """Builds the request for a phase's report, whether or not the phase has a final result."""
+    withholds: bool = field(init=False)
+    """True if it submits nothing, so that an honest aggregator must take over."""
+    _attacked: dict[tuple[ObservationSlot, bool], PhaseRequest] = field(default_factory=dict)
+    _attacks: Counter[tuple[ObservationSlot, bool]] = field(default_factory=Counter)
+
+    def __post_init__(self) -> None:
+        self.withholds = self.random.random() < 0.5
+
+    # ── The production node's output ──────────────────────────────────────────────────────────────────
+
+    def says(self, subject: str, data: bytes) -> Outgoing:
+        """Return the messages to send in place of the node's."""
+        self.coalition.mutator.remember(data)
+        return [(subject, data)] if self.random.random() < UNCHANGED else self._mutated(subject, data)
+
+    def submits(self, call: Call) -> Call:
+        """Return the transaction to send in place of the node's: the same, an empty one, or one with false data."""
+        if not isinstance(
+            call, Batch | SubmitPhaseResult | SubmitTaskResult | DeliverResult | StartOccurrence
+        ):
+            return call
+        tactic = "WITHHOLD" if self.withholds else self.random.choice(("HONEST", "WITHHOLD", "FALSIFY"))
+        self.trace(tactic)
+        match tactic, call:
+            case "WITHHOLD", _:
+                return CallContract(self.account.address, b"")
+            case "FALSIFY", SubmitPhaseResult() | SubmitTaskResult():
+                return replace(call, result=wrong(call.result))
+            case "FALSIFY", Batch((first, *others)):
+                return replace(call, calls=(replace(first, result=wrong(first.result)), *others))
+            case "FALSIFY", DeliverResult() | StartOccurrence():
+                return replace(call, data=wrong(call.data))
+            case _:
+                return call
+
+    # ── The attacker ──────────────────────────────────────────────────────────────────────────────────
+
+    def front_run(self, subject: str, data: bytes) -> None:
+        """React to an honest aggregator's message before the bus has it."""
+        if self.random.random() < FRONT_RUNS:
+            self._publish(self._mutated(subject, data))
+
+    async def attack_forever(self) -> None:
+        """Attack between blocks, at irregular times."""
+        while True:
+            await asyncio.sleep(self.random.uniform(*PASS_S))
+            self.attack()
+
+    def attack(self) -> None:
+        """Send messages for all new slots and some older ones, and submit their certificates."""
+        for target in list(targets(self.coalition, self.account.address, self.clock())):
+            request = target.request
+            key = request.slot, request.certified is None
+            self._attacked[key], attacks = request, self._attacks[key]
+            if attacks and self.random.random() >= REVISITS / attacks**2:
+                continue
+            self._attacks[key] += 1
+            self._send(request, 1 if attacks else OPENING_MUTATIONS)
+            for message in self._follow_ups(target):
+                self._send(message, 1)
+            if not self.withholds:
+                self._submit(target)
+        if self._attacked and self.random.random() < LATE_ATTACKS:
+            self._revisit(self.random.choice(list(self._attacked.values())))
+
+    def _revisit(self, request: PhaseRequest) -> None:
+        """Attack a slot that has probably closed, and request its report."""
+        for message in (request, self.report_request(request)):
+            if message is not None:
+                self._send(message, 1)
+
+    def _send(self, message: Message, mutations: int) -> None:
+        ((subject, data),) = outgoing(message)
+        self.coalition.mutator.remember(data)
+        for _ in range(mutations):
+            self._publish(self._mutated(subject, data))
+        if self.random.random() < UNCHANGED:
+            self._publish([(subject, data)])
+
+    def _mutated(self, subject: str, data: bytes) -> Outgoing:
+        mutated, plays = self.coalition.mutated(subject, data)
+        self.trace(", ".join(map(str, plays)))
+        return mutated
+
+    def _publish(self, messages: Outgoing) -> None:
+        if self.hub.up:
+            for subject, data in messages:
+                self.hub.store(PHASES.name, subject, data)
+
+    def _follow_ups(self, target: Target) -> Iterator[Message]:
+        """Yield the messages that the signatures collected for this slot allow."""
+        if (proposal := self._proposal(target)) is not None:
+            yield proposal
+        if (report := self.report_request(target.request)) is not None:
+            yield report
+        if target.series is not None:
+            yield from self._series(target, target.series)
+
+    def _series(self, target: Target, schedule: TickSchedule) -> Iterator[Message]:
+        """Yield the latest tick's certificate, and propose the series now, over or not."""
+        slot, coalition = target.request.slot, self.coalition
+        terms = target.request.operator_set, target.request.inputs_hash
+        claims = coalition.certifiable(slot.execution_id, slot.phase_index, target.threshold)
+        by_tick = {
+            claim.slot.tick: claim
+            for claim in claims
+            if claim.slot.tick and claim.slot.attempt == slot.attempt
+        }
+        ticks = tuple(filter(None, (coalition.certified_tick(by_tick[tick]) for tick in sorted(by_tick))))
+        if ticks:
+            yield TickCertificate(slot, *terms, ticks[-1])
+        kept = ticks[-1:] if schedule.keeps_latest else ticks
+        yield coalition.resigned(
+            SeriesProposal(self._own_round(target), *terms, schedule.ticks, kept, self.account.address, b"")
+        )
+
+    def _own_round(self, target: Target) -> Slot:
+        """Return the slot of the next round in which this aggregator proposes, from the current one on."""
+        aggregators, slot = self.coalition.ledger.newest.state.aggregators, target.request.slot
+        first = round_at(self.clock() - target.opened_at, target.length_s)
+        if target.request.certified is not None:
+            first = FIRST_ROUND_AHEAD
+        return next(
+            slot.in_round(round)
+            for round in map(Round, range(first, first + len(aggregators)))
+            if proposer(aggregators, slot.execution_id, slot.phase_index, round, slot.tick)
+            == self.account.address
+        )
+
+    def _proposal(self, target: Target) -> Message | None:
+        """Propose a random selection of honest observations together with the coalition's own."""
+        request, coalition, own = target.request, self.coalition, self._own_round(target)
+        seen = coalition.observations[observed_in(own)]
+        honest = [observed.observation for who, observed in seen.items() if who not in coalition.operators]
+        if not honest:
+            return None
+        chosen = self.random.sample(honest, max(1, len(honest) - self.random.randint(0, 2)))
+        extreme = chosen[0].value[:-8] + self.random.choice((bytes(8), b"\xff" * 8))
+        chosen += [SignedObservation(operator, extreme, b"") for operator in coalition.operators]
+        terms = request.operator_set, request.inputs_hash
+        proposal = Proposal(own, *terms, tuple(chosen), self.account.address, b"", request.certified)
+        return coalition.resigned(proposal)
+
+    def _submit(self, target: Target) -> None:
+        """Submit any claim about this phase or task that has a quorum, in any round or tick."""
+        slot = target.request.slot
+        claims = self.coalition.certifiable(slot.execution_id, slot.phase_index, target.threshold)
+        if not claims:
+            return
+        claim = self.random.choice(claims)
+        certificate = self.coalition.certificate(claim)
+        assert certificate is not None
+        call: Call
+        if slot.kind is ContractKind.TASK:
+            call = SubmitTaskResult(slot.state_machine, slot.execution_id, claim.result, certificate)
+        else:
+            call = SubmitPhaseResult(
+                slot.execution_id, slot.phase_index, claim.slot.round, claim.result, certificate
+            )
+        self.trace("SUBMIT")
+        with suppress(ChainError):
+            self.coalition.ledger.send(call, self.relayer)

@@ -1,0 +1,110 @@
+"""Builds the requests that anybody can derive from chain state, whether or not an honest aggregator would send them."""
+
+from collections.abc import Iterator, Mapping
+from dataclasses import replace
+from typing import NamedTuple
+
+from hourglass.certificate.digests import inputs_hash
+from hourglass.certificate.phase_certificates import PhaseCertificate
+from hourglass.certificate.slots import ObservationSlot, phase_slot, task_slot
+from hourglass.chain.tasks.values import TaskStatus
+from hourglass.devtools.simulator.adversary.coalition import Claim, Coalition
+from hourglass.testing.fakes.chain.ledger import Ledger
+from hourglass.testing.fakes.chain.task_rules import MAILBOX
+from hourglass.workflow.execution import ExecutionState, PhaseStatus
+from hourglass.workflow.identifiers import Address, Attempt, BasisPoints, PhaseIndex, Tick
+from hourglass.workflow.phases import PLANS
+from hourglass.workflow.series import TickSchedule, tick_schedule_of
+from messages.types import PhaseRequest
+
+
+class Target(NamedTuple):
+    """A slot to attack, with the request that describes it truthfully."""
+
+    request: PhaseRequest
+    threshold: BasisPoints
+    opened_at: int
+    """The start of its first round."""
+    length_s: int
+    """The duration from which the length of its rounds follows."""
+    series: TickSchedule | None = None
+    """The schedule of its ticks, if the slot is a whole CONTINUOUS attempt."""
+
+
+def targets(coalition: Coalition, sender: Address, now: float) -> Iterator[Target]:
+    """Yield every open phase, its current and next tick, every phase that certificates foretell, and every task."""
+    ledger = coalition.ledger
+    state = ledger.newest.state
+    for execution in state.executions.values():
+        for index in execution.open_phases:
+            yield from _open_phase(ledger, execution, index, sender, now)
+        if execution.open_phases:
+            yield from _foretold(coalition, execution, sender)
+    for task_hash, kept in state.tasks.items():
+        if kept.status_at(ledger.head.timestamp) is TaskStatus.CREATED:
+            task, slot = kept.created, task_slot(ledger.home.chain_id, MAILBOX, task_hash)
+            terms = task.operator_set, task.reference_timestamp, inputs_hash(task.payload, ())
+            request = PhaseRequest(slot, *terms, task.payload, (), None, (), sender)
+            yield Target(request, kept.threshold or BasisPoints(0), kept.created_at, 0)
+
+
+def _open_phase(
+    ledger: Ledger, execution: ExecutionState, index: PhaseIndex, sender: Address, now: float
+) -> Iterator[Target]:
+    state, phase = ledger.newest.state, execution.phase(index)
+    definition, started = state.workflows[execution.workflow_id].definition.phases[index], phase.started
+    assert started is not None
+    slot = phase_slot(ledger.home.chain_id, ledger.home.state_machine, started)
+    terms = started.operator_set, started.reference_timestamp, started.inputs_hash
+    inputs = execution.payload, execution.results(definition.dependencies), phase.trigger_data
+    opened_at, threshold = state.openings[execution.execution_id, index].at, definition.consensus_threshold
+    schedule = None
+    if PLANS[definition.phase_type].ticks:
+        schedule = tick_schedule_of(definition.metadata, opened_at, started.deadline)
+    yield Target(
+        PhaseRequest(slot, *terms, *inputs, (), sender), threshold, opened_at, definition.timeout_s, schedule
+    )
+    if schedule is not None:
+        current = schedule.tick_at(now)
+        for tick in range(max(1, current), min(current + 1, schedule.ticks) + 1):
+            request = PhaseRequest(slot.at_tick(Tick(tick)), *terms, *inputs, (), sender)
+            yield Target(request, threshold, schedule.due(tick), schedule.interval_s)
+
+
+def _foretold(coalition: Coalition, execution: ExecutionState, sender: Address) -> Iterator[Target]:
+    """Yield the pending phases whose dependencies are all completed or certifiable."""
+    state, home = coalition.ledger.newest.state, coalition.ledger.home
+    workflow, which = state.workflows[execution.workflow_id], execution.execution_id
+    results: dict[PhaseIndex, bytes] = {}
+    held: dict[PhaseIndex, Claim] = {}
+    for number, definition in enumerate(workflow.definition.phases):
+        index, threshold = PhaseIndex(number), definition.consensus_threshold
+        phase = execution.phase(index)
+        if phase.completed is not None:
+            results[index] = phase.completed.result
+            continue
+        if phase.status is PhaseStatus.PENDING and results.keys() >= set(definition.dependencies):
+            slot = ObservationSlot(home.chain_id, home.state_machine, which, index, Attempt(1), Tick(0))
+            operator_set = workflow.operator_set(index)
+            given = tuple((dependency, results[dependency]) for dependency in definition.dependencies)
+            table, inputs = (
+                state.tables[operator_set][-1].reference_timestamp,
+                inputs_hash(execution.payload, given),
+            )
+            request = PhaseRequest(
+                slot, operator_set, table, inputs, execution.payload, given, None, (), sender
+            )
+            request = replace(request, certified=_certificates(coalition, held))
+            yield Target(request, threshold, 0, definition.timeout_s)
+        claims = [claim for claim in coalition.certifiable(which, index, threshold) if not claim.slot.tick]
+        if claims:
+            held[index] = coalition.random.choice(claims)
+            results[index] = held[index].result
+
+
+def _certificates(coalition: Coalition, held: Mapping[PhaseIndex, Claim]) -> tuple[PhaseCertificate, ...]:
+    return tuple(
+        PhaseCertificate(index, claim.slot.round, claim.result, certificate.encode())
+        for index, claim in held.items()
+        if (certificate := coalition.certificate(claim)) is not None
+    )

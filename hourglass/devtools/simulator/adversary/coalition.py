@@ -1,0 +1,277 @@
+"""The keys of all Byzantine nodes, and the honest signatures that they have seen. They hold no other key."""
+
+from collections import defaultdict
+from collections.abc import Mapping
+from dataclasses import dataclass, field, replace
+from random import Random
+from typing import NamedTuple, TypeVar
+
+from agent.signer.signer import OperatorKeys
+from hourglass.bls.curve import G1Point
+from hourglass.certificate.certificates import certify
+from hourglass.certificate.certification import AnyCertificate, AnyTable
+from hourglass.certificate.digests import (
+    SignedObservation,
+    certificate_digest,
+    ecdsa_certificate_digest,
+    inputs_hash,
+    message_hash,
+    observation_digest,
+)
+from hourglass.certificate.ecdsa_table import EcdsaCertificate, EcdsaOperatorTable, certify_ecdsa
+from hourglass.certificate.phase_certificates import PhaseCertificate
+from hourglass.certificate.slots import OBSERVED_AHEAD, ObservationSlot, Slot, phase_slot
+from hourglass.certificate.stake_tally import quorum_reached
+from hourglass.certificate.ticks import CertifiedTick, bitmap
+from hourglass.chain.calls import Account
+from hourglass.devtools.simulator.adversary.moves import Mutator, Play
+from hourglass.errors import DecodeError
+from hourglass.testing.fakes.chain.ledger import ECDSA_DOMAIN_SEPARATOR, Ledger
+from hourglass.workflow.identifiers import (
+    Address,
+    BasisPoints,
+    ExecutionId,
+    InputsHash,
+    OperatorSetId,
+    PhaseIndex,
+    ReferenceTimestamp,
+    Round,
+)
+from hourglass.workflow.speculation import FIRST_ROUND_AHEAD
+from messages.subjects import subject_of
+from messages.types import (
+    Attestation,
+    Observation,
+    PhaseRequest,
+    Proposal,
+    SeriesProposal,
+    TickCertificate,
+    digest_of,
+)
+from messages.wire import Message, decode, encode
+
+Speculative = TypeVar("Speculative", PhaseRequest, Proposal)
+Outgoing = list[tuple[str, bytes]]
+"""Subjects and encoded messages."""
+RESIGNS = 0.85
+"""The share of mutated messages that are signed again. The others test the signature checks."""
+
+
+class Claim(NamedTuple):
+    """Everything that an attestation signs."""
+
+    slot: Slot
+    operator_set: OperatorSetId
+    inputs_hash: InputsHash
+    reference_timestamp: ReferenceTimestamp
+    result: bytes
+
+    @classmethod
+    def of(cls, signed: Attestation) -> "Claim":
+        """Return the attestation's claim."""
+        terms = signed.operator_set, signed.inputs_hash, signed.reference_timestamp
+        return cls(signed.slot, *terms, signed.result)
+
+
+@dataclass(slots=True)
+class Coalition:
+    """The shared state of the Byzantine operators and the Byzantine aggregator."""
+
+    ledger: Ledger
+    operators: Mapping[Address, OperatorKeys]
+    aggregator: Account | None
+    mutator: Mutator
+    random: Random
+    observations: dict[ObservationSlot, dict[Address, Observation]] = field(
+        default_factory=lambda: defaultdict(dict)
+    )
+    _attested: dict[tuple[ExecutionId, PhaseIndex], dict[Claim, dict[Address, bytes]]] = field(
+        default_factory=lambda: defaultdict(dict)
+    )
+    _own_signatures: dict[tuple[Address, Claim], bytes] = field(default_factory=dict)
+
+    def overhear(self, data: bytes) -> None:
+        """Learn a well-formed message of any node, with valid signatures."""
+        self.mutator.remember(data)
+        match decode(data):
+            case Attestation(slot=slot) as signed:
+                claims = self._attested[slot.execution_id, slot.phase_index]
+                claims.setdefault(Claim.of(signed), {})[signed.operator] = signed.signature
+            case Observation() as observed:
+                self.observations[observed.slot][observed.operator] = observed
+            case _:
+                pass
+
+    def mutated(self, subject: str, data: bytes) -> tuple[Outgoing, list[Play]]:
+        """Mutate a message and sign it again. Return the result, nothing if it was dropped, and the plays."""
+        changed, plays = self.mutator.mutate(data)
+        if changed is None:
+            return [], plays
+        try:
+            message = decode(changed)
+        except DecodeError:
+            return [(subject, changed)], plays
+        if self.random.random() < RESIGNS:
+            message = self.resigned(message, frozenset(name for play in plays for name in play.path))
+        return outgoing(message), plays
+
+    # ── Signatures ────────────────────────────────────────────────────────────────────────────────────
+
+    def resigned(self, message: Message, mutated: frozenset[str] = frozenset()) -> Message:
+        """Recompute the message's hashes, signatures and certificates, as far as the coalition's keys allow.
+
+        `mutated`: the names along the paths of mutated fields. A mutated hash or signature is left as it is.
+        """
+        match message:
+            case PhaseRequest():
+                return self._consistent(self._recertified(message, mutated), mutated)
+            case _ if mutated & {"signature", "signers"}:
+                return message
+            case Attestation():
+                signature = self._sign(message.operator, Claim.of(message))
+                return message if signature is None else replace(message, signature=signature)
+            case Observation():
+                return replace(message, observation=self._observed(message, message.observation))
+            case TickCertificate():
+                return replace(message, certified=self._tick(message, message.certified))
+            case Proposal():
+                observations = tuple(self._observed(message, signed) for signed in message.observations)
+                changed = replace(self._recertified(message, mutated), observations=observations)
+                return self._proposed(changed, mutated)
+            case SeriesProposal():
+                ticks = tuple(self._tick(message, tick) for tick in message.certified)
+                return self._proposed(replace(message, certified=ticks), mutated)
+            case _:
+                return message
+
+    def _sign(self, operator: Address, claim: Claim) -> bytes | None:
+        keys = self.operators.get(operator)
+        if keys is None or claim.operator_set not in (*keys.bls, *keys.ecdsa):
+            return None
+        if (operator, claim) not in self._own_signatures:
+            about = message_hash(claim.slot, claim.operator_set, claim.inputs_hash, claim.result)
+            if claim.operator_set in keys.bls:
+                digest = certificate_digest(claim.reference_timestamp, about)
+                signature = keys.bls[claim.operator_set].sign(digest).to_bytes()
+            else:
+                digest = ecdsa_certificate_digest(ECDSA_DOMAIN_SEPARATOR, claim.reference_timestamp, about)
+                signature = keys.ecdsa[claim.operator_set].sign(digest)
+            self._own_signatures[operator, claim] = signature
+        return self._own_signatures[operator, claim]
+
+    def _observed(self, message: Observation | Proposal, signed: SignedObservation) -> SignedObservation:
+        keys = self.operators.get(signed.operator)
+        if keys is None:
+            return signed
+        slot = observed_in(message.slot) if isinstance(message, Proposal) else message.slot
+        digest = observation_digest(slot, message.operator_set, message.inputs_hash, signed.value)
+        return replace(signed, signature=keys.account.sign(digest))
+
+    def _proposed(self, proposal: Proposal | SeriesProposal, mutated: frozenset[str]) -> Message:
+        if self.aggregator is None:
+            return proposal
+        sender = proposal.aggregator if "aggregator" in mutated else self.aggregator.address
+        return replace(proposal, aggregator=sender, signature=self.aggregator.sign(digest_of(proposal)))
+
+    def _consistent(self, request: PhaseRequest, mutated: frozenset[str]) -> PhaseRequest:
+        """Half of the time, derive the inputs from the certificates and their hash from the inputs."""
+        if "inputs_hash" in mutated or self.random.random() < 0.5:
+            return request
+        results = request.dependency_results
+        if "dependency_results" not in mutated:
+            claimed = {certified.phase_index: certified.result for certified in request.certified or ()}
+            results = tuple((index, claimed.get(index, result)) for index, result in results)
+        inputs = inputs_hash(request.payload, results, request.trigger_data)
+        return replace(request, dependency_results=results, inputs_hash=inputs)
+
+    # ── Certificates ──────────────────────────────────────────────────────────────────────────────────
+
+    def certifiable(
+        self, execution_id: ExecutionId, phase_index: PhaseIndex, threshold: BasisPoints
+    ) -> list[Claim]:
+        """List the claims about a phase or task that have a quorum once the coalition adds its signatures."""
+        found = []
+        for claim, signatures in self._attested[execution_id, phase_index].items():
+            table = self._table(claim)
+            if table is not None:
+                signed = table.weight_of({*signatures, *self.operators})
+                if quorum_reached(signed, table.total_weights, threshold):
+                    found.append(claim)
+        return found
+
+    def certificate(self, claim: Claim) -> AnyCertificate | None:
+        """Assemble all available signatures, quorum or not. Return None if the claim names no existing table."""
+        table = self._table(claim)
+        if table is None:
+            return None
+        about = message_hash(claim.slot, claim.operator_set, claim.inputs_hash, claim.result)
+        signatures = self._signatures(claim)
+        if not signatures:
+            return EcdsaCertificate(claim.reference_timestamp, about, b"")
+        if isinstance(table, EcdsaOperatorTable):
+            return certify_ecdsa(table, about, signatures)
+        points = {operator: G1Point.from_bytes(signature) for operator, signature in signatures.items()}
+        return certify(table, about, points, self.ledger.home.backend)
+
+    def certified_tick(self, claim: Claim) -> CertifiedTick | None:
+        """Return `certificate` in the format of a tick."""
+        table, certificate = self._table(claim), self.certificate(claim)
+        if table is None or certificate is None:
+            return None
+        signers = self._signatures(claim)
+        indices = [index for index in map(table.index_of, signers) if index is not None]
+        signed = bitmap(indices, len(table.operators)), certificate.signature_bytes
+        return CertifiedTick(claim.slot.tick, claim.slot.round, claim.result, *signed)
+
+    def _signatures(self, claim: Claim) -> dict[Address, bytes]:
+        seen = self._attested[claim.slot.execution_id, claim.slot.phase_index].get(claim, {})
+        own = {operator: self._sign(operator, claim) for operator in self.operators}
+        return seen | {operator: signature for operator, signature in own.items() if signature is not None}
+
+    def _table(self, claim: Claim) -> AnyTable | None:
+        return self.ledger.newest.state.table(claim.operator_set, claim.reference_timestamp)
+
+    def _claim(
+        self, execution_id: ExecutionId, index: PhaseIndex, round: Round, result: bytes
+    ) -> Claim | None:
+        """Build the claim that a phase has this result: under its terms on the chain, or those signed speculatively."""
+        execution, home = self.ledger.newest.state.executions.get(execution_id), self.ledger.home
+        started = None if execution is None else execution.phase(index).started
+        if started is not None:
+            slot = phase_slot(home.chain_id, home.state_machine, started).in_round(round)
+            return Claim(slot, started.operator_set, started.inputs_hash, started.reference_timestamp, result)
+        known = next(reversed(self._attested[execution_id, index]), None)
+        return None if known is None else known._replace(slot=known.slot._replace(round=round), result=result)
+
+    def _recertified(self, message: Speculative, mutated: frozenset[str]) -> Speculative:
+        if not message.certified or "certificate" in mutated or not mutated & {"certified", "slot"}:
+            return message
+
+        def recertify(certified: PhaseCertificate) -> PhaseCertificate:
+            claim = self._claim(message.slot.execution_id, *certified[:3])
+            certificate = None if claim is None else self.certificate(claim)
+            return certified if certificate is None else certified._replace(certificate=certificate.encode())
+
+        return replace(message, certified=tuple(map(recertify, message.certified)))
+
+    def _tick(self, message: TickCertificate | SeriesProposal, tick: CertifiedTick) -> CertifiedTick:
+        claim = self._claim(message.slot.execution_id, message.slot.phase_index, tick.round, tick.value)
+        if claim is None:
+            return tick
+        return self.certified_tick(claim._replace(slot=claim.slot._replace(tick=tick.tick))) or tick
+
+
+def observed_in(slot: Slot) -> ObservationSlot:
+    """Return the slot of the observations behind a proposal."""
+    observed = slot.observation_slot
+    return observed.at_tick(OBSERVED_AHEAD) if slot.round >= FIRST_ROUND_AHEAD else observed
+
+
+def outgoing(*messages: Message) -> Outgoing:
+    """Encode messages for the bus."""
+    return [(str(subject_of(message)), encode(message)) for message in messages]
+
+
+def wrong(result: bytes) -> bytes:
+    """Return the wrong result on which all Byzantine nodes agree."""
+    return result[:-1] + bytes([result[-1] ^ 1]) if result else b"\x01"

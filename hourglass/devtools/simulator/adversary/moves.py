@@ -1,0 +1,238 @@
+"""Mutates any field of any message, by its layout alone. Works on wire values, so results may be malformed."""
+
+from collections import Counter, defaultdict, deque
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from enum import Enum
+from random import Random
+from typing import Any, NamedTuple
+
+import msgpack
+
+from hourglass.devtools.simulator.adversary.schema import (
+    Absent,
+    Binary,
+    Choice,
+    Integer,
+    Layout,
+    ListOf,
+    Path,
+    Row,
+    Tables,
+    Text,
+    children,
+    fields_of,
+    fits,
+    message_layout,
+    values_at,
+)
+
+REMEMBERED = 24
+"""Messages of each type that supply values for swaps and replays."""
+DONOR_DRAWS = 12
+"""Attempts to find a remembered value that fits a field and differs from its present one."""
+SECOND_MOVE = 0.25
+"""The probability of a second move on the same message."""
+WORD = 32
+OMITTED = object()
+"""Marks a value that is left out of its message, row or list."""
+
+
+class Move(Enum):
+    """The changes that apply to every field, and to a whole message."""
+
+    DROP = "leave it out"
+    EMPTY = "make it present, but zero or empty"
+    SWAP = "take the value of a similar field, from any message or from the chain"
+    REPLAY = "take the value that this field had in an earlier message"
+    FORGE = "invent a value"
+
+
+class Play(NamedTuple):
+    """One move on one field of one message type."""
+
+    kind: str
+    path: Path
+    move: Move
+
+    def __str__(self) -> str:
+        return f"{self.move.name} {'.'.join((self.kind, *self.path))}"
+
+
+@dataclass(slots=True)
+class Mutator:
+    """Plays moves on encoded messages. It deals all plays of a message type before it repeats any."""
+
+    tables: Tables
+    random: Random
+    played: Counter[Play] = field(default_factory=Counter)
+    """The plays that changed a message."""
+    _fields: dict[str, dict[Path, Layout]] = field(init=False)
+    _seen: dict[str, deque[list[Any]]] = field(
+        default_factory=lambda: defaultdict(lambda: deque(maxlen=REMEMBERED))
+    )
+    _decks: dict[str, list[Play]] = field(default_factory=lambda: defaultdict(list))
+
+    def __post_init__(self) -> None:
+        self._fields = {kind: fields_of(message_layout(shapes)) for kind, (_, shapes) in self.tables.items()}
+
+    def plays(self, kind: str) -> list[Play]:
+        """Return every move on every field of a message type."""
+        return [Play(kind, path, move) for path in self._fields[kind] for move in Move]
+
+    def remember(self, data: bytes) -> None:
+        """Keep a well-formed message as a source of values."""
+        envelope = msgpack.unpackb(data)
+        self._seen[envelope["t"]].append(self._row(envelope))
+
+    def mutate(self, data: bytes) -> tuple[bytes | None, list[Play]]:
+        """Apply one or two plays to a well-formed message. Return the result, None if dropped, and the plays."""
+        envelope = msgpack.unpackb(data)
+        kind, row = envelope["t"], self._row(envelope)
+        layout, plays = self._fields[kind][()], []
+        for _ in range(1 + (self.random.random() < SECOND_MOVE)):
+            play = self._deal(kind)
+            changed = self._edited(play, layout, row, 0)
+            if changed != row:
+                self.played[play] += 1
+                plays.append(play)
+                row = changed
+            if not fits(layout, row):
+                break
+        if row is OMITTED:
+            return None, plays
+        pairs = zip(self.tables[kind][1], row, strict=True)
+        body = {name: _without_omitted(value) for name, value in pairs if value not in (OMITTED, None)}
+        return msgpack.packb(envelope | {"b": body}), plays
+
+    def _row(self, envelope: dict[str, Any]) -> list[Any]:
+        return [envelope["b"].get(name) for name in self.tables[envelope["t"]][1]]
+
+    def _deal(self, kind: str) -> Play:
+        deck = self._decks[kind]
+        if not deck:
+            deck += self.plays(kind)
+            self.random.shuffle(deck)
+        return deck.pop()
+
+    def _edited(self, play: Play, layout: Layout, value: Any, depth: int) -> Any:
+        """Apply the play below a value that lies `depth` steps down its path. Missing parents are created."""
+        if depth == len(play.path):
+            return self._moved(play, layout, value)
+        step, above = play.path[depth], play.path[:depth]
+        match layout:
+            case Choice(options):
+                leading = [option for option in options if step in dict(children(option))]
+                option = next((option for option in leading if fits(option, value)), None)
+                if option is None:
+                    option = self.random.choice(leading)
+                    value = self._created(play.kind, above, option)
+                return self._edited(play, option, value, depth)
+            case Row(names, members):
+                index, items = names.index(step), list(value)
+                items[index] = self._edited(play, members[index], items[index], depth + 1)
+                return items
+            case ListOf(item):
+                items = list(value) or [self._created(play.kind, (*above, step), item)]
+                index = self.random.randrange(len(items))
+                items[index] = self._edited(play, item, items[index], depth + 1)
+                return [entry for entry in items if entry is not OMITTED]
+            case _:
+                raise ValueError(f"{play}: {layout} has no field {step!r}")
+
+    def _created(self, kind: str, path: Path, layout: Layout) -> Any:
+        known = self._borrowed([(kind, path)], layout, OMITTED)
+        return self._forged(layout, _empty(layout, None)) if known is OMITTED else known
+
+    def _moved(self, play: Play, layout: Layout, value: Any) -> Any:
+        match play.move:
+            case Move.DROP:
+                return None if fits(layout, None) else OMITTED
+            case Move.EMPTY:
+                return _empty(layout, value)
+            case Move.SWAP:
+                return self._borrowed(self._similar(play, layout), layout, value)
+            case Move.REPLAY:
+                return self._borrowed([(play.kind, play.path)], layout, value)
+            case Move.FORGE:
+                return self._forged(layout, value)
+
+    def _similar(self, play: Play, layout: Layout) -> list[tuple[str, Path]]:
+        """List fields with the same name, which mostly hold valid values, or else fields of the same type."""
+        by_name = self.random.random() < 0.5
+        return [
+            (kind, path)
+            for kind, fields in self._fields.items()
+            if self._seen[kind]
+            for path, other in fields.items()
+            if (path[-1:] == play.path[-1:] if by_name else type(other) is type(layout))
+        ]
+
+    def _borrowed(self, donors: Sequence[tuple[str, Path]], layout: Layout, present: Any) -> Any:
+        """Return another value from these fields of remembered messages; `present` if none is found."""
+        for _ in range(DONOR_DRAWS if donors else 0):
+            kind, path = self.random.choice(donors)
+            if not self._seen[kind]:
+                continue
+            found = values_at(self._fields[kind][()], self.random.choice(self._seen[kind]), path)
+            others = [value for value in found if value != present and fits(layout, value)]
+            if others:
+                return self.random.choice(others)
+        return present
+
+    def _forged(self, layout: Layout, value: Any) -> Any:
+        """Invent a well-formed value: near the present one, at a boundary, or random."""
+        random = self.random
+        match layout:
+            case Integer(maximum):
+                near = (value + 1, value + 1, value - 1, value + 2)
+                far = (1, maximum, (maximum + 1) // 2, (maximum + 1) // 2 + value, random.randint(0, maximum))
+                return random.choice([number for number in near + far if 0 <= number <= maximum])
+            case Binary(shortest, longest):
+                length = len(value) or min(WORD, longest)
+                flipped = int.from_bytes(value, "big") ^ 1 << random.choice((0, random.randrange(8 * length)))
+                same = (flipped.to_bytes(length, "big"), random.randbytes(length), b"\xff" * length)
+                resized = [data for data in (value[:-1], value + b"\0") if shortest <= len(data) <= longest]
+                return random.choice((*same, *resized))
+            case Text(longest):
+                return random.choice((f"{value}?", "\N{SNOWMAN}" * longest))[-longest:]
+            case ListOf(item):
+                invented = self._forged(item, random.choice(value) if value else _empty(item, None))
+                return random.choice(([*value, invented], [invented], [*value, *value[:1]], value[::-1]))
+            case Row(_, members):
+                forged = random.randrange(len(members))
+                return [
+                    self._forged(member, entry) if index == forged else entry
+                    for index, (member, entry) in enumerate(zip(members, value, strict=True))
+                ]
+            case Choice(options):
+                option = random.choice([option for option in options if not isinstance(option, Absent)])
+                return self._forged(option, value if fits(option, value) else _empty(option, None))
+            case Absent():
+                return None
+
+
+def _empty(layout: Layout, value: Any) -> Any:
+    """Return the zero value. For a choice, `value` selects the option."""
+    match layout:
+        case Integer():
+            return 0
+        case Binary(shortest, _):
+            return bytes(shortest)
+        case Text():
+            return ""
+        case ListOf():
+            return []
+        case Row(_, members):
+            return [_empty(member, None) for member in members]
+        case Choice(options):
+            present = [option for option in options if not isinstance(option, Absent)]
+            return _empty(next((option for option in present if fits(option, value)), present[0]), value)
+        case Absent():
+            return None
+
+
+def _without_omitted(value: Any) -> Any:
+    if isinstance(value, list):
+        return [_without_omitted(entry) for entry in value if entry is not OMITTED]
+    return value

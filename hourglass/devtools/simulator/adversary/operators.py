@@ -1,0 +1,99 @@
+"""Byzantine operators: production agents whose outgoing messages are replaced."""
+
+from collections import deque
+from collections.abc import Callable
+from dataclasses import dataclass, field, replace
+from enum import Enum
+from hashlib import sha256
+from random import Random
+
+from hourglass.bls.curve import G1Point, hash_to_g1
+from hourglass.bls.signatures import default_backend
+from hourglass.devtools.simulator.adversary.coalition import Coalition, Outgoing, outgoing, wrong
+from hourglass.workflow import abi
+from messages.fields import BLS_SIGNATURE_BYTES
+from messages.types import Attestation, Observation
+from messages.wire import MAX_MESSAGE_BYTES, Message, decode
+
+FLOOD = 12
+"""The messages of a flood; more would only slow down the simulation."""
+
+
+class Tactic(Enum):
+    """Ways to replace a message. All but the mutations need timing, collusion or bytes outside the schema."""
+
+    HONEST = "send it unchanged"
+    SILENT = "send nothing"
+    MUTATE = "send a mutation instead"
+    EQUIVOCATE = "send it, and a mutation"
+    COLLUDE = "sign the same wrong value as the other Byzantine operators"
+    CANCEL = "shift the signature by a point that another Byzantine operator subtracts"
+    FLOOD = "send many validly signed values"
+    DELAY = "send it with the next message"
+    GARBAGE = "send random bytes"
+    OVERSIZE = "send the largest message that the bus takes"
+
+
+TACTICS = (*Tactic, *[Tactic.MUTATE] * 5, *[Tactic.EQUIVOCATE] * 2)
+
+
+@dataclass(slots=True)
+class ByzantineOperator:
+    """Replaces the messages of one agent."""
+
+    index: int
+    coalition: Coalition
+    random: Random
+    trace: Callable[[str], None]
+    _delayed: deque[tuple[str, bytes]] = field(default_factory=deque)
+
+    def says(self, subject: str, data: bytes) -> Outgoing:
+        """Return the messages to send in place of the agent's."""
+        late = [self._delayed.popleft() for _ in range(len(self._delayed))]
+        self.coalition.overhear(data)
+        tactic = self.random.choice(TACTICS)
+        self.trace(tactic.name)
+        return late + self._replaced(tactic, subject, data)
+
+    def _replaced(self, tactic: Tactic, subject: str, data: bytes) -> Outgoing:
+        match tactic, decode(data):
+            case Tactic.SILENT, _:
+                return []
+            case ((Tactic.MUTATE | Tactic.EQUIVOCATE), _):
+                mutated, plays = self.coalition.mutated(subject, data)
+                self.trace(", ".join(map(str, plays)))
+                return mutated if tactic is Tactic.MUTATE else [(subject, data), *mutated]
+            case Tactic.COLLUDE, Attestation() as signed:
+                return outgoing(self._with_value(signed, wrong(signed.result)))
+            case Tactic.COLLUDE, Observation() as observed:
+                # The last word is the value, also in a tick's observation.
+                return outgoing(self._with_value(observed, observed.observation.value[:-32] + _word(10**30)))
+            case Tactic.CANCEL, Attestation() as signed if len(signed.signature) == BLS_SIGNATURE_BYTES:
+                return outgoing(self._shifted(signed))
+            case Tactic.FLOOD, (Attestation() | Observation()) as answer:
+                return outgoing(*(self._with_value(answer, _word(number)) for number in range(FLOOD)))
+            case Tactic.DELAY, _:
+                self._delayed.append((subject, data))
+                return []
+            case Tactic.GARBAGE, _:
+                return [(subject, self.random.randbytes(40))]
+            case Tactic.OVERSIZE, _:
+                return [(subject, bytes(MAX_MESSAGE_BYTES))]
+            case _:
+                return [(subject, data)]
+
+    def _with_value(self, answer: Attestation | Observation, value: bytes) -> Message:
+        if isinstance(answer, Attestation):
+            return self.coalition.resigned(replace(answer, result=value))
+        return self.coalition.resigned(replace(answer, observation=replace(answer.observation, value=value)))
+
+    def _shifted(self, signed: Attestation) -> Attestation:
+        """Return σ + X, or σ − X for every second operator: the sum of two such signatures is valid."""
+        point = hash_to_g1(sha256(repr(tuple(signed.slot)).encode()).digest())
+        shift = point if self.index % 2 else -point
+        moved = default_backend().g1_sum([G1Point.from_bytes(signed.signature), shift])
+        return replace(signed, signature=moved.to_bytes())
+
+
+def _word(number: int) -> bytes:
+    return abi.encode(["uint256"], [number])

@@ -1,0 +1,221 @@
+"""A production node in the simulated network, which can crash and restart with its disk, and its faulty endpoint."""
+
+import asyncio
+from collections import Counter
+from collections.abc import Callable, Coroutine
+from dataclasses import dataclass, field
+from hashlib import sha256
+from random import Random
+from typing import Any
+
+from hourglass.chain.calls import Call, SigningAccount
+from hourglass.chain.transactions.plan import TransactionPlan
+from hourglass.devtools.simulator.crashes import CrashPoint, Disk, NodeRun
+from hourglass.devtools.simulator.oracle.signatures import Excuses
+from hourglass.errors import ChainError
+from hourglass.reasons import Reason
+from hourglass.testing.fakes.bus import Link
+from hourglass.testing.fakes.chain.chain import MemoryChain
+from hourglass.workflow.identifiers import TxHash
+
+
+@dataclass(slots=True)
+class Trace:
+    """Hashes messages, blocks, faults, starts and crashes: the same seed gives the same hash.
+
+    Keeps the lines only on request.
+    """
+
+    keep: bool = False
+    lines: list[str] = field(default_factory=list)
+    _hash: Any = field(default_factory=sha256)
+
+    def note(self, what: str, *details: object) -> None:
+        """Record an event, with the event loop's time."""
+        at_s = asyncio.get_running_loop().time()
+        line = f"{at_s:.6f} {what} {' '.join(_shown(one) for one in details)}"
+        self._hash.update(line.encode() + b"\n")
+        if self.keep:
+            self.lines.append(line)
+
+    @property
+    def digest(self) -> str:
+        """The hash so far, in hexadecimal."""
+        return str(self._hash.hexdigest())
+
+
+def _shown(detail: object) -> str:
+    if isinstance(detail, bytes):
+        return sha256(detail).hexdigest()[:16]
+    return str(detail)
+
+
+@dataclass(slots=True)
+class EndpointFaults:
+    """The present faults of an endpoint. They survive the node's restart."""
+
+    random: Random
+    fails: float = 0.0
+    """The share of failing requests, from 0 to 1."""
+    stalls: bool = False
+    lag: int = 0
+    """How many blocks it is behind."""
+
+    def mend(self) -> None:
+        """Remove all faults."""
+        self.fails, self.stalls, self.lag = 0.0, False, 0
+
+
+RESTART_S = 1.0
+"""How long a supervisor waits before it restarts a node, unless the fault says otherwise."""
+
+Live = Callable[["SimulatedNode", NodeRun], Coroutine[Any, Any, None]]
+
+
+@dataclass(slots=True, eq=False)
+class SimulatedNode:
+    """A node that is restarted after crashes. `live` builds the production node for one run, and runs it."""
+
+    name: str
+    live: Live
+    wire: EndpointFaults
+    trace: Trace
+    failed: Callable[[str], None]
+    """Called if the node ends by itself."""
+    steps: tuple[CrashPoint, ...]
+    """The steps at which it can be killed."""
+    link: Link = field(default_factory=Link)
+    disk: Disk = field(default_factory=Disk)
+    handler_s: float = 0.0
+    """How long its handlers take."""
+    wavers: bool = False
+    """Whether its handlers return another result each time."""
+    clock_ahead_s: float = 0.0
+    """How far its clock is ahead of the others'; negative: behind."""
+    excuses: Excuses = field(default_factory=Excuses)
+    """The faults that it has felt, for the oracle."""
+    inner: Any = None
+    """The production node once it was ready; after a crash, that of the previous run."""
+    deaths: int = 0
+    _life: NodeRun | None = None
+    _task: asyncio.Task[None] | None = None
+    _down_until: float = 0.0
+    _stopped: bool = False
+
+    @property
+    def alive(self) -> bool:
+        """Whether its process runs."""
+        return self._life is not None and self._life.alive
+
+    def start(self) -> None:
+        """Start the process unless it runs."""
+        if self.alive or self._stopped:
+            return
+        loop = asyncio.get_running_loop()
+        if self.disk.restored:
+            # docs/guarantees.md assumes that a node which starts without its journal has an up-to-date endpoint.
+            self.wire.lag = 0
+        self.trace.note("started", self.name)
+        life = NodeRun(self._died)
+        self._life = life
+        self._task = loop.create_task(self.live(self, life))
+        self._task.add_done_callback(lambda task: self._ended(task, life))
+
+    def kill(self, down_s: float) -> None:
+        """SIGKILL. It is restarted after this time."""
+        if self.alive and self._life is not None:
+            self._down_until = asyncio.get_running_loop().time() + down_s
+            self._life.end()
+
+    def arm(self, step: CrashPoint, spared: int = 0) -> None:
+        """Kill it when it next reaches this step, or after it has passed it this often."""
+        if self._life is not None:
+            self._life.armed = step
+            self._life.spared = self._life.passed[step] + spared
+
+    @property
+    def passed(self) -> Counter[CrashPoint]:
+        """How often it reached each step in its present run."""
+        return Counter() if self._life is None else self._life.passed
+
+    def disarm(self) -> None:
+        """Cancel a planned crash."""
+        if self._life is not None:
+            self._life.armed = None
+
+    async def stop(self) -> None:
+        """End it for good, as the simulation is over."""
+        self._stopped = True
+        task = self._task
+        if self._life is not None:
+            self._life.alive = False
+        if task is not None:
+            task.cancel()
+            await asyncio.gather(task, return_exceptions=True)
+
+    def _died(self) -> None:
+        loop = asyncio.get_running_loop()
+        self.deaths += 1
+        self.trace.note("died", self.name)
+        if self._task is not None:
+            self._task.cancel()
+        loop.call_later(max(RESTART_S, self._down_until - loop.time()), self.start)
+
+    def _ended(self, task: asyncio.Task[None], life: NodeRun) -> None:
+        if task.cancelled() or not life.alive or self._stopped:
+            # Errors of a dying process don't matter, but asyncio reports unretrieved ones.
+            if not task.cancelled():
+                task.exception()
+            return
+        error = task.exception()
+        self.failed(f"{self.name} ended by itself: {error!r}")
+        life.alive = False
+        asyncio.get_running_loop().call_later(RESTART_S, self.start)
+
+
+REQUEST_TIMEOUT_S = 10.0
+LATENCY_S = 0.05
+SLOW = 0.25
+"""The share of slow requests. The others are answered at once, to keep the simulation fast."""
+
+
+@dataclass(slots=True, kw_only=True)
+class CrashableChain(MemoryChain):
+    """A `MemoryChain` for one run of a node that can crash, with a faulty endpoint."""
+
+    wire: EndpointFaults
+    life: NodeRun
+    own_clock: Callable[[], float]
+    excuses: Excuses
+    submits: Callable[[Call], Call] | None = None
+    """The transactions that a lying node sends instead."""
+
+    def __post_init__(self) -> None:
+        self.before = self.ask
+
+    def clock(self) -> float:
+        """The node's own."""
+        return self.own_clock()
+
+    async def ask(self, method: str) -> None:
+        """Called before each request."""
+        wire = self.wire
+        self.lag = wire.lag
+        await self.life.reach(CrashPoint.BEFORE_SEND if method == "send" else CrashPoint.READ)
+        if wire.lag or wire.stalls:
+            self.excuses.slow_at = asyncio.get_running_loop().time()
+        if wire.stalls:
+            await asyncio.sleep(REQUEST_TIMEOUT_S)
+            raise ChainError(Reason.CHAIN_UNREACHABLE, "There was no answer in time.")
+        if wire.random.random() < SLOW:
+            await asyncio.sleep(wire.random.uniform(0.0, LATENCY_S))
+        if wire.random.random() < wire.fails:
+            raise ChainError(Reason.CHAIN_UNREACHABLE, "The answer was an error.")
+
+    async def send(self, call: Call, plan: TransactionPlan, account: SigningAccount) -> TxHash:
+        """Send a transaction. The node may never learn that it was accepted."""
+        # Slotted dataclasses have no zero-argument super().
+        really = call if self.submits is None else self.submits(call)
+        tx_hash = await MemoryChain.send(self, really, plan, account)
+        await self.life.reach(CrashPoint.AFTER_SEND)
+        return tx_hash

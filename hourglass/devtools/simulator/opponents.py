@@ -1,0 +1,140 @@
+"""People who want to gain at others' cost: strangers, an owner of schedules, and somebody insured."""
+
+import asyncio
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from random import Random
+
+from hourglass.chain.calls import Account, CallContract, ExecuteWorkflow
+from hourglass.chain.codec import load_contract
+from hourglass.common.keccak import keccak
+from hourglass.devtools.simulator.consumers import RECEIVER
+from hourglass.devtools.simulator.schedules import EMITTER, ETHER, GWEI, MOVED, Services
+from hourglass.devtools.simulator.workflows import service
+from hourglass.errors import ChainError
+from hourglass.extensions.schedules.contracts.calls import creation, creation_for_events, start
+from hourglass.extensions.schedules.contracts.port import Limits, Occurrence
+from hourglass.testing.fakes.chain.cover_state import COVER, account_of
+from hourglass.testing.fakes.chain.delivery_rules import DELIVERIES
+from hourglass.testing.fakes.chain.ledger import Ledger
+from hourglass.testing.fakes.chain.schedule_state import SCHEDULES, Events
+from hourglass.workflow.execution import ExecutionStatus
+from hourglass.workflow.identifiers import WorkflowId
+from hourglass.workflow.schedules import schedule
+from hourglass.workflow.starting_event import StartingEvent
+from hourglass.workflow.trigger_conditions import ChainEvent
+
+INSURED_PAYLOAD = b"as agreed"
+MOST_COVERED_WEI = ETHER
+PREMIUM_BPS = 200
+LONGEST_EARLY_S = 100.0
+"""Longer than the timeout of what is started: its event comes when it has failed."""
+EVERYTHING = 2**256 - 1
+
+
+@dataclass(slots=True)
+class Opponents:
+    """One account for each kind of trick. `services`: whom they harm, if they can."""
+
+    ledger: Ledger
+    random: Random
+    services: Services
+    covered: WorkflowId
+    """The workflow whose executions can be covered."""
+    culprit: Account
+    owner: Account
+    underwriter: Account
+    insured: Account
+
+    def open(self) -> None:
+        """Offer cover, in the next block."""
+        terms = self.covered, keccak(INSURED_PAYLOAD), MOST_COVERED_WEI, PREMIUM_BPS
+        self._cover(self.underwriter, "offerFor", *terms, value_wei=10 * MOST_COVERED_WEI)
+
+    # ── A stranger ────────────────────────────────────────────────────────────────────────────────────
+
+    async def start_early(self, force: float) -> None:
+        """Start an execution for an event, and cause the event later: perhaps once the execution has failed."""
+        word = self.services.word()
+        try:
+            # It waits for the nonce before its own.
+            tx_hash = self.ledger.send(CallContract(EMITTER, word), self.culprit, ahead=1)
+        except ChainError:
+            return
+        event = StartingEvent(EMITTER, tx_hash, 0, (MOVED,), word)
+        for address, one in self.ledger.newest.state.schedules.items():
+            if isinstance(one.kind, Events) and one.kind.emitter == EMITTER:
+                self._send(
+                    self.services.stranger, CallContract(address, start(Occurrence(address, 0, event)))
+                )
+        await asyncio.sleep(LONGEST_EARLY_S * force)
+        self._send(self.culprit, CallContract(self.culprit.address, b""))
+
+    def bring_results(self, workflow: WorkflowId) -> None:
+        """Execute a workflow, and have certified results delivered with the newest first."""
+        self._send(
+            self.services.stranger,
+            ExecuteWorkflow(workflow, b"a stranger's %d" % self.random.getrandbits(32)),
+        )
+        state = self.ledger.newest.state
+        for number, (which, execution) in reversed(list(enumerate(state.executions.items(), 1))):
+            for index, phase in execution.phases.items():
+                consumer = state.consumers.get((execution.workflow_id, index))
+                if phase.completed is None or consumer is None or consumer.account != RECEIVER:
+                    continue
+                told = which, index, number, phase.completed.result
+                data = load_contract("Deliveries").call("deliver", *told)
+                self._send(self.services.stranger, CallContract(DELIVERIES, data))
+
+    # ── An owner of schedules ─────────────────────────────────────────────────────────────────────────
+
+    def cheat_starters(self) -> None:
+        """Have others start what one's own schedules can't pay for any more."""
+        creator, workflow = self.services.owner.address, service().definition.name
+        schedules = self.ledger.newest.state.schedules
+        mine = [address for address, one in schedules.items() if one.owner == self.owner.address]
+        limits = Limits(ETHER, 100 * GWEI)
+        if not mine:
+            now, wanted = self.ledger.head.timestamp, schedule("10s", payload=b"cheated", overlap="start")
+            wanted = replace(wanted, ends_at=self.services.ends_at)
+            self._send(self.owner, creation(SCHEDULES, creator, workflow, wanted, limits, now, ETHER))
+            event = ChainEvent(EMITTER, (MOVED,))
+            self._send(self.owner, creation_for_events(SCHEDULES, creator, workflow, event, limits, ETHER))
+            return
+        which, nothing = self.random.choice(mine), Limits(0, 0, 0)
+        function, *arguments = self.random.choice(
+            (
+                ("withdraw", EVERYTHING),
+                ("setPaused", not schedules[which].is_paused),
+                ("setLimits", self.random.choice((limits, nothing)).as_tuple()),
+            )
+        )
+        self._send(self.owner, CallContract(which, load_contract("TimedSchedule").call(function, *arguments)))
+        self._send(self.owner, CallContract(which, b"", self.random.choice((0, ETHER // 100))))
+
+    # ── Somebody insured ──────────────────────────────────────────────────────────────────────────────
+
+    def claim(self) -> None:
+        """Buy cover, and do all that could have it paid out."""
+        payload = self.random.choice((INSURED_PAYLOAD, INSURED_PAYLOAD, b"no handler takes this"))
+        wanted = 0, self.random.randint(1, MOST_COVERED_WEI), payload
+        self._cover(self.insured, "start", *wanted, value_wei=MOST_COVERED_WEI * PREMIUM_BPS // 10_000)
+        state = self.ledger.newest.state
+        for which in state.cover.covers:
+            self._cover(self.insured, "settle", which)
+            if state.executions[which].status is ExecutionStatus.RUNNING and self.random.random() < 0.2:
+                data = load_contract("CoverAccount").call("cancel", which)
+                self._send(self.insured, CallContract(account_of(self.insured.address), data))
+        self._cover(self.insured, "withdraw")
+        self._cover(self.underwriter, "reduce", 0, MOST_COVERED_WEI)
+        self._cover(self.underwriter, "renew", 0)
+
+    # ── How ───────────────────────────────────────────────────────────────────────────────────────────
+
+    def _cover(self, who: Account, function: str, *arguments: object, value_wei: int = 0) -> None:
+        data = load_contract("ExecutionCover").call(function, *arguments)
+        self._send(who, CallContract(COVER, data, value_wei))
+
+    def _send(self, who: Account, call: CallContract | ExecuteWorkflow) -> None:
+        with suppress(ChainError):
+            self.ledger.send(call, who)

@@ -1,0 +1,109 @@
+"""Traces an execution back to its causes. Each function returns the broken rule, or None."""
+
+from typing import NamedTuple
+
+from hourglass.common.keccak import keccak
+from hourglass.devtools.simulator.oracle.history import ChainHistory, RecordedBlock
+from hourglass.testing.fakes.chain.ledger import Mined
+from hourglass.testing.fakes.chain.rules import ContractState
+from hourglass.workflow import abi
+from hourglass.workflow.events import PhaseCompleted
+from hourglass.workflow.execution import ExecutionState
+from hourglass.workflow.identifiers import Address, ExecutionId
+
+EVENT_PAYLOAD = ("bytes32", "address", "bytes32", "uint32", "bytes32[]", "bytes")
+EVENT_MARK = keccak(b"Hourglass event")
+PHASE_COMPLETED = keccak(b"PhaseCompleted(bytes32,uint32,uint32,uint32,bytes,uint256,uint256,address)")
+PHASE_COMPLETED_DATA = ("uint32", "uint32", "bytes", "uint256", "uint256", "address")
+
+
+class TrueEvent(NamedTuple):
+    """An event that can start executions, as their payloads name it."""
+
+    emitter: Address
+    tx_hash: bytes
+    position: int
+    """Its index among its transaction's logs."""
+    topics: tuple[bytes, ...]
+    data: bytes
+
+    @property
+    def upstream(self) -> ExecutionId | None:
+        """The execution whose result this is; None for other events."""
+        return ExecutionId(self.topics[1]) if self.topics[0] == PHASE_COMPLETED else None
+
+
+def events_in(mined: Mined, state_machine: Address) -> list[TrueEvent]:
+    """List the block's results, and its logs of other contracts."""
+    order = sorted(
+        (log.log_index, log.tx_hash) for logs in (mined.events, mined.deliveries, mined.logs) for log in logs
+    )
+
+    def position(tx_hash: bytes, log_index: int) -> int:
+        return sum(index < log_index and other == tx_hash for index, other in order)
+
+    found: list[TrueEvent] = []
+    for number, log in enumerate(mined.logs):
+        # The logs of an emitter in the ledger share one log index.
+        twins = sum(
+            (other.tx_hash, other.log_index) == (log.tx_hash, log.log_index) for other in mined.logs[:number]
+        )
+        place = position(log.tx_hash, log.log_index) + twins
+        found.append(TrueEvent(log.emitter, log.tx_hash, place, log.topics, log.data))
+    for logged in mined.events:
+        if isinstance(done := logged.event, PhaseCompleted):
+            workflow = mined.state.workflows[mined.state.executions[done.execution_id].workflow_id]
+            names = workflow.definition.name, workflow.definition.phases[done.phase_index].name
+            topics = (
+                *(PHASE_COMPLETED, done.execution_id, done.phase_index.to_bytes(32, "big")),
+                *(workflow.creator.rjust(32, b"\0"), *(keccak(name.encode()) for name in names)),
+            )
+            fields = (
+                done.attempt,
+                done.round,
+                done.result,
+                done.signed_weight,
+                done.total_weight,
+                done.submitter,
+            )
+            place, data = position(logged.tx_hash, logged.log_index), abi.encode(PHASE_COMPLETED_DATA, fields)
+            found.append(TrueEvent(state_machine, logged.tx_hash, place, topics, data))
+    return found
+
+
+def named_event(payload: bytes) -> TrueEvent | None:
+    """Return the event that a payload claims, true or not."""
+    if not payload.startswith(EVENT_MARK):
+        return None
+    _, emitter, tx_hash, position, topics, data = abi.decode(EVENT_PAYLOAD, payload)
+    return TrueEvent(Address(emitter), tx_hash, position, tuple(topics), data)
+
+
+def is_authorized(state: ContractState, execution: ExecutionState) -> bool:
+    """Return True if the workflow's creator, or their schedule, started the execution and all upstream ones."""
+    creator = state.workflows[execution.workflow_id].creator
+    schedule = state.schedules.get(execution.initiator)
+    if (execution.initiator if schedule is None else schedule.owner) != creator:
+        return False
+    event = named_event(execution.payload)
+    if event is None or event.upstream is None:
+        return True
+    return event.upstream in state.executions and is_authorized(state, state.executions[event.upstream])
+
+
+def check_cause(history: ChainHistory, head: RecordedBlock, execution_id: ExecutionId) -> str | None:
+    """Check the event for which an execution was started, if any, on the fork of `head`."""
+    state = head.mined.state
+    if execution_id not in state.executions:
+        return "the execution does not exist"
+    event = named_event(state.executions[execution_id].payload)
+    if event is None:
+        return None
+    block = history.block_of(event.tx_hash, head)
+    if block is None or event not in events_in(block.mined, history.ledger.home.state_machine):
+        return "its starting event never happened"
+    if block.parent is not None and execution_id in block.parent.mined.state.executions:
+        return "the execution started before its event"
+    if event.upstream is not None and not is_authorized(state, state.executions[event.upstream]):
+        return "it follows an upstream execution that the creator did not authorize"
+    return None

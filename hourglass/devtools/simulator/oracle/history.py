@@ -1,0 +1,68 @@
+"""Records the ledger's blocks as they appear, so that replaced forks stay known."""
+
+from collections import defaultdict
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from math import inf
+
+from hourglass.testing.fakes.chain.ledger import Ledger, Mined
+
+
+@dataclass(slots=True, eq=False)
+class RecordedBlock:
+    """A block of any fork. Times are true times, in seconds since 1970."""
+
+    mined: Mined
+    parent: "RecordedBlock | None"
+    head_since: float
+    head_until: float = inf
+
+    @property
+    def number(self) -> int:
+        """The block's number."""
+        return self.mined.header.number
+
+    def ancestor(self, number: int) -> "RecordedBlock | None":
+        """Return the block with this number on the same fork, up to this block itself."""
+        block: RecordedBlock | None = self
+        while block is not None and block.number > number:
+            block = block.parent
+        return block if block is not None and block.number == number else None
+
+
+@dataclass(slots=True)
+class ChainHistory:
+    """All blocks in the order in which they appeared."""
+
+    ledger: Ledger
+    _blocks: list[RecordedBlock] = field(default_factory=list)
+    _by_hash: dict[bytes, RecordedBlock] = field(default_factory=dict)
+    _by_transaction: dict[bytes, list[RecordedBlock]] = field(default_factory=lambda: defaultdict(list))
+
+    def update(self, now: float) -> None:
+        """Record the blocks that have appeared since the last call."""
+        new: list[Mined] = []
+        mined: Mined | None = self.ledger.newest
+        while mined is not None and mined.header.hash not in self._by_hash:
+            new.append(mined)
+            mined = self.ledger.mined(mined.header.number - 1)
+        for mined in reversed(new):
+            if self._blocks:
+                self._blocks[-1].head_until = now
+            block = RecordedBlock(mined, self._by_hash.get(mined.header.parent_hash), now)
+            self._blocks.append(block)
+            self._by_hash[mined.header.hash] = block
+            for tx_hash in {log.tx_hash for log in mined.logs} | {log.tx_hash for log in mined.events}:
+                self._by_transaction[tx_hash].append(block)
+
+    def heads_since(self, time: float) -> Iterator[RecordedBlock]:
+        """Yield the blocks that were the head at or after this time, the latest first."""
+        for block in reversed(self._blocks):
+            if block.head_until < time:
+                return
+            yield block
+
+    def block_of(self, tx_hash: bytes, head: RecordedBlock) -> RecordedBlock | None:
+        """Return the block that holds the transaction's logs on the fork of `head`."""
+        blocks = self._by_transaction.get(tx_hash, ())
+        return next((block for block in blocks if head.ancestor(block.number) is block), None)

@@ -1,0 +1,487 @@
+"""The rules for every signature of an honest operator. Each check returns the broken rule, or None.
+
+An operator reads the chain before it signs, so a signature is right if it is right for some block that was the head a
+moment ago. Only an injected fault of that very operator excuses older blocks.
+"""
+
+import asyncio
+from collections import Counter, defaultdict
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from dataclasses import dataclass, field
+from itertools import product
+from math import inf
+from typing import NamedTuple
+
+from hourglass.certificate.slots import ContractKind, ObservationSlot, Slot
+from hourglass.chain.codec import load_contract
+from hourglass.chain.tasks.values import TaskHash
+from hourglass.common.keccak import keccak
+from hourglass.devtools.simulator.oracle.causes import check_cause, is_authorized
+from hourglass.devtools.simulator.oracle.history import ChainHistory, RecordedBlock
+from hourglass.devtools.simulator.oracle.values import (
+    AWAITED_DELIVERIES,
+    Ticks,
+    claimed_ticks,
+    computed_result,
+    number_in,
+    tick_header,
+)
+from hourglass.devtools.simulator.workflows import is_seen
+from hourglass.testing.fakes.chain.report_rules import REPORT_ABI, REPORTS
+from hourglass.testing.fakes.chain.rules import ContractState
+from hourglass.testing.fakes.chain.task_rules import MAILBOX
+from hourglass.workflow import abi
+from hourglass.workflow.definition import PhaseDefinition
+from hourglass.workflow.execution import ExecutionState, ExecutionStatus, PhaseStatus
+from hourglass.workflow.identifiers import (
+    Address,
+    Attempt,
+    OperatorSetId,
+    PhaseIndex,
+    ReferenceTimestamp,
+    Tick,
+)
+from hourglass.workflow.phases import PhaseType
+from messages.types import Attestation, Observation
+
+Signed = Observation | Attestation
+SPECULATIVE_ROUND, SPECULATIVE_TICK = 2**31, 2**32 - 1
+HANDLER_ROUNDS = (0, *range(SPECULATIVE_ROUND, SPECULATIVE_ROUND + 4))
+READ_S = 2.5
+"""The longest time from a healthy operator's read of the chain to its signature."""
+RECOVERY_S = 60.0
+"""A fault excuses an operator for this long after it was last felt."""
+CLOCK_PRECISION_S = 1e-3
+SERIES_SKEW_S = 1.0
+"""A series may be signed this much before its last tick is due, since its proposer's clock may be fast."""
+MAX_REPORT_LIFETIME_S = 3_600
+FINALITY_BLOCKS = 64
+"""The depth of the simulated chain's finalized block."""
+PHASE_INPUTS = keccak(b"PhaseInputs(bytes32 payloadHash,uint32[] dependencies,bytes32[] resultHashes)")
+
+
+@dataclass(slots=True)
+class Excuses:
+    """The injected faults that one operator has felt. Times are the event loop's."""
+
+    slow_at: float = -inf
+    """The last time at which its endpoint lagged or stalled, or its handler was slow."""
+    wrong_clock_at: float = -inf
+    wavering_results: set[bytes] = field(default_factory=set)
+    """Wrong results that its handlers returned."""
+
+
+class Terms(NamedTuple):
+    """The terms under which a phase is open, or will open."""
+
+    attempt: int
+    operator_set: OperatorSetId
+    reference_timestamp: ReferenceTimestamp
+    inputs_hash: bytes
+    dependencies: Mapping[str, bytes | None]
+    is_open: bool
+
+
+@dataclass(slots=True)
+class Oracle:
+    """Sees each signature when the signer makes it, and again on the bus."""
+
+    history: ChainHistory
+    byzantine: frozenset[Address]
+    """Operators that sign anything."""
+    broken: Callable[[str], None]
+    epoch: int = 0
+    """The true time at which the event loop's clock reads 0."""
+    judged: Counter[str] = field(default_factory=Counter)
+    """The number of signatures of each kind."""
+    excuses: dict[Address, Excuses] = field(default_factory=lambda: defaultdict(Excuses))
+    committed: set[Address] = field(default_factory=set)
+    """Operators with `committed_to_judge`: not even a lost journal may make their rounds conflict."""
+    _known: set[Signed] = field(default_factory=set)
+    _observations: dict[ObservationSlot, list[Observation]] = field(default_factory=lambda: defaultdict(list))
+    _attestations: dict[ObservationSlot, list[Attestation]] = field(default_factory=lambda: defaultdict(list))
+    _journals: dict[Signed, int] = field(default_factory=dict)
+
+    def clock(self) -> float:
+        """Return the true time."""
+        return self.epoch + asyncio.get_running_loop().time()
+
+    def judge(self, signed: Signed, journal_losses: int) -> None:
+        """Judge a signature once. `journal_losses`: how often its operator has lost journal entries so far."""
+        if signed in self._known:
+            return
+        self._known.add(signed)
+        self.history.update(self.clock())
+        kind = kind_of(signed)
+        self.judged[kind] += 1
+        self._journals[signed] = journal_losses
+        if isinstance(signed, Observation):
+            problem = self._check_repeated(signed)
+            self._observations[signed.slot].append(signed)
+        else:
+            problem = self._check_conflict(signed, self.history.ledger.newest.state)
+            self._attestations[signed.slot.observation_slot].append(signed)
+        problem = problem or self.check(signed)
+        if problem is not None:
+            self.broken(f"An honest operator signed the {kind} in {name_of(signed.slot)}, but {problem}.")
+
+    def check(self, signed: Signed) -> str | None:
+        """Check a signature that is made now against the recorded history, without recording it."""
+        now = self.clock()
+        is_slow = now - self.epoch - self.excuses[signed.operator].slow_at < RECOVERY_S
+        heads = list(self.history.heads_since(-inf if is_slow else now - READ_S))
+        slot, home = signed.slot, self.history.ledger.home
+        contract = {ContractKind.TASK: MAILBOX, ContractKind.REPORT: REPORTS}.get(
+            slot.kind, home.state_machine
+        )
+        if (slot.chain_id, slot.state_machine) != (home.chain_id, contract):
+            return "it is for another chain or contract"
+        if slot.kind is ContractKind.PHASE:
+            return (
+                _for_any(self._check_phase(signed, head) for head in heads)
+                or _for_any(check_cause(self.history, head, slot.execution_id) for head in heads)
+                or self._check_time(signed, heads)
+            )
+        if isinstance(signed, Observation) or signed.slot.round != 0:
+            return f"a {slot.kind} has neither observations nor rounds"
+        check = self._check_task if slot.kind is ContractKind.TASK else self._check_report
+        return _for_any(check(signed, head) for head in heads)
+
+    # ── Conflicts ─────────────────────────────────────────────────────────────────────────────────────
+
+    def _check_repeated(self, signed: Observation) -> str | None:
+        """Observations can't be slashed, so a second one is harmless after the loss of a journal."""
+        for earlier in self._observations[signed.slot]:
+            if earlier.operator == signed.operator and self._journals[earlier] == self._journals[signed]:
+                return "it has observed another value there"
+        return None
+
+    def _check_conflict(self, signed: Attestation, state: ContractState) -> str | None:
+        slot = signed.slot
+        execution = state.executions.get(slot.execution_id)
+        phases = () if execution is None else state.workflows[execution.workflow_id].definition.phases
+        has_one_value = slot.tick != 0 or (
+            slot.phase_index < len(phases) and _computes(phases[slot.phase_index])
+        )
+        for earlier in self._attestations[slot.observation_slot]:
+            if earlier.operator != signed.operator:
+                continue
+            if earlier.slot == slot:
+                return "it has signed another digest there"
+            # Other operators can't be slashed across rounds. After the loss of a journal they sign round 0 anew.
+            is_bound = (
+                slot.tick
+                or signed.operator in self.committed
+                or self._journals[earlier] == self._journals[signed]
+            )
+            if (
+                is_bound
+                and has_one_value
+                and _pinned(earlier) == _pinned(signed)
+                and earlier.result != signed.result
+            ):
+                return f"it has signed another value under the same terms in round {earlier.slot.round}"
+        return None
+
+    # ── Phases ────────────────────────────────────────────────────────────────────────────────────────
+
+    def _check_phase(self, signed: Signed, head: RecordedBlock) -> str | None:
+        slot, state = signed.slot, head.mined.state
+        execution = state.executions.get(slot.execution_id)
+        if execution is None or execution.status is not ExecutionStatus.RUNNING:
+            return "the execution is not running"
+        phases = state.workflows[execution.workflow_id].definition.phases
+        if slot.phase_index >= len(phases):
+            return "the workflow has no such phase"
+        phase = phases[slot.phase_index]
+        if phase.is_stream and not is_authorized(state, execution):
+            return "the creator did not authorize the stream's starter"
+        candidates = [
+            terms
+            for terms in self._terms(head, execution, slot.phase_index)
+            if terms.attempt == slot.attempt and (terms.is_open or _is_speculative(signed))
+        ]
+        if not candidates:
+            return "the attempt is neither open nor foretold by valid certificates"
+        matching = next((terms for terms in candidates if _matches(signed, terms)), None)
+        if matching is None:
+            return "the phase has other inputs, another operator set or another table"
+        if not _is_member(state, signed.operator, matching.operator_set, matching.reference_timestamp):
+            return "the operator is not in the table"
+        if phase.name in AWAITED_DELIVERIES:
+            awaited = [other.name for other in phases].index(AWAITED_DELIVERIES[phase.name])
+            if (execution.workflow_id, awaited, _number_of(state, execution)) not in state.delivered:
+                return "the delivery for which the phase waits has not happened"
+        if phase.phase_type is PhaseType.CONTINUOUS:
+            return self._check_continuous(signed, state, execution, phase, matching)
+        if slot.tick != (
+            SPECULATIVE_TICK if isinstance(signed, Observation) and _is_speculative(signed) else 0
+        ):
+            return "the phase has no ticks"
+        if phase.phase_type is PhaseType.COORDINATION:
+            return self._check_agreed(signed, state, execution, phase)
+        if isinstance(signed, Observation) or signed.slot.round not in HANDLER_ROUNDS:
+            return "the phase has neither observations nor rounds"
+        return self._check_computed(
+            signed, computed_result(phase.name, execution.payload, matching.dependencies)
+        )
+
+    def _terms(self, head: RecordedBlock, execution: ExecutionState, index: PhaseIndex) -> Iterator[Terms]:
+        """Yield the terms of an open phase, or all terms under which certificates that can exist would open it."""
+        state = head.mined.state
+        workflow, current = state.workflows[execution.workflow_id], execution.phase(index)
+        phases = workflow.definition.phases
+        dependencies = phases[index].dependencies
+        names = [phases[dependency].name for dependency in dependencies]
+        if current.status is PhaseStatus.ACTIVE and (started := current.started) is not None:
+            if head.mined.header.timestamp <= started.deadline:
+                results = (result for _, result in execution.results(dependencies))
+                pinned = started.operator_set, started.reference_timestamp, started.inputs_hash
+                yield Terms(started.attempt, *pinned, dict(zip(names, results, strict=True)), True)
+        elif current.status is PhaseStatus.PENDING:
+            operator_set = workflow.operator_set(index)
+            table = state.tables[operator_set][-1].reference_timestamp
+            for outcome in product(
+                *(self._outcomes(head, execution, dependency) for dependency in dependencies)
+            ):
+                inputs = _inputs_hash(execution.payload, dependencies, outcome)
+                yield Terms(1, operator_set, table, inputs, dict(zip(names, outcome, strict=True)), False)
+
+    def _outcomes(self, head: RecordedBlock, execution: ExecutionState, index: PhaseIndex) -> list[bytes]:
+        """List a phase's result on the chain, or else the results for which a valid certificate can exist."""
+        if (completed := execution.phase(index).completed) is not None:
+            return [completed.result]
+        home, state = self.history.ledger.home, head.mined.state
+        phase = state.workflows[execution.workflow_id].definition.phases[index]
+        found: list[bytes] = []
+        for terms in self._terms(head, execution, index):
+            slot = ObservationSlot(
+                home.chain_id,
+                home.state_machine,
+                execution.execution_id,
+                index,
+                Attempt(terms.attempt),
+                Tick(0),
+            )
+            found += self._certifiable(state, slot, terms, phase)
+        return found
+
+    def _certifiable(
+        self, state: ContractState, slot: ObservationSlot, terms: Terms, phase: PhaseDefinition
+    ) -> list[bytes]:
+        signers: dict[tuple[int, bytes], list[Address]] = defaultdict(list)
+        for signed in self._attestations[slot]:
+            if _matches(signed, terms):
+                signers[signed.slot.round, signed.result].append(signed.operator)
+        pinned = terms.operator_set, terms.reference_timestamp
+        return [
+            result for (_, result), honest in signers.items() if self._is_quorum(state, pinned, honest, phase)
+        ]
+
+    def _is_quorum(
+        self,
+        state: ContractState,
+        pinned: tuple[OperatorSetId, ReferenceTimestamp],
+        honest: Iterable[Address],
+        phase: PhaseDefinition,
+    ) -> bool:
+        """Return True if these honest operators and all Byzantine ones reach the phase's threshold."""
+        table, signers = state.table(*pinned), {*honest, *self.byzantine}
+        members = () if table is None else table.operators
+        signed = sum(member.weights[0] for member in members if member.address in signers)
+        total = sum(member.weights[0] for member in members)
+        return signed > 0 and signed * 10_000 >= total * phase.consensus_threshold
+
+    def _check_computed(self, signed: Attestation, expected: bytes) -> str | None:
+        if signed.result == expected or signed.result in self.excuses[signed.operator].wavering_results:
+            return None
+        return f"the result is {number_in(expected)}, not {number_in(signed.result)}"
+
+    def _check_agreed(
+        self, signed: Signed, state: ContractState, execution: ExecutionState, phase: PhaseDefinition
+    ) -> str | None:
+        """Check an observation, or the median of a quorum's observations."""
+        if isinstance(signed, Observation):
+            number = number_in(signed.observation.value)
+            return None if is_seen(number, execution.payload) else f"no source reported {number}"
+        slot = signed.slot.observation_slot
+        observed = [
+            observation
+            for observation in self._observations[
+                slot.at_tick(Tick(SPECULATIVE_TICK)) if _is_speculative(signed) else slot
+            ]
+            if (observation.operator_set, observation.inputs_hash)
+            == (signed.operator_set, signed.inputs_hash)
+        ]
+        pinned = signed.operator_set, signed.reference_timestamp
+        if not self._is_quorum(state, pinned, (observation.operator for observation in observed), phase):
+            return "no quorum has observed"
+        numbers = [number_in(observation.observation.value) for observation in observed]
+        if not min(numbers) <= number_in(signed.result) <= max(numbers):
+            return f"{number_in(signed.result)} is outside the range of honest observations"
+        return None
+
+    def _check_continuous(
+        self,
+        signed: Signed,
+        state: ContractState,
+        execution: ExecutionState,
+        phase: PhaseDefinition,
+        terms: Terms,
+    ) -> str | None:
+        if _is_speculative(signed):
+            return "a CONTINUOUS phase can't be signed speculatively"
+        slot, ticks = signed.slot, _ticks(state, signed.slot)
+        assert ticks is not None
+        if slot.tick:
+            value = signed.observation.value if isinstance(signed, Observation) else signed.result
+            if slot.tick > ticks.total or not value.startswith(tick_header(phase, ticks, slot.tick)):
+                return "the phase has no such tick, or the value has another timestamp"
+            return self._check_agreed(signed, state, execution, phase)
+        if isinstance(signed, Observation):
+            return "a series is not observed"
+        try:
+            total, values = claimed_ticks(phase, ticks, signed.result)
+        except ValueError as error:
+            return f"the series is malformed: {error}"
+        if total != ticks.total:
+            return f"the series has {ticks.total} ticks, not {total}"
+        for tick, value in values.items():
+            if value not in self._certifiable(
+                state, signed.slot.observation_slot.at_tick(Tick(tick)), terms, phase
+            ):
+                return f"no quorum has signed its tick {tick}"
+        return None
+
+    def _check_time(self, signed: Signed, heads: list[RecordedBlock]) -> str | None:
+        """Check that no tick is observed before its timestamp, and no series is signed before its last tick."""
+        now, is_series = self.clock(), isinstance(signed, Attestation) and signed.slot.tick == 0
+        if not (is_series or isinstance(signed, Observation)):
+            return None
+        timetables = [ticks for head in heads if (ticks := _ticks(head.mined.state, signed.slot)) is not None]
+        if not timetables or now - self.epoch - self.excuses[signed.operator].wrong_clock_at < RECOVERY_S:
+            return None
+        due = min(ticks.timestamp(signed.slot.tick or ticks.total) for ticks in timetables)
+        # A block whose timestamp is ahead of the true time moves the chain's clock, which operators follow.
+        lead_s = max(0.0, *(head.mined.header.timestamp - head.head_since for head in heads))
+        early_s = due - now - lead_s
+        if early_s > (SERIES_SKEW_S if is_series else 0.0) + CLOCK_PRECISION_S:
+            return f"the tick is due only in {early_s:.3f} s"
+        return None
+
+    # ── Tasks and reports ─────────────────────────────────────────────────────────────────────────────
+
+    def _check_task(self, signed: Attestation, head: RecordedBlock) -> str | None:
+        kept = head.mined.state.tasks.get(TaskHash(signed.slot.execution_id))
+        if kept is None or kept.verified is not None or head.mined.header.timestamp > kept.created.deadline:
+            return "the task is not open"
+        task = kept.created
+        if _pinned(signed) != (
+            task.operator_set,
+            task.reference_timestamp,
+            _inputs_hash(task.payload, (), ()),
+        ):
+            return "the task has another payload, another operator set or another table"
+        return self._check_computed(signed, computed_result("task", task.payload, {}))
+
+    def _check_report(self, signed: Attestation, head: RecordedBlock) -> str | None:
+        if int(signed.slot.attempt) != signed.reference_timestamp or not _is_member(
+            head.mined.state, signed.operator, signed.operator_set, signed.reference_timestamp
+        ):
+            return "the operator is not in the table"
+        (report,) = load_contract("Reports").answer("reportOf", signed.result)
+        destination, (account, *_), _, certified = report
+        if expiry := signed.result[len(abi.encode([REPORT_ABI], [report])) :]:
+            lifetime_s = number_in(expiry) - head.mined.header.timestamp
+            if not 0 < lifetime_s <= MAX_REPORT_LIFETIME_S:
+                return f"it expires in {lifetime_s} s"
+        execution_id, number, workflow_id, *_, initiator, _, index, _, payload, result = certified
+        consumer = self.history.ledger.remote_consumers.get((workflow_id, index, destination))
+        if consumer is None or consumer.account != account:
+            return "the creator has not named that consumer"
+        final = head.ancestor(head.number - min(consumer.confirmations or 0, FINALITY_BLOCKS))
+        execution = None if final is None else final.mined.state.executions.get(execution_id)
+        completed = None if execution is None else execution.phase(index).completed
+        if execution is None or completed is None or completed.result != result:
+            return "the chain has no such final result"
+        truth = (
+            _number_of(head.mined.state, execution),
+            execution.workflow_id,
+            execution.initiator,
+            execution.payload,
+        )
+        return None if (number, workflow_id, initiator, payload) == truth else "it misdescribes the execution"
+
+
+def kind_of(signed: Signed) -> str:
+    """Name the kind of a signature, for counts and violations."""
+    if signed.slot.kind is not ContractKind.PHASE:
+        return str(signed.slot.kind)
+    noun = type(signed).__name__.lower()
+    if _is_speculative(signed):
+        return f"speculative {noun}"
+    return f"tick {noun}" if signed.slot.tick else noun
+
+
+def name_of(slot: ObservationSlot | Slot) -> str:
+    """Name a slot for a violation."""
+    name = f"phase {slot.phase_index} of 0x{slot.execution_id.hex()[:8]}, attempt {slot.attempt}, tick {slot.tick}"
+    return f"{name}, round {slot.round}" if isinstance(slot, Slot) else name
+
+
+def _for_any(problems: Iterable[str | None]) -> str | None:
+    """Return None if any block has no problem, and otherwise the latest block's problem."""
+    first = None
+    for problem in problems:
+        if problem is None:
+            return None
+        first = first or problem
+    return first
+
+
+def _is_speculative(signed: Signed) -> bool:
+    if isinstance(signed, Observation):
+        return signed.slot.tick == SPECULATIVE_TICK
+    return signed.slot.round >= SPECULATIVE_ROUND
+
+
+def _computes(phase: PhaseDefinition) -> bool:
+    return phase.phase_type not in (PhaseType.COORDINATION, PhaseType.CONTINUOUS)
+
+
+def _pinned(signed: Attestation) -> tuple[OperatorSetId, ReferenceTimestamp, bytes]:
+    return signed.operator_set, signed.reference_timestamp, signed.inputs_hash
+
+
+def _matches(signed: Signed, terms: Terms) -> bool:
+    if isinstance(signed, Observation):
+        return (signed.operator_set, signed.inputs_hash) == (terms.operator_set, terms.inputs_hash)
+    return _pinned(signed) == (terms.operator_set, terms.reference_timestamp, terms.inputs_hash)
+
+
+def _is_member(
+    state: ContractState, operator: Address, operator_set: OperatorSetId, timestamp: ReferenceTimestamp
+) -> bool:
+    table = state.table(operator_set, timestamp)
+    return table is not None and any(member.address == operator for member in table.operators)
+
+
+def _number_of(state: ContractState, execution: ExecutionState) -> int:
+    return list(state.executions).index(execution.execution_id) + 1
+
+
+def _ticks(state: ContractState, slot: ObservationSlot | Slot) -> Ticks | None:
+    """Return the timetable of the slot's attempt; None unless that is the latest attempt of a CONTINUOUS phase."""
+    execution = state.executions.get(slot.execution_id)
+    started = None if execution is None else execution.phase(slot.phase_index).started
+    if execution is None or started is None or started.attempt != slot.attempt:
+        return None
+    phase = state.workflows[execution.workflow_id].definition.phases[slot.phase_index]
+    if phase.phase_type is not PhaseType.CONTINUOUS:
+        return None
+    return Ticks.of(phase, state.openings[slot.execution_id, slot.phase_index].at, started.deadline)
+
+
+def _inputs_hash(payload: bytes, dependencies: Iterable[int], results: Iterable[bytes]) -> bytes:
+    indices = b"".join(index.to_bytes(32, "big") for index in dependencies)
+    return keccak(PHASE_INPUTS + keccak(payload) + keccak(indices) + keccak(b"".join(map(keccak, results))))

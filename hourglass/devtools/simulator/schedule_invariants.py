@@ -1,0 +1,222 @@
+"""Checks the outcomes of schedules against their terms and the chain's blocks."""
+
+from collections import Counter
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass, field
+from typing import Any
+
+from hourglass.chain.codec import load_contract
+from hourglass.devtools.simulator.oracle.causes import TrueEvent, events_in, is_authorized
+from hourglass.extensions.schedules.contracts.restarts import MOST_STARTS
+from hourglass.testing.fakes.chain.ledger import Ledger, Mined
+from hourglass.testing.fakes.chain.schedule_rules import DAY_S
+from hourglass.testing.fakes.chain.schedule_state import Events, KeptSchedule, Times
+from hourglass.workflow.execution import ExecutionState, ExecutionStatus, PhaseStatus
+from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId
+from hourglass.workflow.schedules import Overlap
+from hourglass.workflow.starting_event import StartingEvent, event_in
+
+AT_TIMES = "executions started by schedules at certain times"
+FOR_EVENTS = "executions started by schedules for events"
+FOR_FALSE_EVENTS = "executions started for events that did not stand, which nobody had to work"
+SKIPPED = "occurrences skipped while the execution before ran"
+MISSED = "occurrences missed by their schedule's rules"
+
+
+@dataclass(slots=True)
+class ScheduleChecker:
+    """Checks all schedules on one chain."""
+
+    ledger: Ledger
+    broken: Callable[[str], None]
+    """Called for each broken guarantee."""
+    counts: Counter[str]
+    """The outcomes of occurrences and events."""
+    _events: dict[bytes, list[TrueEvent]] = field(default_factory=dict)
+    """Cached by block hash."""
+
+    # ── At the end ────────────────────────────────────────────────────────────────────────────────────
+
+    def unserved(self) -> list[str]:
+        """What is due and can be paid for."""
+        now, found = self.ledger.head.timestamp, []
+        for address, one in self._honest():
+            if isinstance(one.kind, Times):
+                due = one.kind.due(one.limits.runs, now).at
+                if due is not None and not _is_poor(one):
+                    found.append(f"the occurrence at {due} of schedule {address}")
+            else:
+                started = self._started_by(address)
+                found += [
+                    f"the event {_named(event)}"
+                    for block, event in self._events_for(one)
+                    if not self._is_acted_on(started.get(event, []), block)
+                ]
+        return found
+
+    def check_ended(self) -> None:
+        """Check that every occurrence and event has one outcome, and was paid within the limits."""
+        for what in self.unserved():
+            self.broken(f"Schedules still owe {what}.")
+        for address, one in self._honest():
+            if isinstance(one.kind, Times):
+                self._check_occurrences(address, one, one.kind)
+            else:
+                self._check_events(address, one)
+            self._check_money(address)
+
+    def _check_events(self, address: Address, one: KeptSchedule) -> None:
+        started = self._started_by(address)
+        for event, executions in started.items():
+            lasting = [one for one in executions if not _may_be_followed(one)]
+            if len(lasting) > 1:
+                self.broken(f"{len(lasting)} executions were started for the event {_named(event)}.")
+        paid_for = {one.owner, *self.ledger.newest.state.aggregators}
+        for _, name, fields in self._told_by(address):
+            if name == "Started" and fields["spent"] and Address.parse(fields["starter"]) not in paid_for:
+                self.broken(f"{address} has paid for a start by {fields['starter']}, a stranger.")
+        real = sum(event in started for _, event in self._events_for(one))
+        self.counts[FOR_EVENTS] += real
+        self.counts[FOR_FALSE_EVENTS] += len(started) - real
+
+    def _check_occurrences(self, address: Address, one: KeptSchedule, times: Times) -> None:
+        """Check that each occurrence was started, skipped or missed exactly once, in order, and by the schedule's
+        terms."""
+        terms = times.schedule
+        left = list(range(terms.first_at, terms.ends_at, terms.interval_s))
+        before: ExecutionId | None = None
+        for mined, name, fields in self._told_by(address):
+            now = mined.header.timestamp
+            if name == "Missed":
+                late = [at for at in left if at < fields["before"]]
+                if not late or late[0] != fields["first"]:
+                    self.broken(
+                        f"{address} reports occurrences as missed that are no longer due, from "
+                        f"{fields['first']} on."
+                    )
+                if terms.catch_up_s and late and late[-1] + terms.catch_up_s >= now:
+                    self.broken(f"{address} reports {late[-1]} as missed at {now}, too early by its terms.")
+                self.counts[MISSED] += len(late)
+                left = left[len(late) :]
+                continue
+            at = fields["occurrence"]
+            if not left or left.pop(0) != at or at > now:
+                self.broken(f"{address} has {name.lower()} {at} at {now}, out of turn.")
+            self.counts[SKIPPED if name == "Skipped" else AT_TIMES] += 1
+            if name == "Skipped":
+                # The execution may have begun or ended in the same block.
+                around = self.ledger.mined(mined.header.number - 1), mined
+                if terms.overlap is not Overlap.SKIP or not any(_runs(one, before) for one in around):
+                    self.broken(f"{address} skipped {at}, though no execution was running.")
+            else:
+                if terms.overlap is not Overlap.START and _runs(mined, before):
+                    self.broken(f"{address} started {at} while the previous execution still ran.")
+                before = ExecutionId(fields["executionId"])
+        self.counts[MISSED] += len(left)
+
+    def _check_money(self, address: Address) -> None:
+        """Check the balance from block to block."""
+        spent: Counter[int] = Counter()
+        for number in range(1, self.ledger.head.number + 1):
+            before, after = self.ledger.mined(number - 1), self.ledger.mined(number)
+            if before is not None and after is not None and address in before.state.schedules:
+                cost = (
+                    before.state.schedules[address].balance_wei - after.state.schedules[address].balance_wei
+                )
+                spent[after.header.timestamp // DAY_S] += cost
+        limit = self.ledger.newest.state.schedules[address].limits.per_day_wei
+        if max(spent.values(), default=0) > limit:
+            self.broken(f"{address} spent {max(spent.values())} wei on one day, but its limit is {limit}.")
+
+    # ── How ───────────────────────────────────────────────────────────────────────────────────────────
+
+    def _blocks(self) -> Iterator[Mined]:
+        for number in range(self.ledger.head.number + 1):
+            mined = self.ledger.mined(number)
+            assert mined is not None
+            yield mined
+
+    def _honest(self) -> Iterator[tuple[Address, KeptSchedule]]:
+        """The schedules of their workflow's creator. Others' may do what they like with what they have due."""
+        schedules = self.ledger.newest.state.schedules
+        return ((address, one) for address, one in schedules.items() if one.owner == one.creator)
+
+    def _started_by(self, schedule: Address) -> dict[StartingEvent | None, list[ExecutionState]]:
+        """The schedule's executions, by event."""
+        started: dict[StartingEvent | None, list[ExecutionState]] = {}
+        for execution in self._executions_of(schedule):
+            started.setdefault(event_in(execution.payload), []).append(execution)
+        return started
+
+    def _is_acted_on(self, executions: list[ExecutionState], event_block: BlockNumber) -> bool:
+        """Return True if an execution from the event's block on lasts, or if all tries are used up."""
+        before = self.ledger.mined(event_block - 1)
+        assert before is not None
+        timely = [
+            execution for execution in executions if execution.execution_id not in before.state.executions
+        ]
+        return len(timely) >= MOST_STARTS or not all(map(_may_be_followed, timely))
+
+    def _executions_of(self, schedule: Address) -> list[ExecutionState]:
+        executions = self.ledger.newest.state.executions.values()
+        return [one for one in executions if one.initiator == schedule]
+
+    def _events_for(self, one: KeptSchedule) -> list[tuple[BlockNumber, StartingEvent]]:
+        """The matching events on the chain, each with its block."""
+        assert isinstance(one.kind, Events)
+        since = one.kind.since
+        blocks = (mined for mined in self._blocks() if mined.header.number >= since)
+        return [
+            (mined.header.number, StartingEvent(*event))
+            for mined in blocks
+            for event in self._events_in(mined)
+            if _is_due(event, one.kind, mined)
+        ]
+
+    def _events_in(self, mined: Mined) -> list[TrueEvent]:
+        if mined.header.hash not in self._events:
+            self._events[mined.header.hash] = events_in(mined, self.ledger.home.state_machine)
+        return self._events[mined.header.hash]
+
+    def _told_by(self, schedule: Address) -> Iterator[tuple[Mined, str, dict[str, Any]]]:
+        contract = load_contract("TimedSchedule")
+        for mined in self._blocks():
+            for log in mined.logs:
+                if (
+                    log.emitter == schedule
+                    and (told := contract.event(list(log.topics), log.data)) is not None
+                ):
+                    yield mined, *told
+
+
+def _is_due(event: TrueEvent, awaited: Events, mined: Mined) -> bool:
+    """Return True if the schedule awaits the event, and the creator authorized its upstream execution, if any."""
+    topics = zip(awaited.topics, event.topics, strict=False)
+    if event.emitter != awaited.emitter or any(any(wanted) and wanted != topic for wanted, topic in topics):
+        return False
+    return event.upstream is None or is_authorized(mined.state, mined.state.executions[event.upstream])
+
+
+def _is_poor(one: KeptSchedule) -> bool:
+    """Whether its daily limit delays some due executions."""
+    return one.limits.per_day_wei < one.balance_wei
+
+
+def _may_be_followed(execution: ExecutionState) -> bool:
+    """Whether it has ended without a result: then another may be started for its event."""
+    has_result = any(one.status is PhaseStatus.COMPLETED for one in execution.phases.values())
+    return execution.status is not ExecutionStatus.RUNNING and not has_result
+
+
+def _runs(mined: Mined | None, execution: ExecutionId | None) -> bool:
+    """Whether the execution runs at the end of this block."""
+    found = None if execution is None or mined is None else mined.state.executions.get(execution)
+    return found is not None and found.status is ExecutionStatus.RUNNING
+
+
+def _named(event: StartingEvent | None) -> str:
+    return (
+        "of nothing"
+        if event is None
+        else f"{event.index} of transaction 0x{event.transaction_hash.hex()[:8]}"
+    )

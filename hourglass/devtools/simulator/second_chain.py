@@ -1,0 +1,216 @@
+"""Another chain on which results take effect. It is down now and then, and has the same stake tables."""
+
+from dataclasses import dataclass, field, replace
+from random import Random
+
+from hourglass.certificate.certificates import Certificate
+from hourglass.certificate.digests import expiring_report_id, message_hash, report_id
+from hourglass.certificate.slots import report_slot
+from hourglass.chain.calls import Call, Receipt
+from hourglass.chain.codec import load_contract
+from hourglass.chain.port import NO_TRANSACTION
+from hourglass.chain.quorum_limits import DEFAULT_TABLE_AGE_S
+from hourglass.devtools.simulator.adversary.coalition import wrong
+from hourglass.devtools.simulator.invariants import InvariantChecker
+from hourglass.errors import ChainError, RevertedError
+from hourglass.extensions.delivery.contracts.port import DeliveryRefusal, Refused
+from hourglass.extensions.delivery.contracts.reports_port import (
+    DeliverReport,
+    NamedConsumer,
+    RemoteLimits,
+    RemoteTerms,
+)
+from hourglass.reasons import Reason
+from hourglass.testing.fakes.chain.ledger import GAS_USED, Ledger
+from hourglass.testing.fakes.chain.report_rules import REPORTS, number_of, report_on
+from hourglass.testing.fakes.chain.rules import refusal, require_about, require_quorum, verified_weights
+from hourglass.workflow.definition import UNTIL_FINALIZED, Consumer
+from hourglass.workflow.identifiers import (
+    ADDRESS_BYTES,
+    WORD_BYTES,
+    Address,
+    BasisPoints,
+    BlockNumber,
+    ChainId,
+    ExecutionId,
+    InputsHash,
+    OperatorSetId,
+    PhaseIndex,
+    ReferenceTimestamp,
+    Round,
+    WorkflowId,
+)
+from messages.types import PhaseRequest, ReportRequest
+
+ELSEWHERE = ChainId(8_453)
+DELIVERIES_THERE = Address(b"\xde" * ADDRESS_BYTES)
+THRESHOLD = BasisPoints(6_667)
+CONFIRMATIONS = UNTIL_FINALIZED
+"""No reorg of a simulation reaches a finalized block."""
+LIMITS = RemoteLimits(min_stake=1, max_table_age_s=DEFAULT_TABLE_AGE_S)
+"""No simulation reaches either limit."""
+DOWN = 0.3
+"""The share of requests that fail until `mend`."""
+Effect = tuple[WorkflowId, PhaseIndex, int]
+
+
+@dataclass(slots=True)
+class SecondChain:
+    """`RemoteDeliveries`, and the account with which aggregators call it."""
+
+    ledger: Ledger
+    """The first chain's, which has the stake tables of both."""
+    operator_set: OperatorSetId
+    random: Random
+    witness: InvariantChecker
+    fails: float = DOWN
+    acted: dict[Effect, bytes] = field(default_factory=dict)
+    chain_id: ChainId = ELSEWHERE
+    address: Address = DELIVERIES_THERE
+    """The contract's own address."""
+
+    def mend(self) -> None:
+        """It answers again."""
+        self.fails = 0.0
+
+    async def terms(self) -> RemoteTerms:
+        """What the contract believes."""
+        self._answer()
+        verifier = Address(bytes(ADDRESS_BYTES))
+        return RemoteTerms(self.ledger.home.chain_id, REPORTS, verifier, self.operator_set, THRESHOLD, LIMITS)
+
+    async def newest_table(self) -> ReferenceTimestamp:
+        """The stake table by which it judges now."""
+        self._answer()
+        return self._table_time()
+
+    async def is_delivered(
+        self,
+        workflow_id: WorkflowId,
+        phase_index: PhaseIndex,
+        number: int,
+        named: NamedConsumer | None = None,
+    ) -> bool:
+        """Return True if the result was delivered. No simulation replaces a consumer, so `named` changes nothing."""
+        self._answer()
+        return (workflow_id, phase_index, number) in self.acted
+
+    async def prepare(
+        self, execution_id: ExecutionId, report: bytes, certificate: bytes, sender: Address
+    ) -> DeliverReport | DeliveryRefusal:
+        """Simulate the delivery."""
+        self._answer()
+        try:
+            effect, _ = self._judged(report, certificate)
+        except RevertedError as error:
+            raise ChainError(error.reason, error.detail) from error
+        if effect in self.acted:
+            return DeliveryRefusal(Refused.DELIVERED, "it has acted on the result")
+        data = load_contract("RemoteDeliveries").call("deliver", report, certificate)
+        return DeliverReport(self.address, data, execution_id=execution_id)
+
+    async def send(self, call: Call, *_: object) -> Receipt:
+        """Mine the call. Raises RevertedError, and ChainError while the chain is down."""
+        self._answer()
+        assert isinstance(call, DeliverReport)
+        try:
+            report, certificate = load_contract("RemoteDeliveries").arguments("deliver", call.data)
+            effect, told = self._judged(report, certificate)
+        except ValueError as error:
+            raise refusal("VerificationFailed") from error
+        if effect in self.acted:
+            raise refusal("AlreadyDelivered")
+        self.acted[effect] = told
+        self.witness.counts.elsewhere += 1
+        if self._held().get(effect) != told:
+            self.witness.broken(
+                f"The second chain acted on {told.hex()[:16]}, which the first does not hold."
+            )
+        return Receipt(NO_TRANSACTION, BlockNumber(0), True, GAS_USED, 1, ())
+
+    def missing(self) -> list[str]:
+        """Results that the first chain holds, and on which nobody has acted here."""
+        return [
+            f"phase {index} of execution {number}"
+            for _, index, number in sorted(self._held().keys() - self.acted.keys())
+        ]
+
+    def _held(self) -> dict[Effect, bytes]:
+        """The results on the first chain for which a consumer is named here."""
+        state = self.ledger.newest.state
+        return {
+            (execution.workflow_id, index, number): phase.completed.result
+            for number, execution in enumerate(state.executions.values(), start=1)
+            for index, phase in execution.phases.items()
+            if phase.completed is not None
+            and (execution.workflow_id, index, ELSEWHERE) in self.ledger.remote_consumers
+        }
+
+    def _judged(self, report: bytes, certificate: bytes) -> tuple[Effect, bytes]:
+        """Which effect the report has, and the result. Raises RevertedError where the contract does, and ValueError for
+        bytes that are no report or certificate."""
+        (told,) = load_contract("Reports").answer("reportOf", report)
+        state, home = self.ledger.newest.state, self.ledger.home
+        newest, signed = self._table_time(), Certificate.decode(certificate)
+        now, expires_at = self.ledger.head.timestamp, int.from_bytes(report[-WORD_BYTES:], "big")
+        if now > expires_at:
+            raise refusal("ReportExpired", expires_at)
+        expiring = expiring_report_id(report_id(self.operator_set, told), expires_at)
+        which = report_slot(home.chain_id, REPORTS, expiring, newest)
+        about = message_hash(
+            which.in_round(Round(0)), self.operator_set, InputsHash(bytes(WORD_BYTES)), report
+        )
+        require_about(signed, newest, about)
+        require_quorum(*verified_weights(state, self.operator_set, signed, now, home.backend), THRESHOLD)
+        _, number, workflow, *_, index, _, _, result = told[3]
+        return (WorkflowId(workflow), PhaseIndex(index), number), result
+
+    def _table_time(self) -> ReferenceTimestamp:
+        return self.ledger.newest.state.tables[self.operator_set][-1].reference_timestamp
+
+    def _answer(self) -> None:
+        if self.random.random() < self.fails:
+            raise ChainError(Reason.CHAIN_UNREACHABLE, f"Chain {ELSEWHERE}: no answer.")
+
+
+@dataclass(slots=True)
+class LyingCaller:
+    """An aggregator that changes what it brings, and has operators asked for what the first chain does not hold."""
+
+    chain: SecondChain
+    random: Random
+
+    async def send(self, call: Call, *_: object) -> Receipt:
+        """Bring it as it is, or changed in one byte."""
+        if isinstance(call, DeliverReport) and self.random.random() < 0.5:
+            call = replace(call, data=wrong(call.data))
+        return await self.chain.send(call)
+
+    def report_request(self, request: PhaseRequest) -> ReportRequest | None:
+        """Build the request for a phase's report, final or not. A phase without a result gets an invented one."""
+        state, home = self.chain.ledger.newest.state, self.chain.ledger.home
+        about = request.slot.execution_id, request.slot.phase_index
+        if about[0] not in state.executions or about not in state.openings:
+            return None
+        completed = state.executions[about[0]].phase(about[1]).completed
+        result = b"invented" if completed is None else completed.result
+        try:
+            report = report_on(state, self.chain.ledger.remote_consumers, ELSEWHERE, *about, result)
+        except RevertedError:
+            return None
+        (told,) = load_contract("Reports").answer("reportOf", report)
+        operator_set, newest = self.chain.operator_set, self.chain.ledger.newest.state.tables
+        which = report_id(operator_set, told)
+        timestamp = newest[operator_set][-1].reference_timestamp
+        slot = report_slot(home.chain_id, REPORTS, which, timestamp)
+        number = number_of(state, about[0])
+        return ReportRequest(slot, operator_set, ELSEWHERE, *about, number, result, (), request.aggregator)
+
+
+def consumers_there(
+    workflows: tuple[WorkflowId, ...],
+) -> dict[tuple[WorkflowId, PhaseIndex, ChainId], Consumer]:
+    """Somebody there wants the first result of each workflow."""
+    account = Address(b"\xc5" * ADDRESS_BYTES)
+    named = Consumer(account, chain_id=ELSEWHERE, confirmations=CONFIRMATIONS)
+    return {(one, PhaseIndex(0), ELSEWHERE): named for one in workflows}

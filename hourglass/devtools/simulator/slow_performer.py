@@ -1,0 +1,57 @@
+"""Runs handlers in the simulation's event loop, slow or inconsistent if a fault says so."""
+
+import asyncio
+from dataclasses import dataclass
+from hashlib import sha256
+
+from agent.performers.port import Work
+from hourglass.devtools.simulator.node import SimulatedNode
+from hourglass.errors import HandlerError
+from hourglass.reasons import Reason
+from hourglass.testing.direct_performer import DirectPerformer
+from hourglass.workflow.phases import PLANS
+from hourglass.workflow.trigger_conditions import Condition
+
+MOOD_BYTES = 8
+"""How many of an integer's last bytes change."""
+
+
+@dataclass(frozen=True, slots=True)
+class SlowPerformer(DirectPerformer):
+    """A `Performer` of a simulated node. Reducers and filters of events run without delay: they only compute."""
+
+    node: SimulatedNode
+
+    async def perform(self, work: Work, timeout_s: float) -> bytes:
+        """Run the handler with the node's present delay."""
+        await self._wait(timeout_s)
+        result = await DirectPerformer.perform(self, work, timeout_s)
+        # Observations may differ anyway; results must be equal.
+        if self.node.wavers and not PLANS[work.phase_type].observes:
+            result = _another(result, work)
+            self.node.excuses.wavering_results.add(result)
+        return result
+
+    async def watch(self, work: Work, timeout_s: float) -> list[bytes] | None:
+        """Run the phase's function with the node's present delay."""
+        await self._wait(timeout_s)
+        return await DirectPerformer.watch(self, work, timeout_s)
+
+    async def condition(self, work: Work, timeout_s: float) -> Condition:
+        """Run the phase's function with the node's present delay."""
+        await self._wait(timeout_s)
+        return await DirectPerformer.condition(self, work, timeout_s)
+
+    async def _wait(self, timeout_s: float) -> None:
+        if self.node.handler_s:
+            self.node.excuses.slow_at = asyncio.get_running_loop().time()
+            await asyncio.sleep(min(self.node.handler_s, timeout_s))
+            if self.node.handler_s >= timeout_s:
+                raise HandlerError(Reason.HANDLER_TIMED_OUT)
+
+
+def _another(result: bytes, work: Work) -> bytes:
+    """A result of the same type that is unique to this operator and moment."""
+    moment = repr(asyncio.get_running_loop().time()).encode()
+    mood = sha256(work.operator + moment).digest()[:MOOD_BYTES]
+    return result[:-MOOD_BYTES] + mood

@@ -1,0 +1,225 @@
+"""The workflows of a simulated network, and their correct results.
+
+Every value follows from the execution's payload, and observations are close to it. So the checks know the possible
+results without asking anybody.
+"""
+
+import asyncio
+from dataclasses import dataclass
+from functools import cache
+from hashlib import sha256
+from typing import Any
+
+from hourglass.certificate.digests import definition_hash
+from hourglass.devtools.simulator.consumers import RECEIVER, REFUSER, TAKER
+from hourglass.workflow.authoring import Workflow
+from hourglass.workflow.context import Context, TaskContext
+from hourglass.workflow.definition import WorkflowDefinition
+from hourglass.workflow.identifiers import WORD_BYTES, Address
+from hourglass.workflow.reducers import stake_weighted_median
+from hourglass.workflow.series import Series
+from hourglass.workflow.triggers import delivered, price_above
+
+TIMEOUT_S = 60
+INTERVAL_S = 8
+TICKS = 3
+STREAM_S, STREAM_INTERVAL_S = 24, 6
+SPREAD = 50
+"""Honest observations of one value differ at most by this."""
+BASE = 1_000
+BN254_SET, ECDSA_SET = 1, 2
+ON_BN254: dict[str, Any] = {"operator_set": BN254_SET, "threshold": "66.67%", "timeout": TIMEOUT_S}
+ON_ECDSA = ON_BN254 | {"operator_set": ECDSA_SET}
+"""The terms that all phases share."""
+
+
+def true_value(payload: bytes) -> int:
+    """The true value for this execution."""
+    return BASE + int.from_bytes(sha256(payload).digest()[:2], "big")
+
+
+def seen_by(operator: Address, payload: bytes) -> int:
+    """An operator's observation, different each time."""
+    moment = repr(asyncio.get_running_loop().time()).encode()
+    return true_value(payload) + sha256(operator + payload + moment).digest()[0] % SPREAD
+
+
+def is_seen(value: int, payload: bytes) -> bool:
+    """Whether an honest operator could have observed this."""
+    return true_value(payload) <= value < true_value(payload) + SPREAD
+
+
+@dataclass(frozen=True, slots=True)
+class CompiledWorkflow:
+    """A workflow with its definition."""
+
+    workflow: Workflow
+    definition: WorkflowDefinition
+    definition_hash: bytes
+
+
+@cache
+def works() -> tuple[CompiledWorkflow, ...]:
+    """All workflows, compiled once."""
+    made = (_five_types(), _agree_then_act(), _two_curves(), _update_then_validate())
+    return tuple(map(_compiled, made))
+
+
+@cache
+def service() -> CompiledWorkflow:
+    """The workflow that schedules execute: a single phase, so that there can be many executions."""
+    return _compiled(_with_one_phase(Workflow("service")))
+
+
+@cache
+def covered() -> CompiledWorkflow:
+    """The workflow whose executions can be covered."""
+    return _compiled(_with_one_phase(Workflow("covered", timeout=2 * TIMEOUT_S)))
+
+
+@cache
+def ticker() -> CompiledWorkflow:
+    """A short stream."""
+    workflow = Workflow("ticker")
+
+    @workflow.continuous(interval=STREAM_INTERVAL_S, keep="latest", **(ON_BN254 | {"timeout": STREAM_S}))
+    async def stream(ctx: Context) -> int:
+        return seen_by(ctx.operator, ctx.payload)
+
+    return _compiled(workflow)
+
+
+@cache
+def reaction() -> CompiledWorkflow:
+    """The workflow that follows an event. Its second phase can be signed speculatively."""
+    workflow = Workflow("reaction")
+
+    @workflow.coordination(reduce=stake_weighted_median, **ON_BN254)
+    async def agree(ctx: Context) -> int:
+        return seen_by(ctx.operator, ctx.payload)
+
+    @workflow.immediate(after=[agree], **ON_BN254)
+    async def act(ctx: Context) -> int:
+        return ctx.result(agree) * 2
+
+    return _compiled(workflow)
+
+
+@cache
+def source() -> CompiledWorkflow:
+    """The upstream workflow of `follower`. It also has the handler of tasks."""
+    workflow = _with_one_phase(Workflow("source"))
+
+    @workflow.task
+    async def task(ctx: TaskContext) -> bytes:
+        return true_value(ctx.payload).to_bytes(WORD_BYTES, "big")
+
+    return _compiled(workflow)
+
+
+@cache
+def follower() -> CompiledWorkflow:
+    """The workflow that starts after each result of `source`."""
+    workflow = Workflow("follower")
+
+    @workflow.immediate(**ON_ECDSA)
+    async def first(ctx: Context) -> int:
+        return true_value(ctx.payload)
+
+    @workflow.coordination(after=[first], reduce=stake_weighted_median, **ON_BN254)
+    async def agree(ctx: Context) -> int:
+        return seen_by(ctx.operator, ctx.payload)
+
+    workflow.after(source().workflow, source().definition.phases[0].name)
+    return _compiled(workflow)
+
+
+def every_work() -> tuple[CompiledWorkflow, ...]:
+    """Those that people execute, and those that contracts do."""
+    return *works(), service(), covered(), ticker(), reaction(), source(), follower()
+
+
+def _compiled(workflow: Workflow) -> CompiledWorkflow:
+    definition = workflow.compile()
+    return CompiledWorkflow(workflow, definition, definition_hash(definition))
+
+
+def _with_one_phase(workflow: Workflow) -> Workflow:
+    @workflow.immediate(**ON_BN254)
+    async def measure(ctx: Context) -> int:
+        return true_value(ctx.payload)
+
+    return workflow
+
+
+def _five_types() -> Workflow:
+    workflow = Workflow("five types")
+
+    @workflow.immediate(attempts=2, **ON_BN254)
+    async def measure(ctx: Context) -> int:
+        return true_value(ctx.payload)
+
+    @workflow.continuous(interval=INTERVAL_S, updates=TICKS, attempts=2, stored="hash", **ON_BN254)
+    async def follow(ctx: Context) -> int:
+        return seen_by(ctx.operator, ctx.payload)
+
+    @workflow.coordination(
+        after=[measure], reduce=stake_weighted_median, attempts=2, deliver_to=TAKER, **ON_BN254
+    )
+    async def agree(ctx: Context) -> int:
+        return seen_by(ctx.operator, ctx.payload)
+
+    @workflow.conditional(
+        after=[agree], when=price_above(BASE - 1), attempts=2, deliver_to=REFUSER, **ON_BN254
+    )
+    async def act(ctx: Context) -> int:
+        return ctx.result(agree) * 2
+
+    @workflow.aggregation(after=[follow, act], attempts=2, **ON_BN254)
+    async def combine(ctx: Context) -> int:
+        series: Series[int] = ctx.result(follow)
+        return ctx.result(act) + series.count
+
+    return workflow
+
+
+def _agree_then_act() -> Workflow:
+    workflow = Workflow("agree then act")
+
+    @workflow.coordination(reduce=stake_weighted_median, attempts=2, **ON_BN254)
+    async def agree(ctx: Context) -> int:
+        return seen_by(ctx.operator, ctx.payload)
+
+    @workflow.immediate(after=[agree], deliver_to=RECEIVER, **ON_BN254)
+    async def act(ctx: Context) -> int:
+        return ctx.result(agree) * 2
+
+    return workflow
+
+
+def _two_curves() -> Workflow:
+    workflow = Workflow("two curves")
+
+    @workflow.immediate(attempts=3, deliver_to=REFUSER, **ON_ECDSA)
+    async def first(ctx: Context) -> int:
+        return true_value(ctx.payload)
+
+    @workflow.immediate(after=[first], attempts=3, **ON_BN254)
+    async def second(ctx: Context) -> int:
+        return ctx.result(first) + 1
+
+    return workflow
+
+
+def _update_then_validate() -> Workflow:
+    workflow = Workflow("update then validate")
+
+    @workflow.immediate(attempts=2, deliver_to=TAKER, **ON_BN254)
+    async def update(ctx: Context) -> int:
+        return true_value(ctx.payload)
+
+    @workflow.conditional(after=[update], when=delivered(update), attempts=3, **ON_BN254)
+    async def validate(ctx: Context) -> int:
+        return ctx.result(update) + 1
+
+    return workflow

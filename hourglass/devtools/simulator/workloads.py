@@ -1,0 +1,144 @@
+"""Work beside the main executions, started by the creator and by a third party: streams, tasks, and workflows that
+follow an event or another workflow's result."""
+
+import asyncio
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import dataclass, field
+from enum import Enum
+from random import Random
+
+from hourglass.chain.calls import Account, Call, CallContract, ExecuteWorkflow, RegisterWorkflow
+from hourglass.devtools.simulator.oracle.causes import events_in
+from hourglass.devtools.simulator.schedules import ETHER, GWEI, MOVED
+from hourglass.devtools.simulator.workflows import (
+    TIMEOUT_S,
+    CompiledWorkflow,
+    follower,
+    reaction,
+    source,
+    ticker,
+)
+from hourglass.errors import ChainError
+from hourglass.extensions.schedules.contracts.calls import creation_for_events, start
+from hourglass.extensions.schedules.contracts.port import Limits, Occurrence
+from hourglass.testing.fakes.chain.ledger import Ledger
+from hourglass.testing.fakes.chain.schedule_state import SCHEDULES, Events
+from hourglass.workflow.identifiers import ADDRESS_BYTES, WORD_BYTES, Address, OperatorSetId
+from hourglass.workflow.starting_event import AwaitedResult, ResultEvent, StartingEvent, logged_data
+from hourglass.workflow.trigger_conditions import ChainEvent
+
+SENSOR = Address(b"\xe8" * ADDRESS_BYTES)
+"""Emits the events for `reaction`."""
+SHARE = 0.2
+"""The probability of each workload in a seed."""
+LATEST_START_S = 110.0
+"""Late enough for some workloads to start in the calm time, where they must complete."""
+RESULT_WAIT_S = 30
+"""How long the third party waits for its upstream result."""
+
+
+class Workload(Enum):
+    """The kinds of additional work."""
+
+    TASK = "a task in the mailbox"
+    STREAM = "the creator's stream"
+    THIRD_PARTY_STREAM = "the same stream, started by a third party"
+    EVENT = "a COORDINATION phase and a speculative one, for a true event"
+    FALSE_EVENT = "the same, for an event that never happened"
+    AFTER = "two phases after the creator's upstream execution"
+    THIRD_PARTY_AFTER = "the same after a third party's upstream execution, or after an invented result"
+
+
+@dataclass(slots=True)
+class Workloads:
+    """A seed's selection of workloads."""
+
+    ledger: Ledger
+    random: Random
+    creator: Account
+    third_party: Account
+    operator_sets: tuple[OperatorSetId, ...]
+    chosen: tuple[Workload, ...] = field(init=False)
+
+    def __post_init__(self) -> None:
+        self.chosen = tuple(workload for workload in Workload if self.random.random() < SHARE)
+
+    def open(self) -> None:
+        """Register the chosen workflows and create their schedules, in the next block."""
+        chosen = set(self.chosen)
+        if chosen & {Workload.STREAM, Workload.THIRD_PARTY_STREAM}:
+            self._send(self.creator, RegisterWorkflow(ticker().definition))
+        if chosen & {Workload.EVENT, Workload.FALSE_EVENT}:
+            self.ledger.emitters[SENSOR] = MOVED
+            self._schedule(reaction(), ChainEvent(SENSOR, (MOVED,)))
+        if chosen & {Workload.AFTER, Workload.THIRD_PARTY_AFTER}:
+            self._send(self.creator, RegisterWorkflow(source().definition))
+            self._schedule(follower(), self._upstream_results())
+
+    async def run(self, mined: Callable[[], None]) -> None:
+        """Start each chosen workload once, at a random time. `mined` is called after a block out of turn."""
+        async with asyncio.TaskGroup() as group:
+            for workload in self.chosen:
+                group.create_task(self._start(workload, self.random.uniform(0.0, LATEST_START_S), mined))
+
+    async def _start(self, workload: Workload, delay_s: float, mined: Callable[[], None]) -> None:
+        await asyncio.sleep(delay_s)
+        word = self.random.randbytes(WORD_BYTES)
+        match workload:
+            case Workload.TASK:
+                self.ledger.create_task(self.random.choice(self.operator_sets), word, TIMEOUT_S)
+                mined()
+            case Workload.STREAM:
+                self._execute(self.creator, ticker(), word)
+            case Workload.THIRD_PARTY_STREAM:
+                self._execute(self.third_party, ticker(), word)
+            case Workload.EVENT:
+                self._send(self.third_party, CallContract(SENSOR, word))
+            case Workload.FALSE_EVENT:
+                self._start_for(StartingEvent(SENSOR, word, 0, (MOVED,), word))
+            case Workload.AFTER:
+                self._execute(self.creator, source(), word)
+            case Workload.THIRD_PARTY_AFTER:
+                await self._follow_third_party(word)
+
+    async def _follow_third_party(self, word: bytes) -> None:
+        """Have the creator's schedule start an execution for a result that the creator did not cause."""
+        if self.random.random() < 0.25:
+            awaited = self._upstream_results()
+            self._start_for(StartingEvent(awaited.emitter, word, 0, awaited.topics, logged_data(word)))
+            return
+        self._execute(self.third_party, source(), word)
+        first = self.ledger.head.number
+        for _ in range(RESULT_WAIT_S):
+            await asyncio.sleep(1.0)
+            for block in filter(None, map(self.ledger.mined, range(first, self.ledger.head.number + 1))):
+                for event in events_in(block, self.ledger.home.state_machine):
+                    if event.upstream is not None and block.state.executions[event.upstream].payload == word:
+                        self._start_for(StartingEvent(*event))
+                        return
+            first = self.ledger.head.number
+
+    def _upstream_results(self) -> ResultEvent:
+        definition = source().definition
+        awaited = AwaitedResult(definition.name, definition.phases[0].name)
+        return awaited.event(self.creator.address, self.ledger.home.state_machine)
+
+    def _schedule(self, work: CompiledWorkflow, event: ChainEvent | ResultEvent) -> None:
+        self._send(self.creator, RegisterWorkflow(work.definition))
+        terms = self.creator.address, work.definition.name, event, Limits(ETHER, 100 * GWEI)
+        self._send(self.creator, creation_for_events(SCHEDULES, *terms, ETHER))
+
+    def _execute(self, account: Account, work: CompiledWorkflow, payload: bytes) -> None:
+        for workflow_id, workflow in self.ledger.newest.state.workflows.items():
+            if workflow.definition_hash == work.definition_hash:
+                self._send(account, ExecuteWorkflow(workflow_id, payload))
+
+    def _start_for(self, event: StartingEvent) -> None:
+        for address, schedule in self.ledger.newest.state.schedules.items():
+            if isinstance(schedule.kind, Events) and schedule.kind.emitter == event.emitter:
+                self._send(self.third_party, CallContract(address, start(Occurrence(address, 0, event))))
+
+    def _send(self, account: Account, call: Call) -> None:
+        with suppress(ChainError):
+            self.ledger.send(call, account)

@@ -1,0 +1,1 @@
+"""Clients of the contracts `Deliveries`, `Reports`, `RemoteDeliveries` and `StreamFeed`."""

@@ -1,0 +1,66 @@
+"""Registers a definition's consumers with the contract `Deliveries`."""
+
+from hourglass.chain.calls import CallContract
+from hourglass.chain.client import EvmChain
+from hourglass.chain.codec import load_contract
+from hourglass.chain.config import ChainConfig
+from hourglass.chain.transactions.sender import TransactionSender
+from hourglass.errors import ConfigError
+from hourglass.extensions.delivery.contracts.client import EvmDeliveries, open_deliveries
+from hourglass.extensions.delivery.contracts.port import Deliveries
+from hourglass.reasons import Reason
+from hourglass.workflow.definition import Consumer, WorkflowDefinition
+from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, PhaseIndex, WorkflowId
+
+
+async def require_deliveries(chain: EvmChain, config: ChainConfig) -> EvmDeliveries:
+    """The contract named in the settings. Raises ConfigError(INVALID_CONFIG) without one."""
+    found = await open_deliveries(chain, config)
+    if found is None:
+        raise ConfigError(
+            Reason.INVALID_CONFIG,
+            "The workflow delivers results, but the network file does not set `chain.deliveries`. "
+            "`hourglass deploy deliveries` deploys that contract.",
+        )
+    return found
+
+
+async def deliveries_for(
+    definition: WorkflowDefinition, chain: EvmChain, config: ChainConfig
+) -> EvmDeliveries | None:
+    """The same; None if it is missing and the definition does not need it."""
+    return await (require_deliveries if definition.consumers else open_deliveries)(chain, config)
+
+
+async def name_consumers(
+    sender: TransactionSender,
+    deliveries: Deliveries | None,
+    workflow_id: WorkflowId,
+    definition: WorkflowDefinition,
+) -> int:
+    """Set the registered workflow's consumers as this definition says; returns the gas used, 0 if nothing changed.
+
+    It may be repeated after an interruption. Raises ChainError.
+    """
+    if deliveries is None:
+        return 0
+    gas_used = 0
+    for index in map(PhaseIndex, range(len(definition.phases))):
+        wanted = definition.consumers.get(index)
+        known = await deliveries.consumer_of(workflow_id, index)
+        if known == wanted:
+            continue
+        call = naming(deliveries.address, workflow_id, index, wanted)
+        gas_used += (await sender.send(call)).gas_used
+    return gas_used
+
+
+def naming(
+    deliveries: Address, workflow_id: WorkflowId, phase_index: PhaseIndex, wanted: Consumer | None
+) -> CallContract:
+    """The call that sets this consumer for the phase's results; None: removes it."""
+    named = wanted or Consumer(ZERO_ADDRESS)
+    data = load_contract("Deliveries").call(
+        "setConsumer", workflow_id, phase_index, str(named.account), named.gas_limit
+    )
+    return CallContract(deliveries, data)

@@ -1,0 +1,66 @@
+"""Registers a definition's consumers on other chains with the contract `Reports`."""
+
+from collections.abc import Iterable
+from dataclasses import replace
+
+from hourglass.chain.client import EvmChain
+from hourglass.chain.config import ChainConfig
+from hourglass.chain.transactions.sender import TransactionSender
+from hourglass.errors import ConfigError
+from hourglass.extensions.delivery.contracts.reports import EvmReports, open_reports
+from hourglass.project.contract_addresses import LOCAL_CHAIN
+from hourglass.reasons import Reason
+from hourglass.workflow.definition import UNTIL_FINALIZED, Consumer, WorkflowDefinition
+from hourglass.workflow.identifiers import ChainId, PhaseIndex, WorkflowId
+
+
+async def reports_for(
+    definition: WorkflowDefinition, chain: EvmChain, config: ChainConfig
+) -> EvmReports | None:
+    """The contract named in the settings; None if it is missing and the definition does not need it.
+
+    Raises ConfigError(INVALID_CONFIG) if it does.
+    """
+    found = await open_reports(chain, config)
+    if found is None and definition.remote_consumers:
+        raise ConfigError(
+            Reason.INVALID_CONFIG,
+            "The workflow delivers results on another chain, but the network file does not set `chain.reports`. "
+            "`hourglass deploy reports` deploys that contract.",
+        )
+    return found
+
+
+async def name_remote_consumers(
+    sender: TransactionSender,
+    reports: EvmReports | None,
+    workflow_id: WorkflowId,
+    definition: WorkflowDefinition,
+    others: Iterable[int] = (),
+) -> int:
+    """Set the registered workflow's consumers on other chains as this definition says.
+
+    Returns the gas used, 0 if nothing changed. `others`: chains of which the definition may name no consumer any more.
+    It may be repeated after an interruption. Raises ChainError.
+    """
+    if reports is None:
+        return 0
+    gas_used = 0
+    for index in map(PhaseIndex, range(len(definition.phases))):
+        wanted = {
+            one.chain_id: _settled(one, reports.chain.chain_id)
+            for one in definition.phases[index].remote_consumers
+        }
+        for which in sorted({*others, *(one for one in wanted if one is not None)}):
+            chain_id = ChainId(which)
+            if await reports.consumer_of(workflow_id, index, chain_id) != wanted.get(chain_id):
+                call = reports.naming(workflow_id, index, chain_id, wanted.get(chain_id))
+                gas_used += (await sender.send(call)).gas_used
+    return gas_used
+
+
+def _settled(consumer: Consumer, home: ChainId) -> Consumer:
+    """Apply the default for `confirmations`: finality, except on a local chain, which may mine only on demand."""
+    if consumer.confirmations is not None:
+        return consumer
+    return replace(consumer, confirmations=0 if home == LOCAL_CHAIN else UNTIL_FINALIZED)

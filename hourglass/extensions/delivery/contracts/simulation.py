@@ -1,0 +1,45 @@
+"""Simulates a delivery, and explains a refusal."""
+
+from typing import TYPE_CHECKING
+
+from hourglass.chain.endpoints.rpc import RpcRefusedError
+from hourglass.chain.endpoints.urls import masked
+from hourglass.chain.gas_limits import GAS_CAP
+from hourglass.errors import ChainError
+from hourglass.extensions.delivery.contracts.consumer_errors import refusal_of
+from hourglass.extensions.delivery.contracts.port import DeliveryRefusal
+from hourglass.reasons import Reason
+from hourglass.workflow.identifiers import Address
+
+if TYPE_CHECKING:
+    from hourglass.chain.client import EvmChain
+
+
+async def gas_to_deliver(
+    chain: "EvmChain", to: Address, data: bytes, sender: Address, after_pool: bool = False
+) -> int | DeliveryRefusal:
+    """The gas that the transaction must offer, or why it would fail; `after_pool`: after the endpoint's pending
+    transactions. Raises ChainError.
+
+    eth_estimateGas finds more than is used, since the contract checks that the consumer gets its full allowance.
+    """
+    transaction = {
+        "from": str(sender),
+        "to": str(to),
+        "data": "0x" + data.hex(),
+        # Above it, a call's gas limit would not limit what the consumer stores (EIP-8037).
+        "gas": hex(GAS_CAP),
+    }
+    try:
+        at = "pending" if after_pool else "latest"
+        found = await chain.rpc.request("eth_estimateGas", transaction, at)
+    except RpcRefusedError as error:
+        if error.is_revert:
+            return refusal_of(error.data)
+        detail = f"{masked(chain.rpc.url)} on eth_estimateGas: {error}"
+        raise ChainError(Reason.ENDPOINT_REFUSED, detail) from error
+    try:
+        return int(found, 16)
+    except (TypeError, ValueError) as error:
+        detail = f"{masked(chain.rpc.url)} gave an invalid answer to eth_estimateGas."
+        raise ChainError(Reason.CHAIN_UNREACHABLE, detail) from error

@@ -1,0 +1,214 @@
+"""Has operators sign reports to other chains, and makes a certificate of what they sign.
+
+    ask ─▶ Attestation… ─▶ stake suffices ─▶ one check ─▶ certificate
+     ▲                                           └─▶ bad signers: dropped, named
+     └── again, while it does not suffice
+
+Nothing is stored but the latest certificates: made anew from the operators' journals, they are the same.
+"""
+
+import asyncio
+from collections import Counter, OrderedDict
+from collections.abc import Callable
+from dataclasses import dataclass, field, replace
+
+import structlog
+
+from aggregator.leader_rotation import Pace
+from hourglass.bls.curve import Backend
+from hourglass.bus.port import Bus
+from hourglass.certificate.certification import AnyCertificate, AnyTable, BadSignatures, read_signature
+from hourglass.certificate.digests import message_hash
+from hourglass.certificate.slots import ObservationSlot
+from hourglass.certificate.stake_tally import Tally, TallyOutcome, without_spoilers
+from hourglass.errors import BusError, ChainError, PointError
+from hourglass.reasons import Reason, reason_by_code
+from hourglass.runtime.batch_verifier import SharedChecks
+from hourglass.workflow.identifiers import Address, BasisPoints, Digest, MessageHash
+from messages.subjects import subject_of
+from messages.types import Attestation, Observation, Refusal, ReportRequest
+from messages.wire import encode
+
+PATIENCE_S = 60.0
+"""For one report: whoever waits for it tries again later."""
+LATE_S = 0.5
+"""For the last signatures once stake suffices: each operator that is missing costs gas to prove."""
+RAREST = 8
+"""The longest pause between asking again, in first pauses."""
+MAX_KEPT = 256
+"""Certificates that are remembered, for a consumer that refuses, or a chain that is down."""
+
+log = structlog.get_logger(__name__)
+
+
+@dataclass(frozen=True, slots=True)
+class CertifiedReport:
+    """What a quorum has signed."""
+
+    report: bytes
+    certificate: AnyCertificate
+
+
+@dataclass(slots=True)
+class _Asked:
+    """One report that operators are asked for."""
+
+    request: ReportRequest
+    table: AnyTable
+    tally: Tally
+    said: dict[Digest, tuple[MessageHash, bytes]] = field(default_factory=dict)
+    refusals: dict[Address, Reason] = field(default_factory=dict)
+    spoilers: set[Address] = field(default_factory=set)
+    """Operators whose signatures have turned out invalid before."""
+    news: asyncio.Event = field(default_factory=asyncio.Event)
+    over: asyncio.Event = field(default_factory=asyncio.Event)
+
+    def missing(self) -> tuple[Address, ...]:
+        """The operators that have signed nothing."""
+        return tuple(one.address for one in self.table.operators if one.address not in self.tally.answered)
+
+    def attested(self, message: Attestation) -> Reason | None:
+        """Count a signature; why not, if so."""
+        slot = message.slot
+        if slot.round or message.operator_set != self.request.operator_set:
+            return Reason.WRONG_OPERATOR_SET if not slot.round else Reason.WRONG_ROUND
+        if message.reference_timestamp != self.table.reference_timestamp:
+            return Reason.WRONG_REFERENCE_TIMESTAMP
+        if len(message.result) > slot.kind.max_result_bytes:
+            return Reason.RESULT_TOO_LARGE
+        about = message_hash(slot, message.operator_set, message.inputs_hash, message.result)
+        digest = self.table.digest(about)
+        try:
+            signature = read_signature(self.table, message.signature)
+        except PointError as error:
+            return error.reason
+        outcome = self.tally.add(message.operator, digest, slot.round, signature)
+        if outcome is TallyOutcome.NOT_A_MEMBER:
+            return Reason.NOT_A_MEMBER
+        if outcome in (TallyOutcome.COUNTED, TallyOutcome.CONFLICTING):
+            self.said[digest] = about, message.result
+            self.refusals.pop(message.operator, None)
+            self.news.set()
+        return None
+
+    def refused(self, message: Refusal) -> None:
+        """An operator says why it does not sign."""
+        if self.table.index_of(message.operator) is not None:
+            self.refusals[message.operator] = reason_by_code(message.reason_code) or Reason.UNKNOWN_MESSAGE
+
+    def standing(self) -> str:
+        """How far it has come, for people."""
+        total = self.table.total_weights[0]
+        signed = max((self.tally.stake_of(one)[0] for one in self.said), default=0)
+        why = Counter(reason.code for reason in self.refusals.values())
+        told = ", ".join(f"{count} × {code}" for code, count in why.most_common())
+        share = (
+            f"{100 * signed / total:.0f} % of the stake signed the report to chain {self.request.chain_id}"
+        )
+        return f"{share}. Refusals: {told}." if told else f"{share}."
+
+
+@dataclass(slots=True)
+class ReportSignatures:
+    """One aggregator's. Owned by the event loop."""
+
+    bus: Bus
+    backend: Backend
+    checks: SharedChecks
+    pace: Callable[[], Pace]
+    _asked: dict[ObservationSlot, _Asked] = field(default_factory=dict)
+    _made: OrderedDict[ObservationSlot, CertifiedReport] = field(default_factory=OrderedDict)
+
+    async def certified(
+        self, request: ReportRequest, table: AnyTable, threshold: BasisPoints
+    ) -> CertifiedReport:
+        """What a quorum signs when asked so. Raises ChainError(QUORUM_NOT_REACHED) if it does not in time."""
+        slot = request.slot
+        while slot in self._asked:
+            await self._asked[slot].over.wait()
+        if slot in self._made:
+            return self._made[slot]
+        asked = self._asked[slot] = _Asked(request, table, Tally(table, threshold))
+        try:
+            async with asyncio.timeout(PATIENCE_S):
+                made = await self._collect(asked)
+        except TimeoutError as error:
+            raise ChainError(Reason.QUORUM_NOT_REACHED, asked.standing()) from error
+        finally:
+            del self._asked[slot]
+            asked.over.set()
+        self._made[slot] = made
+        if len(self._made) > MAX_KEPT:
+            self._made.popitem(last=False)
+        return made
+
+    def receive(self, message: Attestation | Observation | Refusal) -> Reason | None:
+        """Give an answer to whoever waits for it; why nobody does, if so."""
+        if isinstance(message, Observation):
+            return Reason.UNKNOWN_MESSAGE
+        slot = message.slot if isinstance(message, Refusal) else message.slot.observation_slot
+        asked = self._asked.get(slot)
+        if asked is None:
+            return Reason.LATE if slot in self._made else Reason.PHASE_NOT_OPEN
+        if isinstance(message, Refusal):
+            asked.refused(message)
+            return None
+        return asked.attested(message)
+
+    async def _collect(self, asked: _Asked) -> CertifiedReport:
+        """Ask until stake suffices."""
+        clock, pauses, ask_at = asyncio.get_running_loop().time, 1, 0.0
+        while True:
+            if clock() >= ask_at:
+                await self._ask(asked)
+                ask_at = clock() + pauses * self.pace().solicit_s
+                pauses = min(2 * pauses, RAREST)
+            if asked.tally.quorum() is not None and (made := await self._certify(asked)) is not None:
+                return made
+            await _until(asked.news, ask_at - clock())
+
+    async def _ask(self, asked: _Asked) -> None:
+        missing = asked.missing()
+        request = replace(asked.request, wanted=missing if asked.tally.answered else ())
+        try:
+            await self.bus.publish(str(subject_of(request)), encode(request))
+        except BusError as error:
+            log.info("operators were not asked for a report", reason=error.reason.code, detail=error.detail)
+
+    async def _certify(self, asked: _Asked) -> CertifiedReport | None:
+        """One check if all is well. Bad signers are dropped, and named."""
+        until = asyncio.get_running_loop().time() + LATE_S
+        while (
+            set(asked.missing()) - asked.spoilers
+            and (left_s := until - asyncio.get_running_loop().time()) > 0
+        ):
+            await _until(asked.news, left_s)
+        digest = asked.tally.quorum()
+        if digest is None:
+            return None
+        about, report = asked.said[digest]
+        signed = asked.tally.signatures_of(digest)
+        signatures = without_spoilers(signed, asked.spoilers, asked.table, asked.tally.threshold)
+        made = await self.checks.certify(asked.table, about, signatures, self.backend)
+        if not isinstance(made, BadSignatures):
+            return CertifiedReport(report, made)
+        asked.spoilers.update(made.operators)
+        for who in made.operators:
+            asked.tally.drop(who, digest)
+            asked.refusals[who] = Reason.INVALID_SIGNATURE
+            log.warning(Reason.INVALID_SIGNATURE.summary, operator=str(who), reason="invalid_signature")
+        if not made.operators:
+            # Keys that cancel out: only another signer can change that.
+            await _until(asked.news, self.pace().solicit_s)
+        return None
+
+
+async def _until(news: asyncio.Event, longest_s: float) -> None:
+    """Until something was heard, but no longer than that."""
+    try:
+        async with asyncio.timeout(max(0.0, longest_s)):
+            await news.wait()
+    except TimeoutError:
+        return
+    finally:
+        news.clear()

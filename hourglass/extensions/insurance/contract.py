@@ -1,0 +1,181 @@
+"""`ExecutionCover` on the chain: underwriters' offers for workflows, their prices, and what is covered."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from functools import cache
+from importlib import resources
+from typing import Any
+
+from hourglass.chain.calls import CallContract, Receipt
+from hourglass.chain.client import EvmChain
+from hourglass.chain.codec import Contract, load_contract, read_contract
+from hourglass.chain.create2 import address_of_creation
+from hourglass.chain.deployed_contract import DeployedContract
+from hourglass.chain.endpoints.shared_reads import all_of
+from hourglass.chain.fees.tokens import ETHER
+from hourglass.common.keccak import keccak
+from hourglass.errors import ConfigError, RevertedError
+from hourglass.reasons import Reason
+from hourglass.workflow.events import WorkflowExecutionStarted
+from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, ExecutionId, WorkflowId
+
+BASIS_POINTS = 10_000
+AT_ONCE = 16
+"""Offers of the first contract that are read at the same time."""
+PAGE = 500
+"""Offers in one answer: strangers may create any number of them."""
+
+
+@dataclass(frozen=True, slots=True)
+class CoverOffer:
+    """An underwriter's offer for one workflow."""
+
+    number: int
+    underwriter: Address
+    workflow_id: WorkflowId
+    free_wei: int
+    """The part of the underwriter's deposit that is not locked."""
+    most_wei: int
+    """The most that it covers at a time."""
+    premium_bps: int
+    covered_wei: int = 0
+    """The part of the deposit that is locked for executions."""
+    rests: bool = False
+    """Has it paid out since its underwriter last renewed it? Then it covers no further execution."""
+    payload_hash: bytes = keccak(b"")
+
+    @property
+    def available_wei(self) -> int:
+        """The most that it covers for one execution now."""
+        return 0 if self.rests else min(self.free_wei, self.most_wei - self.covered_wei)
+
+    def premium_wei(self, amount_wei: int) -> int:
+        """The price of covering this amount, rounded up."""
+        return -(-amount_wei * self.premium_bps // BASIS_POINTS)
+
+
+class EvmCover(DeployedContract):
+    """A state machine's `ExecutionCover`: this version, or the first, which sold cover for executions that had
+    started."""
+
+    @classmethod
+    async def find(cls, chain: EvmChain, named: Address | None = None) -> "EvmCover":
+        """The contract at this address, or where `hourglass deploy execution-cover` puts it. Raises
+        ConfigError(CONTRACT_MISSING)."""
+        address = named or address_of_creation(creation(chain))
+        if not await chain.has_code(address):
+            detail = (
+                f"{chain.state_machine} has no cover contract. `hourglass deploy execution-cover` deploys it."
+            )
+            raise ConfigError(Reason.CONTRACT_MISSING, detail)
+        cover = cls(chain, address, load_contract("ExecutionCover"))
+        if named is None:
+            return cover
+        try:
+            await cover.account_of(ZERO_ADDRESS)
+        except RevertedError:
+            return cls(chain, address, released_contract())
+        return cover
+
+    @classmethod
+    async def find_released(cls, chain: EvmChain) -> "EvmCover | None":
+        """The first version of the contract, if it was deployed for this state machine."""
+        address = address_of_creation(released_contract().creation(str(chain.state_machine)))
+        return cls(chain, address, released_contract()) if await chain.has_code(address) else None
+
+    # ── Offers ────────────────────────────────────────────────────────────────────────────────────────
+
+    async def offers(self, workflow_id: WorkflowId | None = None) -> tuple[CoverOffer, ...]:
+        """Offers for one workflow or for all, the cheapest first."""
+        found: list[CoverOffer] = []
+        # They are numbered from 0 without gaps, and none is ever removed.
+        is_released = self.contract is released_contract()
+        size, page_from = (AT_ONCE, self._one_by_one) if is_released else (PAGE, self._page)
+        while not len(found) % size and (page := await page_from(len(found))):
+            found += page
+        wanted = [one for one in found if workflow_id in (None, one.workflow_id)]
+        return tuple(sorted(wanted, key=lambda one: (one.premium_bps, one.number)))
+
+    async def _page(self, first: int) -> list[CoverOffer]:
+        page = await self.read_one("offersFrom", first, PAGE)
+        return [_offer(number, fields) for number, fields in enumerate(page, first)]
+
+    async def _one_by_one(self, first: int) -> list[CoverOffer]:
+        page = await all_of(self._offer_if_any(number) for number in range(first, first + AT_ONCE))
+        return [one for one in page if one is not None]
+
+    async def _offer_if_any(self, number: int) -> CoverOffer | None:
+        try:
+            return await self.offer(number)
+        except RevertedError:
+            return None
+
+    async def cheapest(self, workflow_id: WorkflowId, amount_wei: int, payload: bytes = b"") -> CoverOffer:
+        """The cheapest offer that covers this amount for one execution with this payload. Raises
+        ConfigError(UNKNOWN_NAME) if there is none."""
+        wanted = keccak(payload)
+        offers = [one for one in await self.offers(workflow_id) if one.payload_hash == wanted]
+        for one in offers:
+            if one.available_wei >= amount_wei:
+                return one
+        most = ETHER.shown(max((one.available_wei for one in offers), default=0))
+        detail = (
+            f"No offer covers {ETHER.shown(amount_wei)} for one execution of this workflow with this payload. "
+            f"The most is {most}. `hourglass cover list` shows all offers."
+        )
+        raise ConfigError(Reason.UNKNOWN_NAME, detail)
+
+    async def offer(self, number: int) -> CoverOffer:
+        """The offer with this number."""
+        return _offer(number, await self.read("offers", number))
+
+    # ── Accounts ──────────────────────────────────────────────────────────────────────────────────────
+
+    async def account_of(self, buyer: Address) -> Address:
+        """The account that starts this buyer's covered executions. It may not exist yet."""
+        return Address.parse(await self.read_one("accountOf", buyer))
+
+    async def covered_wei(self, execution_id: ExecutionId) -> int:
+        """The amount locked for an execution; 0 without cover, or once it is settled."""
+        _, amount, _ = await self.read("covers", execution_id)
+        return int(amount)
+
+    async def owed_wei(self, account: Address) -> int:
+        """The amount that the account can withdraw."""
+        return int(await self.read_one("owed", account))
+
+    # ── Calls ─────────────────────────────────────────────────────────────────────────────────────────
+
+    def starting(self, offer: CoverOffer, amount_wei: int, payload: bytes, fee_wei: int) -> CallContract:
+        """Start an execution under cover, with its fee and the premium."""
+        # With the workflow, since a reorganisation of the chain may give the number to another offer.
+        arguments = offer.workflow_id, offer.number, amount_wei, payload
+        return self.call("startOnly", *arguments, value_wei=offer.premium_wei(amount_wei) + fee_wei)
+
+
+def _offer(number: int, fields: Sequence[Any]) -> CoverOffer:
+    underwriter, free, workflow_id, *others = fields
+    return CoverOffer(number, underwriter, workflow_id, free, *others)
+
+
+def started_in(receipt: Receipt) -> ExecutionId:
+    """The execution that a transaction started."""
+    (started,) = (one.event for one in receipt.events if isinstance(one.event, WorkflowExecutionStarted))
+    return started.execution_id
+
+
+def from_account(account: Address, function: str, *arguments: object) -> CallContract:
+    """A call of the buyer's account: `cancel` or `collect`."""
+    return CallContract(account, load_contract("CoverAccount").call(function, *arguments))
+
+
+def creation(chain: EvmChain) -> bytes:
+    """The creation code for a state machine's cover contract."""
+    return load_contract("ExecutionCover").creation(str(chain.state_machine))
+
+
+@cache
+def released_contract() -> Contract:
+    """The contract's first version: contracts on a chain can't be upgraded."""
+    folder = resources.files("hourglass.chain").joinpath("released")
+    return read_contract(folder.joinpath("ExecutionCover-first.json").read_text("utf-8"))

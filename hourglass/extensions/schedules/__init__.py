@@ -1,0 +1,1 @@
+"""Schedules, which start executions at set times or on events."""

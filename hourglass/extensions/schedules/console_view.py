@@ -1,0 +1,56 @@
+"""Schedules as pages show them. Pure."""
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, replace
+
+from aggregator.console.formats import EXECUTIONS, ShownState
+from hourglass.chain.results import in_words
+from hourglass.extensions.schedules.contracts.port import Overview
+from hourglass.extensions.schedules.contracts.status import LeftOut, ScheduleStatus, is_active, standing
+from hourglass.extensions.schedules.jobs.starts import Scheduled
+from hourglass.workflow.definition import WorkflowDefinition
+from hourglass.workflow.execution import ExecutionState
+from hourglass.workflow.identifiers import ChainTime
+from hourglass.workflow.starting_event import is_result, name_topics
+
+SHOWN_RUNS = 12
+
+
+@dataclass(frozen=True, slots=True)
+class SchedulePage:
+    """One schedule."""
+
+    stands: Overview
+    state: str
+    standing: ScheduleStatus
+    """The sentence that `hourglass why` gives, and what to do."""
+    runs: tuple[tuple[str, ShownState], ...]
+    """Its latest executions, oldest first."""
+
+
+def schedule_page(
+    one: Scheduled, executions: Sequence[ExecutionState], now: ChainTime, before: LeftOut | None = None
+) -> SchedulePage:
+    """`executions`: those that it has started. `before`: its latest occurrence, if that was left out."""
+    found = standing(one.stands, now, one.due, one.error, before)
+    if one.stands.is_paused:
+        state = "paused"
+    elif not is_active(one.stands):
+        state = "ended"
+    else:
+        state = "runs" if found.cause is None else "needs a look"
+    runs = tuple(("0x" + run.execution_id.hex(), EXECUTIONS[run.status]) for run in executions[-SHOWN_RUNS:])
+    return SchedulePage(one.stands, state, found, runs)
+
+
+def with_names(one: Scheduled, known: Iterable[WorkflowDefinition]) -> Scheduled:
+    """If it waits for another workflow's results: with the names of workflow and phase, if they are known."""
+    awaits = one.stands.awaits
+    if awaits is None or not is_result(awaits.topics):
+        return one
+    for definition in known:
+        for phase in definition.phases:
+            if name_topics(definition.name, phase.name) == awaits.topics[-2:]:
+                starts = in_words(awaits.emitter, awaits.topics, f"{definition.name}: {phase.name}")
+                return replace(one, stands=replace(one.stands, starts=starts))
+    return one

@@ -1,0 +1,1 @@
+"""Clients of the contract `Schedules` and of the schedules that it creates."""

@@ -1,0 +1,424 @@
+"""The contract `Schedules` on the real chain, and the schedules that it has created."""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Iterable, Sequence
+from dataclasses import dataclass, field, replace
+from functools import partial
+from typing import Any, TypeVar
+
+from hourglass.chain.calls import CallContract
+from hourglass.chain.client import EvmChain
+from hourglass.chain.codec import Contract, load_contract
+from hourglass.chain.config import ChainConfig
+from hourglass.chain.decoding import NOT_UNDERSTOOD
+from hourglass.chain.endpoints.block_ranges import in_ranges, wide_ranges
+from hourglass.chain.endpoints.rpc import RpcRefusedError
+from hourglass.chain.endpoints.shared_reads import all_of
+from hourglass.chain.endpoints.urls import masked
+from hourglass.chain.port import ChainLog
+from hourglass.chain.results import described
+from hourglass.chain.tables.operator_sets import require_valid_tables
+from hourglass.common.logger import Logger
+from hourglass.errors import ChainError, ConfigError, RevertedError
+from hourglass.extensions.schedules.contracts.calls import creation, creation_for_events, schedule_of
+from hourglass.extensions.schedules.contracts.creations import ScheduleCreations
+from hourglass.extensions.schedules.contracts.errors import not_started, too_dear
+from hourglass.extensions.schedules.contracts.events import LoggedSchedules, runs_in
+from hourglass.extensions.schedules.contracts.listing import (
+    MOST_KEPT,
+    PAGE,
+    ScheduleList,
+    drop_oldest,
+    is_too_much,
+)
+from hourglass.extensions.schedules.contracts.lists import ContractLists
+from hourglass.extensions.schedules.contracts.overviews import NEVER, event_overview, spent_by, timed_overview
+from hourglass.extensions.schedules.contracts.port import (
+    MAX_WATCHED,
+    NotStarted,
+    Occurrence,
+    Overview,
+    Run,
+    StartOccurrence,
+)
+from hourglass.extensions.schedules.contracts.port import Limits as Limits
+from hourglass.reasons import Reason
+from hourglass.workflow.identifiers import ADDRESS_BYTES, WORD_BYTES, Address, BlockNumber, TxHash
+from hourglass.workflow.schedules import Schedule
+from hourglass.workflow.starting_event import ResultEvent
+from hourglass.workflow.trigger_conditions import ChainEvent
+
+T = TypeVar("T")
+U = TypeVar("U")
+log = Logger()
+
+SPARE_PERCENT = 130
+"""Margin on the gas of the first simulation, since the payment adds some, and on the latest base fee."""
+TABLES_LOOK_S = 60.0
+"""Between looks at whether the stake tables of a workflow that is started again and again are still valid."""
+
+
+@dataclass(frozen=True, slots=True)
+class ScheduleView:
+    """The state of a schedule."""
+
+    address: Address
+    owner: Address
+    creator: Address
+    workflow: str
+    schedule: Schedule
+    limits: Limits
+    is_paused: bool
+    balance_wei: int
+    spent_today_wei: int
+    next_at: int | None
+    """The earliest occurrence that has not been started; it may be past. None: none is left."""
+    upcoming: tuple[int, ...]
+
+
+@dataclass(slots=True)
+class EvmSchedules(LoggedSchedules):
+    """A `port.Schedules`, and the calls for schedules' owners."""
+
+    chain: EvmChain
+    address: Address
+    _lists: ContractLists = field(init=False)
+    _listed: dict[bool, ScheduleList] = field(init=False)
+    """The lists, by whether they are for events."""
+    _least: dict[Address, int | None] = field(default_factory=dict, init=False)
+    _certifiable_until: dict[tuple[Address, str], float] = field(default_factory=dict, init=False)
+    """Workflows whose stake tables were valid at the latest look, by loop time."""
+
+    def __post_init__(self) -> None:
+        self._lists = ContractLists(self.chain, self.address)
+        self._listed = {
+            for_events: ScheduleList(read, partial(self._stand, for_events=for_events), self._is_registered)
+            for for_events, read in ((False, self._lists.timed), (True, self._lists.for_events))
+        }
+
+    @property
+    def creations(self) -> ScheduleCreations:
+        """Follow this with the chain's events, and the lists are read only when they change."""
+        return self._lists.creations
+
+    # ── What is due ───────────────────────────────────────────────────────────────────────────────────
+
+    async def served(self, for_events: bool) -> tuple[Overview, ...]:
+        """See `Schedules.served`."""
+        found = await self._listed[for_events].look()
+        if not for_events:
+            return found
+        # The rest are not watched.
+        watched = [await self._with_least(one) for one in found[:MAX_WATCHED]]
+        return *watched, *found[MAX_WATCHED:]
+
+    async def at_least(self, schedule: Address) -> int | None:
+        """See `EventSchedule.at_least`. It never changes."""
+        if schedule not in self._least:
+            try:
+                (self._least[schedule],) = await self.chain.view(
+                    load_contract("EventSchedule"), schedule, "atLeast"
+                )
+            except RevertedError:
+                # Only schedules of the first release lack the function.
+                self._least[schedule] = None
+            drop_oldest(self._least, MOST_KEPT)
+        return self._least.get(schedule)
+
+    async def _with_least(self, one: Overview) -> Overview:
+        assert one.awaits is not None
+        return replace(one, awaits=replace(one.awaits, at_least=await self.at_least(one.schedule)))
+
+    async def prepare(self, occurrence: Occurrence, sender: Address) -> StartOccurrence | NotStarted:
+        """See `Schedules.prepare`. Nothing is started whose results could not be certified."""
+        found = await LoggedSchedules.prepare(self, occurrence, sender)
+        if isinstance(found, StartOccurrence):
+            try:
+                await self._check_tables(occurrence)
+            except ChainError as error:
+                if error.reason is not Reason.TABLE_DISABLED:
+                    raise
+                return NotStarted(error.reason, error.detail)
+        return found
+
+    async def _check_tables(self, occurrence: Occurrence) -> None:
+        """Raises ChainError(TABLE_DISABLED)."""
+        started = self._listed[occurrence.event is not None].workflow_of(occurrence.schedule)
+        now = asyncio.get_running_loop().time()
+        if started is None or now < self._certifiable_until.get(started, now):
+            return
+        workflow = await self.chain.latest_workflow(*started)
+        if workflow is not None:
+            await require_valid_tables(self.chain, workflow)
+        self._certifiable_until[started] = now + TABLES_LOOK_S
+        drop_oldest(self._certifiable_until, MOST_KEPT)
+
+    async def simulated(
+        self, sender: Address, schedule: Address, data: bytes
+    ) -> StartOccurrence | NotStarted:
+        """The call to send, or why it would fail."""
+        transaction = {"from": str(sender), "to": str(schedule), "data": "0x" + data.hex()}
+        try:
+            fees = await self.chain.fees()
+            dear = too_dear(fees.base_fee_wei + fees.priority_fee_wei, await self.limits(schedule))
+            if dear is not None:
+                return dear
+            gas = int(await self.chain.rpc.request("eth_estimateGas", transaction, "latest"), 16)
+            # Without a gas price the schedule would pay nothing.
+            price = fees.base_fee_wei * SPARE_PERCENT // 100 + fees.priority_fee_wei
+            priced = {"gas": hex(gas * SPARE_PERCENT // 100), "gasPrice": hex(price)}
+            await self.chain.rpc.request("eth_call", transaction | priced, "latest")
+        except RpcRefusedError as error:
+            if not error.is_revert:
+                detail = f"{masked(self.chain.rpc.url)} on a schedule's start: {error}"
+                raise ChainError(Reason.ENDPOINT_REFUSED, detail) from error
+            return not_started(error.data)
+        return StartOccurrence(schedule, data)
+
+    async def refused_at(self, which: Address, moment: int, sender: Address) -> str | None:
+        """Why a schedule with fixed times could start nothing at that moment; empty: it could. None: the endpoint
+        can't tell."""
+        first, last = await self.chain.start_block(), (await self.chain.head()).number
+        while first < last:
+            middle = BlockNumber((first + last + 1) // 2)
+            block = await self.chain.block(middle)
+            if block is None:
+                return None
+            first, last = (middle, last) if block.timestamp <= moment else (first, BlockNumber(middle - 1))
+        call = {"from": str(sender), "to": str(which), "data": "0x" + _timed().call("start").hex()}
+        try:
+            found = await self.chain.rpc.request("eth_getBlockByNumber", hex(first), False)
+            price = int(found.get("baseFeePerGas") or "0x0", 16) + (await self.chain.fees()).priority_fee_wei
+            limits = await self.limits(which)
+            await self.chain.rpc.request("eth_call", call | {"gasPrice": hex(price)}, hex(first))
+        except RpcRefusedError as error:
+            return not_started(error.data).detail if error.is_revert else None
+        dear = too_dear(price, limits)
+        return "" if dear is None else dear.detail
+
+    async def overview(self) -> tuple[Overview, ...]:
+        """The state of schedules with fixed times, the oldest first."""
+        return await self._stand_all(await self._all_timed(), for_events=False)
+
+    async def event_overview(self) -> tuple[Overview, ...]:
+        """The state of schedules for events, also of those without funds."""
+        return await self._stand_all(await self._lists.all_for_events(), for_events=True)
+
+    async def stand(self, which: Sequence[Address], for_events: bool = False) -> tuple[Overview, ...]:
+        """See `Schedules.stand`."""
+        found = await self._stand_all(which, for_events)
+        if for_events:
+            return found
+        now = (await self.chain.head()).timestamp
+        may_be = [one.schedule for one in found if one.next_at is not None and one.next_at <= now]
+        due = dict(zip(may_be, await all_of(map(self._due_if_known, may_be)), strict=True))
+        return tuple(replace(one, due_at=due.get(one.schedule)) for one in found)
+
+    async def _due_if_known(self, schedule: Address) -> int | None:
+        """None also for terms that exceed the endpoint's gas limit."""
+        try:
+            return await self.due_at(schedule)
+        except ChainError as error:
+            if not is_too_much(error):
+                raise
+            return None
+
+    async def _stand_all(self, which: Sequence[Address], for_events: bool) -> tuple[Overview, ...]:
+        return tuple(await _in_pages(partial(self._stand, for_events=for_events), which))
+
+    async def _stand(self, which: Sequence[Address], for_events: bool) -> tuple[Overview, ...]:
+        """Raises ChainError if they are too many for the endpoint, or if one of them can't be understood."""
+        if not which:
+            return ()
+        now, fees = (await self.chain.head()).timestamp, await self.chain.fees()
+        gas_price = fees.base_fee_wei + fees.priority_fee_wei
+        (found,) = await self._read("eventOverview" if for_events else "overview", list(map(str, which)))
+        convert = event_overview if for_events else timed_overview
+        try:
+            return tuple(convert(one, now, gas_price) for one in found)
+        except NOT_UNDERSTOOD as error:
+            raise ChainError(Reason.CONTRACT_MISSING, f"A schedule has strange terms: {error}") from error
+
+    async def named(self, one: Overview) -> Overview:
+        """Adds the names of the workflow and phase whose results the schedule waits for."""
+        if one.awaits is None:
+            return one
+        return replace(one, starts=await described(self.chain, one.awaits.emitter, one.awaits.topics))
+
+    async def one(self, which: Address) -> Overview:
+        """The state of this schedule. Raises ConfigError(UNKNOWN_NAME) if there is none at the address."""
+        (owner,) = await self._read("ownerOf", str(which))
+        if owner == which:
+            raise ConfigError(
+                Reason.UNKNOWN_NAME, f"{which} is not a schedule of {self.chain.state_machine}."
+            )
+        for_events = await self.chain.schedule_since(which, await self.chain.head()) is not None
+        found = await self.stand((which,), for_events)
+        if not found:
+            raise ChainError(
+                Reason.ENDPOINT_REFUSED,
+                f"Reading the terms of {which} takes more gas than the endpoint allows.",
+            )
+        return await self._with_least(found[0]) if for_events else found[0]
+
+    async def due_at(self, which: Address) -> int | None:
+        """The due occurrence of this schedule with fixed times; None: nothing is due."""
+        (found,) = await self._ask(which, "due")
+        return found or None
+
+    async def runs(self, schedule: Address, since: BlockNumber | None = None) -> tuple[Run, ...]:
+        """The outcome of its occurrences from this block on, or of all, the oldest first."""
+        first = await self.chain.start_block() if since is None else since
+        return await LoggedSchedules.runs(self, schedule, first)
+
+    async def latest_runs(self, schedule: Address, count: int) -> tuple[Run, ...]:
+        """The outcome of this many of its latest occurrences, the oldest first. It reads the newest blocks first."""
+        read = partial(self.chain.logs_matching, schedule, (None,))
+        first, last = await self.chain.start_block(), (await self.chain.head()).number
+        found: tuple[Run, ...] = ()
+        async for _, logs in in_ranges(read, first, last, newest_first=True, size=wide_ranges()):
+            found = runs_in(logs) + found
+            if len(found) >= count or (logs and await self._is_creation(logs[0])):
+                break
+        return found[-count:]
+
+    async def _is_creation(self, first: ChainLog) -> bool:
+        """Is this event of a schedule its first? It tells its limits at its creation, and when they change."""
+        if first.topics[0] != _timed().topic("LimitsSet"):
+            return False
+        created = _factory().topic("ScheduleCreated")
+        together = await self.chain.logs_of(first.tx_hash)
+        return any(one.emitter == self.address and one.topics[0] == created for one in together)
+
+    # ── Views ─────────────────────────────────────────────────────────────────────────────────────────
+
+    async def limits(self, schedule: Address) -> Limits:
+        """The spending limits of a schedule of either kind."""
+        found, _ = await self._ask(schedule, "standing")
+        return Limits(*found)
+
+    async def view(self, schedule: Address, upcoming: int = 1) -> ScheduleView:
+        """The schedule's state, with this many future occurrences. Raises ChainError(CONTRACT_MISSING) if there is
+        none at the address."""
+        (terms,) = await self._ask(schedule, "terms")
+        per_day, max_gas_price, runs = await self._ask(schedule, "limits")
+        spending = await self._ask(schedule, "spending")
+        (next_at,) = await self._ask(schedule, "nextAt")
+        (coming,) = await self._ask(schedule, "upcoming", upcoming)
+        (owner,) = await self._ask(schedule, "owner")
+        creator, name, terms_found = schedule_of(terms, runs)
+        return ScheduleView(
+            address=schedule,
+            owner=owner,
+            creator=creator,
+            workflow=name,
+            schedule=terms_found,
+            limits=Limits(per_day, max_gas_price, runs),
+            is_paused=spending[2],
+            balance_wei=await self.chain.balance(schedule),
+            spent_today_wei=spent_by(spending).on((await self.chain.head()).timestamp),
+            next_at=None if next_at == NEVER or runs == 0 else next_at,
+            upcoming=() if spending[2] or runs == 0 else tuple(coming),
+        )
+
+    def create_for_events(
+        self,
+        creator: Address,
+        workflow: str,
+        event: ChainEvent | ResultEvent,
+        limits: Limits,
+        deposit_wei: int,
+    ) -> CallContract:
+        """Create a schedule that executes a workflow for each such event."""
+        return creation_for_events(self.address, creator, workflow, event, limits, deposit_wei)
+
+    # ── What owners send ──────────────────────────────────────────────────────────────────────────────
+
+    def create(
+        self, creator: Address, workflow: str, schedule: Schedule, limits: Limits, now: int, deposit_wei: int
+    ) -> CallContract:
+        """Create a schedule. `now`: an interval counts from here, unless the schedule sets `first_at`."""
+        return creation(self.address, creator, workflow, schedule, limits, now, deposit_wei)
+
+    async def created_in(self, tx_hash: TxHash) -> Address:
+        """The schedule that this mined transaction has created, by its own events."""
+        topic = _factory().topic("ScheduleCreated")
+        for one in await self.chain.logs_of(tx_hash):
+            if one.emitter == self.address and one.topics[0] == topic:
+                return Address(one.topics[1][-ADDRESS_BYTES:])
+        raise ChainError(Reason.UNKNOWN_NAME, f"Transaction 0x{tx_hash.hex()} has created no schedule.")
+
+    async def newest_of(self, owner: Address, for_events: bool = False) -> Address:
+        """The newest schedule of this account: with fixed times, or for events."""
+        created = _factory().topic("ScheduleCreated"), None, owner.rjust(WORD_BYTES, b"\0")
+        read, head = partial(self.chain.logs_matching, self.address, created), await self.chain.head()
+        async for _, logs in in_ranges(read, await self.chain.start_block(), head.number, newest_first=True):
+            for log in reversed(logs):
+                schedule = Address(log.topics[1][-len(owner) :])
+                if (await self.chain.schedule_since(schedule, head) is not None) == for_events:
+                    return schedule
+        raise ChainError(Reason.UNKNOWN_NAME, f"{owner} has no schedule.")
+
+    @staticmethod
+    def owners_call(schedule: Address, function: str, *arguments: Any) -> CallContract:
+        """One of the functions that only its owner may call."""
+        return CallContract(schedule, _timed().call(function, *arguments))
+
+    async def _all_timed(self) -> list[Address]:
+        """Every schedule with fixed times, the oldest first. They are numbered from 1."""
+
+        async def listed(numbers: Sequence[int]) -> list[Address]:
+            (found,) = await self._read("list", numbers[0], len(numbers))
+            return list(found)
+
+        (count,) = await self._read("count")
+        return await _in_pages(listed, range(1, count + 1))
+
+    async def _is_registered(self, creator: Address, workflow: str) -> bool:
+        where = self.chain.machine, self.chain.state_machine
+        (version,) = await self.chain.view(*where, "latestVersion", creator, workflow)
+        return bool(version)
+
+    async def _read(self, function: str, *arguments: Any) -> tuple[Any, ...]:
+        return await self.chain.view(_factory(), self.address, function, *arguments)
+
+    async def _ask(self, schedule: Address, function: str, *arguments: Any) -> tuple[Any, ...]:
+        return await self.chain.view(_timed(), schedule, function, *arguments)
+
+
+async def open_schedules(chain: EvmChain, config: ChainConfig) -> EvmSchedules | None:
+    """The contract named in the settings; None without one.
+
+    Raises ChainError(CONTRACT_MISSING) if there is no contract at the address, or it serves another state machine.
+    """
+    if config.schedules is None:
+        return None
+    return EvmSchedules(chain, await chain.contract_beside("Schedules", config.schedules))
+
+
+async def _in_pages(read: Callable[[Sequence[T]], Awaitable[Iterable[U]]], which: Sequence[T]) -> list[U]:
+    """Reads a page at a time."""
+    pages = [await _readable(read, which[first : first + PAGE]) for first in range(0, len(which), PAGE)]
+    return [one for page in pages for one in page]
+
+
+async def _readable(read: Callable[[Sequence[T]], Awaitable[Iterable[U]]], which: Sequence[T]) -> list[U]:
+    """Anybody may create a schedule whose terms exceed an endpoint's gas limit: only that one is left out."""
+    try:
+        return list(await read(which))
+    except ChainError as error:
+        if not is_too_much(error):
+            raise
+        if len(which) == 1:
+            log.debug("a schedule is left out", schedule=str(which[0]), detail=error.detail)
+            return []
+    half = len(which) // 2
+    return await _readable(read, which[:half]) + await _readable(read, which[half:])
+
+
+def _factory() -> Contract:
+    return load_contract("Schedules")
+
+
+def _timed() -> Contract:
+    return load_contract("TimedSchedule")

@@ -1,0 +1,229 @@
+"""Finds the events that schedules wait for, and the executions that were started for them, on any chain."""
+
+from abc import ABC, abstractmethod
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass, field, replace
+from functools import partial
+
+from hourglass.chain.block_time import Span, first_block_since, span_start
+from hourglass.chain.codec import Contract, load_contract
+from hourglass.chain.endpoints.block_ranges import MAX_RANGE, in_ranges, wide_ranges
+from hourglass.chain.port import Block, Chain, ChainLog
+from hourglass.chain.results import with_origin
+from hourglass.errors import ChainError
+from hourglass.extensions.schedules.contracts.calls import start
+from hourglass.extensions.schedules.contracts.listing import drop_oldest
+from hourglass.extensions.schedules.contracts.port import (
+    CATCH_UP_S,
+    Begun,
+    EventSchedule,
+    Happened,
+    NotStarted,
+    Occurrence,
+    Run,
+    StartOccurrence,
+)
+from hourglass.extensions.schedules.contracts.restarts import EventRestarts
+from hourglass.reasons import Reason
+from hourglass.workflow.execution import ExecutionStatus
+from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber, ExecutionId, TxHash
+from hourglass.workflow.starting_event import LOGGED_TOPICS, MAX_EVENT_AGE_S, StartingEvent, is_result
+
+MAX_RESULTS = 10_000
+"""Results whose workflow and phase are remembered."""
+MANY = 200
+"""Events of one schedule after which a read ends."""
+FIRST_BLOCKS = 64
+"""Read at once before it is known how many events they have."""
+MINING_MARGIN_S = 1_800
+"""Time that a start may spend in the mempool."""
+ALREADY_STARTED = "AlreadyStarted("
+
+
+@dataclass(slots=True)
+class LoggedSchedules(ABC):
+    """The parts of a `port.Schedules` that read the chain's logs and simulate.
+
+    It reads the latest blocks again each time, since a reorg may have replaced them.
+    """
+
+    chain: Chain
+    _known: dict[Address, dict[TxHash, tuple[ChainLog, ...]]] = field(default_factory=dict, init=False)
+    """All events of the transactions that each schedule's latest read found."""
+    _blocks: dict[Address, int] = field(default_factory=dict, init=False)
+    """The number of blocks that are read at once for each schedule."""
+    _restarts: EventRestarts = field(default_factory=EventRestarts, init=False)
+    _results: dict[tuple[bytes, ...], tuple[bytes, ...]] = field(default_factory=dict, init=False)
+    """Workflow and phase of the latest results, by their logs' emitters and topics."""
+
+    @abstractmethod
+    async def simulated(
+        self, sender: Address, schedule: Address, data: bytes
+    ) -> StartOccurrence | NotStarted:
+        """The call to send, or why it would fail."""
+
+    @abstractmethod
+    async def at_least(self, schedule: Address) -> int | None:
+        """See `EventSchedule.at_least`."""
+
+    async def aggregators(self) -> tuple[Address, ...]:
+        """The aggregators that the state machine lists."""
+        return await self.chain.aggregators()
+
+    async def prepare_payment(self, begun: Begun, sender: Address) -> StartOccurrence | NotStarted:
+        """See `Schedules.prepare_payment`."""
+        execution = await self.chain.execution(begun.execution_id)
+        if execution is None:
+            return NotStarted(Reason.UNKNOWN_EXECUTION, "", is_over=True)
+        for index in sorted(execution.resolved):
+            data = load_contract("EventSchedule").call("pay", begun.execution_id, index)
+            found = await self.simulated(sender, begun.schedule, data)
+            if not isinstance(found, NotStarted) or found.reason is Reason.SCHEDULE_UNPAID:
+                return found
+        return NotStarted(Reason.NOT_DUE, "NothingOwed()", execution.status is not ExecutionStatus.RUNNING)
+
+    async def prepare(self, occurrence: Occurrence, sender: Address) -> StartOccurrence | NotStarted:
+        """See `Schedules.prepare`."""
+        found = await self._start_or_restart(occurrence, sender)
+        if occurrence.event is None or (isinstance(found, NotStarted) and found.is_over):
+            return found
+        return await self._too_old(occurrence) or found
+
+    async def _start_or_restart(
+        self, occurrence: Occurrence, sender: Address
+    ) -> StartOccurrence | NotStarted:
+        simulated = partial(self.simulated, sender, occurrence.schedule)
+        found = await simulated(start(occurrence))
+        if occurrence.event is None or (isinstance(found, NotStarted) and not found.is_over):
+            return found
+        if await self.at_least(occurrence.schedule) is None:
+            return found if isinstance(found, NotStarted) else replace(found, is_paid=False)
+        if isinstance(found, NotStarted) and found.detail.startswith(ALREADY_STARTED):
+            return await self._restarts.prepared(self.chain, occurrence, simulated)
+        return found
+
+    async def _too_old(self, occurrence: Occurrence) -> NotStarted | None:
+        """Return a rejection if operators would find the event too old by the time that a start is mined."""
+        head, block = await self.chain.head(), await self.chain.block(BlockNumber(occurrence.at))
+        if block is None:
+            raise ChainError(Reason.ENDPOINT_LAGS, f"It does not have block {occurrence.at} yet.")
+        age_s = head.timestamp - block.timestamp
+        if age_s <= MAX_EVENT_AGE_S - MINING_MARGIN_S:
+            return None
+        detail = f"The event in block {block.number} is {age_s} s old; the limit is {MAX_EVENT_AGE_S} s."
+        return NotStarted(Reason.EVENT_TOO_OLD, detail, is_over=True)
+
+    async def happened(self, waiting: Iterable[EventSchedule], since: BlockNumber | None) -> Happened:
+        """See `Schedules.happened`."""
+        newest, waiting, found = await self.chain.head(), tuple(waiting), []
+        through = head = newest.number
+        earliest = await self._catch_up_from(newest, waiting) if since is None else since
+        for one in waiting:
+            logs, last = await self._awaited(one, BlockNumber(max(earliest, one.since)), head)
+            through = min(through, last)
+            by_transaction: dict[TxHash, list[ChainLog]] = {}
+            for log in logs:
+                by_transaction.setdefault(log.tx_hash, []).append(log)
+            known = self._known.get(one.address, {})
+            self._known[one.address] = kept = {}
+            for tx_hash, wanted in by_transaction.items():
+                kept[tx_hash] = all_logs = await self._all_of(tx_hash, wanted, known)
+                for index, log in enumerate(all_logs):
+                    if log in wanted:
+                        event = StartingEvent(log.emitter, tx_hash, index, logs[log], log.data)
+                        found.append(Occurrence(one.address, log.block, event))
+        return Happened(through, tuple(found), earliest)
+
+    async def _catch_up_from(self, head: Block, waiting: Iterable[EventSchedule]) -> BlockNumber:
+        oldest = min((schedule.since for schedule in waiting), default=head.number)
+        return await first_block_since(self.chain, head, head.timestamp - CATCH_UP_S, oldest)
+
+    async def begun(self, waiting: Iterable[EventSchedule], starter: Address) -> tuple[Begun, ...]:
+        """See `Schedules.begun`."""
+        contract, head = load_contract("EventSchedule"), await self.chain.head()
+        first, found = await span_start(self.chain, head, Span(CATCH_UP_S, 2_000)), []
+        for one in waiting:
+            started, paid = [], set()
+            for log in await self.logs(one.address, (None,), first, head.number):
+                match contract.event(list(log.topics), log.data):
+                    case "Started", {"executionId": execution_id, "starter": who} if who == starter:
+                        started.append(ExecutionId(execution_id))
+                    case "Paid", {"executionId": execution_id}:
+                        paid.add(execution_id)
+            found += [Begun(one.address, which, which in paid) for which in started]
+        return tuple(found)
+
+    async def runs(self, schedule: Address, since: BlockNumber) -> tuple[Run, ...]:
+        """See `Schedules.runs`."""
+        return runs_in(await self.logs(schedule, (None,), since, (await self.chain.head()).number))
+
+    async def _awaited(
+        self, one: EventSchedule, first: BlockNumber, head: BlockNumber
+    ) -> tuple[dict[ChainLog, tuple[bytes, ...]], BlockNumber]:
+        """The events that a schedule waits for, with the topics to start them with; and the last block that was read.
+
+        Anybody may wait for the busiest contract: blocks are read until they have MANY events.
+        """
+        tells = is_result(one.topics)
+        found: dict[ChainLog, tuple[bytes, ...]] = {}
+        while first <= head and len(found) < MANY:
+            last = BlockNumber(min(head, first + self._blocks.get(one.address, FIRST_BLOCKS) - 1))
+            logs = await self.logs(one.emitter, one.topics[:1] if tells else one.topics, first, last)
+            blocks = (last - first + 1) * 2 if len(logs) < MANY // 4 else (last - first + 1) // 2
+            self._blocks[one.address] = min(max(1, blocks), MAX_RANGE)
+            first = BlockNumber(last + 1)
+            for log in logs:
+                if not _reaches(one.at_least, log):
+                    continue
+                topics = await self._topics_of(log) if tells else log.topics
+                if not tells or topics[LOGGED_TOPICS:] == one.topics[LOGGED_TOPICS:]:
+                    found[log] = topics
+        return found, BlockNumber(first - 1)
+
+    async def _topics_of(self, result: ChainLog) -> tuple[bytes, ...]:
+        """The topics, with the result's workflow and phase."""
+        which = result.emitter, *result.topics
+        known = self._results.get(which) or (await with_origin(self.chain, result)).topics
+        if is_result(known):
+            self._results[which] = known
+            drop_oldest(self._results, MAX_RESULTS)
+        return known
+
+    async def _all_of(
+        self, tx_hash: TxHash, wanted: list[ChainLog], known: Mapping[TxHash, tuple[ChainLog, ...]]
+    ) -> tuple[ChainLog, ...]:
+        """All events of a transaction that contains these. Separate reads would cost a request per event at every
+        new block."""
+        found = known.get(tx_hash, ())
+        return found if all(log in found for log in wanted) else await self.chain.logs_of(tx_hash)
+
+    async def logs(
+        self, emitter: Address, topics: tuple[bytes | None, ...], first: BlockNumber, last: BlockNumber
+    ) -> list[ChainLog]:
+        """Events of any number of blocks, in order."""
+        read = partial(self.chain.logs_matching, emitter, topics)
+        return [log async for _, page in in_ranges(read, first, last, size=wide_ranges()) for log in page]
+
+
+def _reaches(at_least: int | None, log: ChainLog) -> bool:
+    return not at_least or (
+        len(log.data) >= WORD_BYTES and int.from_bytes(log.data[:WORD_BYTES], "big") >= at_least
+    )
+
+
+def runs_in(logs: Iterable[ChainLog]) -> tuple[Run, ...]:
+    """What a schedule's events tell of its occurrences."""
+    contract = load_contract("TimedSchedule")
+    return tuple(run for log in logs if (run := _run(contract, log)) is not None)
+
+
+def _run(contract: Contract, log: ChainLog) -> Run | None:
+    match contract.event(list(log.topics), log.data):
+        case "Started", {"occurrence": at, "executionId": execution_id}:
+            return Run(at, "started", ExecutionId(execution_id))
+        case "Skipped", {"occurrence": at, "executionId": execution_id}:
+            return Run(at, "skipped", ExecutionId(execution_id))
+        case "Missed", {"first": first, "before": before}:
+            return Run(first, "missed", until=before)
+        case _:
+            return None

@@ -1,0 +1,150 @@
+"""Reads the lists of the contract `Schedules`, of this release or the first, a limited number of pages at a time."""
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass, field
+from functools import partial
+
+from hourglass.chain.block_time import SETTLED, span_start
+from hourglass.chain.codec import Contract, load_contract
+from hourglass.chain.deployed_contract import DeployedContract
+from hourglass.chain.endpoints.block_ranges import RangeSize, in_ranges, wide_ranges
+from hourglass.errors import ChainError, RevertedError
+from hourglass.extensions.schedules.contracts.creations import ScheduleCreations
+from hourglass.extensions.schedules.contracts.listing import MOST_PAGES, PAGE, Pages, is_too_much
+from hourglass.workflow.identifiers import ADDRESS_BYTES, SETTLED_DEPTH, ZERO_ADDRESS, Address, BlockNumber
+
+SHORT = 500
+"""Up to here a list is read whole, with schedules that hold nothing."""
+LONG_PAGE = 1_000
+"""Entries of a list that are read at once, without the schedules' state."""
+
+
+@dataclass(slots=True)
+class ContractLists(DeployedContract):
+    """The lists of one contract: schedules with fixed times, and those for events."""
+
+    contract: Contract = field(default_factory=partial(load_contract, "Schedules"), init=False)
+    creations: ScheduleCreations = field(init=False)
+    _has_pages: bool | None = None
+    _timed: Pages = field(default_factory=Pages)
+    _for_events: Pages = field(default_factory=Pages)
+    _created: dict[Address, BlockNumber] = field(default_factory=dict)
+    """Schedules of both kinds that the contract has logged, with their blocks. Only read if the whole list is too
+    much for the endpoint."""
+    _read_to: BlockNumber | None = None
+    _range: RangeSize = field(default_factory=wide_ranges)
+    _with_times: dict[Address, None] = field(default_factory=dict)
+
+    def __post_init__(self) -> None:
+        self.creations = ScheduleCreations(self.chain, self.address)
+
+    async def has_pages(self) -> bool:
+        """Is the contract of this release? The first one tells all schedules for events at once, or none."""
+        if self._has_pages is None:
+            try:
+                await self.read("eventCount")
+                self._has_pages = True
+            except RevertedError:
+                self._has_pages = False
+        return self._has_pages
+
+    async def timed(self) -> Sequence[Address]:
+        """Schedules with fixed times that are worth a look."""
+        if (cached := self.creations.cached(for_events=False)) is not None:
+            return cached
+        count = await self.read_one("count")
+        if count <= SHORT:
+            listed = _addresses(await self.read_one("list", 1, SHORT)) if count else []
+            return self.creations.cache(False, listed)
+        if await self.has_pages():
+            return await self._funded(self._timed.next(count, LONG_PAGE), for_events=False)
+        pages = [await self.read("list", first, PAGE) for first in self._timed.next(count, PAGE)]
+        return [one for (page,) in pages for one in _addresses(page)]
+
+    async def for_events(self) -> Sequence[Address]:
+        """Schedules for events that are worth a look."""
+        if (cached := self.creations.cached(for_events=True)) is not None:
+            return cached
+        if await self.has_pages():
+            count = await self.read_one("eventCount")
+            if not count:
+                return self.creations.cache(True, [])
+            if count > SHORT:
+                return await self._funded(self._for_events.next(count, LONG_PAGE), for_events=True)
+        found = await self._whole()
+        if found is None:
+            await self._read_created()
+            made = self._created_for_events()
+        elif len(found) <= SHORT:
+            return self.creations.cache(True, list(found))
+        else:
+            made = [schedule for schedule, wei in found.items() if wei]
+        turns = self._for_events.next(len(made), PAGE)
+        return [one for first in turns for one in made[first - 1 : first - 1 + PAGE]]
+
+    async def all_for_events(self) -> Sequence[Address]:
+        """Every schedule for events, however long it takes; of a very long list, those alone that hold ether."""
+        found = await self._whole()
+        if found is not None:
+            return list(found)
+        if not await self.has_pages():
+            while not await self._read_created():
+                pass
+            return self._created_for_events()
+        count = await self.read_one("eventCount")
+        return await self._funded(range(1, count + 1, LONG_PAGE), for_events=True)
+
+    async def _whole(self) -> dict[Address, int] | None:
+        """Every schedule for events with its balance; None if that is too much for the endpoint."""
+        try:
+            made, balances = await self.read("forEvents")
+        except ChainError as error:
+            if not is_too_much(error):
+                raise
+            return None
+        return dict(zip(made, balances, strict=True))
+
+    async def _funded(self, firsts: Iterable[int], for_events: bool) -> list[Address]:
+        """The schedules that hold ether, on the pages that begin with these numbers."""
+        found: list[Address] = []
+        for first in firsts:
+            some, _ = await self.read("funded", first, LONG_PAGE, for_events)
+            found += _addresses(some)
+        return found
+
+    # ── Where the whole list is too much ──────────────────────────────────────────────────────────────
+
+    def _created_for_events(self) -> list[Address]:
+        return [one for one in self._created if one not in self._with_times]
+
+    async def _read_created(self) -> bool:
+        """Read on in what the contract has logged. Is it all now?"""
+        newest = await self.chain.head()
+        head = newest.number
+        first = await self.chain.start_block() if self._read_to is None else self._read_to
+        created = (self.contract.topic("ScheduleCreated"),)
+        read, pages = partial(self.chain.logs_matching, self.address, created), 0
+        await self._read_timed()
+        async for start, logs in in_ranges(read, first, head, size=self._range):
+            # A reorg may have removed the latest ones.
+            self._created = {one: block for one, block in self._created.items() if block < start}
+            self._created |= {Address(log.topics[1][-ADDRESS_BYTES:]): log.block for log in logs}
+            self._read_to, pages = start, pages + 1
+            if pages == MOST_PAGES:
+                return False
+        self._read_to = await span_start(self.chain, newest, SETTLED)
+        return True
+
+    async def _read_timed(self) -> None:
+        """All schedules with fixed times, which the contract logs alike."""
+        count = await self.read_one("count")
+        for _ in range(MOST_PAGES):
+            known = max(0, len(self._with_times) - SETTLED_DEPTH)
+            page = await self.read_one("list", known + 1, LONG_PAGE)
+            self._with_times |= dict.fromkeys(_addresses(page))
+            if len(self._with_times) >= count:
+                break
+
+
+def _addresses(found: Sequence[Address]) -> list[Address]:
+    return [one for one in found if one != ZERO_ADDRESS]

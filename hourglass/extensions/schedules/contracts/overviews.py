@@ -1,0 +1,64 @@
+"""Converts what `Schedules` tells of a schedule. Pure."""
+
+from typing import Any
+
+from hourglass.chain.results import in_words
+from hourglass.extensions.schedules.contracts.calls import schedule_of
+from hourglass.extensions.schedules.contracts.port import EventSchedule, Limits, Overview
+from hourglass.workflow.schedules import Spent, due_per_day, lasts_until
+
+NEVER = 2**40 - 1
+START_GAS = 400_000
+"""Estimate for a start before one is known: docs/contracts.md has measured values."""
+LEAST_START_GAS = 100_000
+"""No start takes less."""
+
+
+def timed_overview(fields: tuple[Any, ...], now: int, gas_price_wei: int) -> Overview:
+    """A schedule with fixed times, without what it has due: only the contract finds that at a limited cost."""
+    schedule, owner, terms, limits, spending, next_at, balance = fields
+    (per_day, most_for_gas, runs), spent = limits, spent_by(spending)
+    creator, workflow, found = schedule_of(terms, runs)
+    price = min(gas_price_wei, most_for_gas)
+    return Overview(
+        schedule=schedule,
+        owner=owner,
+        creator=creator,
+        workflow=workflow,
+        next_at=None if next_at == NEVER or runs == 0 else next_at,
+        is_paused=spending[2],
+        balance_wei=balance,
+        starts=found.when,
+        limits=Limits(*limits),
+        spent_today_wei=spent.on(now),
+        lasts_until=lasts_until(balance, spent, per_day, now, due_per_day(found) * START_GAS * price),
+        can_pay=balance >= LEAST_START_GAS * price,
+    )
+
+
+def event_overview(fields: tuple[Any, ...], now: int, gas_price_wei: int) -> Overview:
+    """A schedule for events."""
+    schedule, owner, terms, limits, spending, since, balance = fields
+    creator, workflow, emitter, topics = terms
+    spent, wanted = spent_by(spending), tuple(topic if any(topic) else None for topic in topics)
+    return Overview(
+        schedule=schedule,
+        owner=owner,
+        creator=creator,
+        workflow=workflow,
+        next_at=None,
+        is_paused=spending[2],
+        balance_wei=balance,
+        starts=in_words(emitter, wanted),
+        awaits=EventSchedule(schedule, workflow, emitter, wanted, since),
+        limits=Limits(*limits),
+        spent_today_wei=spent.on(now),
+        lasts_until=lasts_until(balance, spent, limits[0], now, 0),
+        can_pay=balance >= LEAST_START_GAS * min(gas_price_wei, limits[1]),
+    )
+
+
+def spent_by(spending: tuple[Any, ...]) -> Spent:
+    """From the contract's `Spending`."""
+    day, wei, _, day_before, wei_before = spending
+    return Spent(day, wei, day_before, wei_before)

@@ -1,0 +1,142 @@
+"""Starts another execution for an event whose latest one has no result and cannot get one.
+
+Operators may have been down. Or the execution started before its event, so that operators reject it.
+"""
+
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass, field, replace
+from functools import partial
+
+from hourglass.chain.codec import load_contract
+from hourglass.chain.endpoints.block_ranges import Read, in_ranges, wide_ranges
+from hourglass.chain.port import Chain, ChainLog, ExecutionView
+from hourglass.extensions.schedules.contracts.calls import replacement, restart
+from hourglass.extensions.schedules.contracts.listing import drop_oldest
+from hourglass.extensions.schedules.contracts.port import NotStarted, Occurrence, StartOccurrence
+from hourglass.reasons import Reason
+from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
+from hourglass.workflow.identifiers import BlockNumber, ExecutionId, PhaseIndex
+from hourglass.workflow.starting_event import StartingEvent, event_in, shortened
+
+MOST_STARTS = 3
+"""Executions for one event that its schedule pays for. Those from before it happened don't count: no operator could
+work for them."""
+FIRST_PAUSE_S = 60
+"""From an execution's start to the next, and ten times as long after each further one."""
+MOST_PAGES = 50
+"""Ranges of blocks that are searched at a time for an execution from before the event."""
+MAX_REMEMBERED = 10_000
+
+Simulate = Callable[[bytes], Awaitable[StartOccurrence | NotStarted]]
+"""Takes a schedule's calldata; returns the call to send, or why it would fail."""
+
+
+@dataclass(slots=True)
+class EventRestarts:
+    """Remembers only what can be read again."""
+
+    _events: dict[ExecutionId, StartingEvent | None] = field(default_factory=dict)
+    """The events for which executions were started."""
+    _searched_to: dict[Occurrence, BlockNumber] = field(default_factory=dict)
+    """The block at which the backward search for an early start continues."""
+
+    async def prepared(
+        self, chain: Chain, occurrence: Occurrence, simulated: Simulate
+    ) -> StartOccurrence | NotStarted:
+        """The restart for an event for which an execution was started. Raises ChainError."""
+        over = NotStarted(Reason.CALL_REFUSED, "AlreadyStarted()", is_over=True)
+        pending = replace(over, may_restart=True)
+        starts = await self._starts_since_event(chain, occurrence)
+        latest = ExecutionId(starts[-1].topics[2]) if starts else await self._early_start(chain, occurrence)
+        execution = None if latest is None else await chain.execution(latest)
+        if execution is None:
+            return pending
+        is_early, paid = not starts, sum(map(_is_paid_for, starts))
+        is_running = execution.status is ExecutionStatus.RUNNING
+        if paid >= MOST_STARTS or not (is_running or await _deserves_restart(chain, execution, is_early)):
+            return replace(over, may_restart=is_running)
+        if paid and execution.as_of < execution.started_at + FIRST_PAUSE_S * 10 ** (paid - 1):
+            return pending
+        # A running execution may be past its deadline: aggregators time out third parties' executions last.
+        ready = await simulated(restart(execution.execution_id))
+        if not is_running or isinstance(ready, StartOccurrence):
+            return ready
+        if is_early or (not _is_paid_for(starts[-1]) and await _has_stream(chain, execution)):
+            # Schedules of earlier releases revert here, and are restarted once the execution has failed.
+            ready = await simulated(replacement(execution.execution_id))
+            if isinstance(ready, StartOccurrence) or ready.reason is Reason.SCHEDULE_UNPAID:
+                return ready
+        return pending
+
+    async def _starts_since_event(self, chain: Chain, occurrence: Occurrence) -> list[ChainLog]:
+        """Return the schedule's `Started` logs for the event, from the event's block on."""
+        read, head = _starts_reader(chain, occurrence), (await chain.head()).number
+        found: list[ChainLog] = []
+        async for _, logs in in_ranges(read, BlockNumber(occurrence.at), head, size=wide_ranges()):
+            found += [log for log in logs if await self._is_for(chain, log, occurrence)]
+        return found
+
+    async def _early_start(self, chain: Chain, occurrence: Occurrence) -> ExecutionId | None:
+        """Return the latest execution from before the event's block, or None if it has not been found yet."""
+        read, pages = _starts_reader(chain, occurrence), 0
+        first = await chain.start_block()
+        last = self._searched_to.pop(occurrence, BlockNumber(occurrence.at - 1))
+        async for start, logs in in_ranges(read, first, last, newest_first=True, size=wide_ranges()):
+            for log in reversed(logs):
+                if await self._is_for(chain, log, occurrence):
+                    return ExecutionId(log.topics[2])
+            pages += 1
+            if pages == MOST_PAGES:
+                self._searched_to[occurrence] = BlockNumber(start - 1)
+                drop_oldest(self._searched_to, MAX_REMEMBERED)
+                break
+        return None
+
+    async def _is_for(self, chain: Chain, started: ChainLog, occurrence: Occurrence) -> bool:
+        """A transaction may have many events."""
+        which, event = ExecutionId(started.topics[2]), occurrence.event
+        assert event is not None
+        if which not in self._events:
+            execution = await chain.execution(which)
+            if execution is None:
+                return False
+            self._events[which] = event_in(execution.payload)
+            drop_oldest(self._events, MAX_REMEMBERED)
+        return self._events[which] == shortened(event)
+
+
+def _starts_reader(chain: Chain, occurrence: Occurrence) -> Read[tuple[ChainLog, ...]]:
+    assert occurrence.event is not None
+    topics = load_contract("EventSchedule").topic("Started"), occurrence.event.transaction_hash
+    return partial(chain.logs_matching, occurrence.schedule, topics)
+
+
+async def _has_stream(chain: Chain, execution: ExecutionView) -> bool:
+    """Operators reject a stream that a third party started, because the schedule's daily limit did not apply."""
+    workflow = await chain.workflow(execution.workflow_id)
+    return workflow is not None and any(phase.is_stream for phase in workflow.definition.phases)
+
+
+async def _deserves_restart(chain: Chain, ended: ExecutionView, is_early: bool) -> bool:
+    """Return False if the owner cancelled the execution, or if it completed as its workflow intends."""
+    if ended.status is not ExecutionStatus.COMPLETED:
+        return ended.status is ExecutionStatus.FAILED
+    if is_early:
+        return True
+    # With `on_failure="continue"` an execution completes although operators were down. A skipped phase is an answer.
+    has_timed_out = False
+    for index in range(ended.phase_count):
+        phase = await chain.phase(ended.execution_id, PhaseIndex(index))
+        if phase is None or phase.status is PhaseStatus.COMPLETED:
+            return False
+        has_timed_out |= phase.status is PhaseStatus.TIMED_OUT
+    return has_timed_out
+
+
+def _is_paid_for(started: ChainLog) -> bool:
+    """Did the schedule pay for this start? A stranger who starts or restarts one uses up no try."""
+    match load_contract("EventSchedule").event(list(started.topics), started.data):
+        case _, {"spent": spent}:
+            return bool(spent)
+        case _:
+            return False

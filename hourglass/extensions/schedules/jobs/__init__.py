@@ -1,0 +1,1 @@
+"""Aggregator jobs that start due executions and collect the reimbursement."""

@@ -1,0 +1,90 @@
+"""Remembers the author's files that this process has executed, so that each runs once under any module name."""
+
+import os
+import sys
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass
+from importlib.abc import Loader
+from importlib.machinery import ModuleSpec, PathFinder
+from pathlib import Path
+from types import ModuleType
+
+from hourglass.project.contract_addresses import ADDRESSES, asked
+from hourglass.workflow.authoring import Workflow
+
+
+@dataclass(frozen=True, slots=True)
+class _Executed:
+    module: ModuleType
+    contracts: frozenset[tuple[Path, str]]
+    """The contract names that were looked up while it ran, each with its project folder."""
+    inputs: object
+    """The value of `_inputs` just after it ran."""
+
+
+class ExecutedFiles:
+    """A cache of modules by file, and an import hook that answers from it.
+
+    In a command, a module expires when its source, the environment or `addresses.json` changes: `hourglass dev` reads a
+    workflow before and after it deploys the contracts that the workflow names.
+    """
+
+    def __init__(self) -> None:
+        self.expires = True
+        self._files: dict[Path, _Executed] = {}
+
+    @property
+    def paths(self) -> list[Path]:
+        """The files that were executed."""
+        return list(self._files)
+
+    def module_of(self, path: Path) -> ModuleType | None:
+        """Return the module of this resolved path, or None if the file has to be executed."""
+        executed = self._files.get(path)
+        if executed is None or (self.expires and executed.inputs != _inputs(path, executed.contracts)):
+            return None
+        asked.update(executed.contracts)
+        return executed.module
+
+    @contextmanager
+    def recording(self, path: Path | None = None) -> Iterator[None]:
+        """Remember the module of `path`, and all modules with workflows that the block imports."""
+        if self not in sys.meta_path:
+            sys.meta_path.insert(sys.meta_path.index(PathFinder), self)
+        before = dict(sys.modules)
+        yield
+        for name, module in list(sys.modules.items()):
+            if before.get(name) is module or not isinstance(module, ModuleType):
+                continue
+            members = vars(module)
+            if not isinstance(file := members.get("__file__"), str):
+                continue
+            has_workflow = any(issubclass(type(value), Workflow) for value in members.values())
+            if has_workflow or Path(file) == path:
+                source, contracts = Path(file).resolve(), frozenset(asked)
+                if source not in self._files or self._files[source].module is not module:
+                    self._files[source] = _Executed(module, contracts, _inputs(source, contracts))
+
+    def find_spec(self, name: str, path: Sequence[str] | None, target: object = None) -> ModuleSpec | None:
+        """Resolve an import of an executed file to its existing module. `importlib.reload` passes a `target`."""
+        stem = name.rpartition(".")[2]
+        if target is not None or not any(file.stem == stem for file in self._files):
+            return None
+        spec = PathFinder.find_spec(name, path)
+        module = self.module_of(Path(spec.origin).resolve()) if spec and spec.origin else None
+        return None if module is None else ModuleSpec(name, _Alias(module), origin=module.__file__)
+
+
+@dataclass(frozen=True)
+class _Alias(Loader):
+    module: ModuleType
+
+    def exec_module(self, module: ModuleType) -> None:
+        # An import returns whatever `sys.modules` holds afterwards.
+        sys.modules[module.__name__] = self.module
+
+
+def _inputs(path: Path, contracts: frozenset[tuple[Path, str]]) -> object:
+    files = (path, *sorted({folder / ADDRESSES for folder, _ in contracts}))
+    return dict(os.environ), [file.read_bytes() if file.is_file() else None for file in files]

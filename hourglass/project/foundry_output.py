@@ -1,0 +1,32 @@
+"""Finds Foundry's output in a project, by its `foundry.toml`."""
+
+import os
+import tomllib
+from pathlib import Path
+
+from hourglass.errors import ConfigError
+from hourglass.reasons import Reason
+from hourglass.secrets.files import decoded
+
+SETTINGS = "foundry.toml"
+
+
+def foundry_output(folder: Path) -> tuple[Path, str]:
+    """Return the folder of compiled contracts, and the name of the source folder. Raises ConfigError.
+
+    The project's own `foundry.toml` comes first, then its own `out/`, then the `foundry.toml` of a subfolder.
+    """
+    path, own_output = folder / SETTINGS, folder / "out"
+    if not path.is_file():
+        nested = sorted(folder.glob(f"*/{SETTINGS}"))
+        # Other tools also write to `out/`: only Foundry's layout takes precedence over a subfolder.
+        if not nested or any(own_output.glob("**/*.sol/*.json")):
+            return own_output, "src"
+        path = nested[0]
+    try:
+        profiles = tomllib.loads(decoded(path.read_bytes())).get("profile", {})
+    except ValueError as error:
+        raise ConfigError(Reason.INVALID_CONFIG, f"{path}: {error}.") from error
+    profile = profiles.get("default", {}) | profiles.get(os.environ.get("FOUNDRY_PROFILE", "default"), {})
+    out = os.environ.get("FOUNDRY_OUT") or profile.get("out", "out")
+    return path.parent / out, profile.get("src", "src")

@@ -1,0 +1,211 @@
+"""Loads a workflow from "module:name" or "path/to/file.py:name"; without a name, the only one there.
+
+Commands load it beside this project's own modules (`load_workflow`). In the handlers' process the author's code comes
+first (`load_for_handlers`). Either way, a file is executed once, however many workflows it holds or who imports it.
+"""
+
+import ast
+import importlib
+import importlib.util
+import sys
+import traceback
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, redirect_stdout
+from importlib.machinery import ModuleSpec, PathFinder
+from pathlib import Path
+from types import ModuleType
+
+from hourglass.errors import ConfigError, HourglassError
+from hourglass.project.contract_addresses import asked
+from hourglass.project.executed_files import ExecutedFiles
+from hourglass.project.handler_sources import exception_text
+from hourglass.reasons import Reason
+from hourglass.workflow.authoring import Workflow
+
+OURS = ("agent", "aggregator", "messages")
+"""Names that an author's own modules may well have, too."""
+_executed = ExecutedFiles()
+
+
+def load_workflow(spec: str) -> Workflow:
+    """The workflow for a command. Raises ConfigError(UNKNOWN_NAME | CODE_DOES_NOT_LOAD) and DefinitionError."""
+    where, name = _parts(spec)
+    asked.clear()
+    try:
+        # Standard output is the command's answer, which a program may read.
+        with redirect_stdout(sys.stderr):
+            module = _import(where, _beside_ours)
+    except HourglassError:
+        raise
+    except Exception as error:
+        raise ConfigError(Reason.CODE_DOES_NOT_LOAD, mistake_in(where, error)) from error
+    return _chosen(module, where, name)
+
+
+def load_for_handlers(spec: str) -> Workflow:
+    """The workflow for the process that runs handlers. Raises ConfigError(UNKNOWN_NAME), and whatever the author's code
+    raises."""
+    where, name = _parts(spec)
+    # An edit starts a new process. Within this one, a second module would break pickling and shared state.
+    _executed.expires = False
+    return _chosen(_import(where, _first), where, name)
+
+
+def load_file(path: Path) -> ModuleType:
+    """A file of the author's. Raises ConfigError(CODE_DOES_NOT_LOAD)."""
+    try:
+        return _beside_ours(path.resolve())
+    except HourglassError:
+        raise
+    except Exception as error:
+        raise ConfigError(Reason.CODE_DOES_NOT_LOAD, mistake_in(str(path), error)) from error
+
+
+def mistake_in(where: str, error: Exception) -> str:
+    """The exception, and the last line of the author's own that led to it."""
+    frames = traceback.extract_tb(error.__traceback__)
+    while isinstance(error, ExceptionGroup):
+        error = error.exceptions[0]
+        frames += traceback.extract_tb(error.__traceback__)
+    if isinstance(error, SyntaxError):
+        return f"{error.filename or where}, line {error.lineno}: {type(error).__name__}: {error.msg}."
+    folder = Path(where).resolve().parent if where.endswith(".py") else Path.cwd()
+    lines = [
+        frame
+        for frame in frames
+        if Path(frame.filename).is_relative_to(folder)
+        and "site-packages" not in frame.filename
+        and not Path(frame.filename).is_relative_to(Path(__file__).parents[1])
+    ]
+    place = f"{lines[-1].filename}, line {lines[-1].lineno}" if lines else where
+    return f"{place}: {exception_text(error).removesuffix('.')}."
+
+
+def _parts(spec: str) -> tuple[str, str]:
+    """Where the workflow is, and its name, if one is given."""
+    where, _, name = spec.rpartition(":")
+    if not where and name.endswith(".py"):
+        where, name = name, ""
+    elif not where or not name:
+        raise ConfigError(Reason.UNKNOWN_NAME, f"Write {spec!r} as MODULE:NAME or FILE.py:NAME.")
+    if where.endswith(".py") and not Path(where).is_file():
+        raise ConfigError(Reason.UNKNOWN_NAME, f"{where} does not load: there is no such file.")
+    return where, name
+
+
+def _import(where: str, import_file: Callable[[Path], ModuleType]) -> ModuleType:
+    if where.endswith(".py"):
+        return import_file(Path(where).resolve())
+    # As `python -m` finds it. Last, so that nothing here hides what is installed.
+    sys.path.append(str(Path.cwd()))
+    with _executed.recording():
+        return importlib.import_module(where)
+
+
+def _chosen(module: ModuleType, where: str, name: str) -> Workflow:
+    found = {key: value for key, value in vars(module).items() if isinstance(value, Workflow)}
+    if not name and len(found) == 1:
+        return next(iter(found.values()))
+    if not name and found:
+        choice = " or ".join(f"{where}:{one}" for one in found)
+        raise ConfigError(Reason.UNKNOWN_NAME, f"{where} has several workflows: write {choice}.")
+    if name not in found:
+        wanted = f"workflow {name!r}; it has {', '.join(found) or 'none'}" if name else "workflow"
+        raise ConfigError(Reason.UNKNOWN_NAME, f"{where} has no {wanted}.")
+    return found[name]
+
+
+def _first(path: Path) -> ModuleType:
+    """Import a file whose folder comes before everything that is installed."""
+    if module := _executed.module_of(path):
+        return module
+    root, name = _module_at(path)
+    sys.path[:0] = dict.fromkeys((str(path.parent), root))
+    # Two folders may each have a workflow.py. The first keeps the name, by which pickle finds its functions.
+    namesakes = {
+        other.stem: sys.modules.pop(other.stem)
+        for other in _executed.paths
+        if other.parent != path.parent and path.with_name(other.name).is_file() and other.stem in sys.modules
+    }
+    try:
+        with _executed.recording(path):
+            if name != path.stem:
+                return importlib.import_module(name)
+            if name not in namesakes:
+                return _run(path, name)
+            return _run(path, f"{name}_{len(_executed.paths)}", alias=name)
+    finally:
+        sys.modules.update(namesakes)
+
+
+def _beside_ours(path: Path) -> ModuleType:
+    """Import a file without hiding anything that a command still has to import."""
+    if module := _executed.module_of(path):
+        return module
+    root, name = _module_at(path)
+    folders = [*dict.fromkeys((str(path.parent), root))]
+    sys.path += folders
+    package = name.rpartition(".")[0].partition(".")[0]
+    with _own_modules_first(folders, package), _executed.recording(path):
+        return importlib.import_module(name) if package else _run(path, _free_name(name))
+
+
+def _module_at(path: Path) -> tuple[str, str]:
+    """The folder from which Python finds this file, and its name there: `desk.flow` if it is in a package.
+
+    Without `__init__.py`, its relative imports tell that it is in one.
+    """
+    try:
+        nodes = ast.walk(ast.parse(path.read_bytes()))
+        levels = max((node.level for node in nodes if isinstance(node, ast.ImportFrom)), default=0)
+    except (SyntaxError, ValueError):  # importing it says what is wrong
+        levels = 0
+    folder, names = path.parent, [path.stem]
+    while folder.name.isidentifier() and ((folder / "__init__.py").is_file() or len(names) <= levels):
+        names.insert(0, folder.name)
+        folder = folder.parent
+    return str(folder), ".".join(names)
+
+
+def _run(path: Path, name: str, alias: str | None = None) -> ModuleType:
+    spec = importlib.util.spec_from_file_location(name, path)
+    if spec is None or spec.loader is None:
+        raise ImportError(f"{path} is not a Python file")
+    module = importlib.util.module_from_spec(spec)
+    # Registered: dataclasses and pickle look for the module that a class is defined in.
+    sys.modules[name] = sys.modules[alias or name] = module
+    spec.loader.exec_module(module)
+    return module
+
+
+def _free_name(stem: str) -> str:
+    """The file's name, unless a command may still import another module by it."""
+    try:
+        taken = importlib.util.find_spec(stem) is not None
+    except (ImportError, ValueError):
+        taken = True
+    return f"{stem.replace('.', '_')}_of_the_author" if taken else stem
+
+
+@contextmanager
+def _own_modules_first(folders: list[str], package: str) -> Iterator[None]:
+    """While the author's file is read, its own package, `agent` or `messages` are found, and afterwards what a command
+    imports by these names."""
+    theirs = {name for name in (*OURS, package) if name and PathFinder.find_spec(name, folders) is not None}
+
+    class Finder:
+        @staticmethod
+        def find_spec(name: str, path: object = None, target: object = None) -> ModuleSpec | None:
+            return PathFinder.find_spec(name, folders) if name in theirs else None
+
+    def taken() -> dict[str, ModuleType]:
+        return {name: sys.modules.pop(name) for name in [*sys.modules] if name.partition(".")[0] in theirs}
+
+    ours = taken()
+    sys.meta_path.insert(0, Finder)
+    try:
+        yield
+    finally:
+        sys.meta_path.remove(Finder)
+        taken()
+        sys.modules.update(ours)

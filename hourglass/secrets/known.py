@@ -1,0 +1,170 @@
+"""The secrets that this process knows, and a search for them in their usual encodings.
+
+`hourglass.secrets.settings` decides which values are secrets; `hourglass.secrets.redaction` removes them from output.
+"""
+
+import re
+import threading
+from base64 import b64encode
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass
+from functools import cached_property
+
+MIN_LENGTH = 6
+MIN_DISTINCT = 4
+"""Shorter or more uniform values, such as `1` or `00000000`, occur in honest output by chance."""
+MIN_LENGTH_IN_RESULTS = 8
+"""Higher than for texts, because a false match there stops a phase."""
+HEXADECIMAL = re.compile(r"(?:0x)?((?:[0-9a-fA-F]{2}){8,64})")
+ALPHANUMERIC = re.compile(r"[0-9A-Za-z]+")
+PIECE = re.compile(r"[0-9A-Za-z]+|\\+|.", re.DOTALL)
+BACKSLASHES = r"\\{1,8}"
+"""Each level of quoting doubles them: a repr inside JSON inside a JSON log line."""
+URL_SAFE = str.maketrans("+/", "-_")
+SHORT_ESCAPES = {"\n": "n", "\r": "r", "\t": "t", "\b": "b", "\f": "f"}
+ENTITIES = {"&": "amp", "<": "lt", ">": "gt", '"': "quot"}
+
+
+@dataclass(frozen=True, slots=True, repr=False)
+class Secret:
+    """A value that must not leave the node."""
+
+    value: str | bytes
+    blocks_results: bool = True
+    """False for a value that is removed from texts, but that an honest handler may return."""
+
+
+@dataclass(frozen=True, repr=False)  # without slots, for the cached pattern
+class _Form:
+    """One encoding of a secret."""
+
+    source: str
+    secret: Secret
+    text: str
+    anchor: str
+    """A part that no escaping changes. Searching for it is much faster than running the pattern."""
+
+    @cached_property
+    def pattern(self) -> re.Pattern[str]:
+        if self.anchor == self.text:
+            return re.compile(re.escape(self.text))
+        return re.compile("".join(map(_escapable, PIECE.findall(self.text))))
+
+
+class KnownSecrets:
+    """Secrets by their source, which is a file or a setting. Safe to use from several threads."""
+
+    def __init__(self) -> None:
+        self._forms: tuple[_Form, ...] = ()
+        self._lock = threading.Lock()
+
+    def remember(self, source: str, secrets: Iterable[Secret]) -> None:
+        """Replace the secrets of this source. Its name may be published."""
+        forms = [form for secret in dict.fromkeys(secrets) for form in _forms_of(source, secret)]
+        with self._lock:
+            self._forms = (*(form for form in self._forms if form.source != source), *forms)
+
+    def clear(self) -> None:
+        """Forget all secrets."""
+        with self._lock:
+            self._forms = ()
+
+    def spans(self, text: str) -> list[tuple[int, int]]:
+        """Return the start and end of each secret in the text, in order, with overlapping ones merged."""
+        found = [
+            match.span()
+            for form in self._forms
+            if form.anchor in text
+            for match in form.pattern.finditer(text)
+        ]
+        merged: list[tuple[int, int]] = []
+        for start, end in sorted(found):
+            if merged and start < merged[-1][1]:
+                merged[-1] = (merged[-1][0], max(end, merged[-1][1]))
+            else:
+                merged.append((start, end))
+        return merged
+
+    def source_in(self, result: bytes, inputs: Iterable[bytes] = ()) -> str | None:
+        """Return the source of a secret that the result contains, or None.
+
+        A secret that also occurs in the public `inputs` does not count. Otherwise whoever starts an execution could
+        test guesses against a handler that echoes its payload, or stop it with a key that operators share.
+        """
+        leaked = self._secrets_in(result)
+        if leaked:
+            for data in inputs:
+                for secret in self._secrets_in(data):
+                    leaked.pop(secret, None)
+        return next(iter(leaked.values()), None)
+
+    def _secrets_in(self, data: bytes) -> dict[Secret, str]:
+        text = data.decode("latin-1")
+        return {
+            form.secret: form.source
+            for form in self._forms
+            if form.anchor in text
+            and form.secret.blocks_results
+            and len(form.secret.value) >= MIN_LENGTH_IN_RESULTS
+            and form.pattern.search(text)
+        }
+
+
+KNOWN = KnownSecrets()
+"""One per process, like the log: code that reads a secret adds it, and every exit removes it."""
+
+
+def _forms_of(source: str, secret: Secret) -> Iterator[_Form]:
+    value = secret.value
+    if not _is_distinctive(value):
+        return
+    if isinstance(value, bytes):
+        binary, texts = value, set[str]()
+    else:
+        texts = {value, *_encodings(value.encode("utf-8", "replace"))}
+        digits = HEXADECIMAL.fullmatch(value)
+        binary = bytes.fromhex(digits[1]) if digits else b""
+    if _is_distinctive(binary.lstrip(b"\0")):
+        texts |= {*_encodings(binary), repr(binary)[2:-1], str(int.from_bytes(binary, "big"))}
+        yield _Form(source, secret, binary.decode("latin-1"), binary.decode("latin-1"))
+    for text in sorted(texts):
+        yield _Form(source, secret, text, max(ALPHANUMERIC.findall(text), key=len, default=""))
+
+
+def _is_distinctive(value: str | bytes) -> bool:
+    return len(value) >= MIN_LENGTH and len(set(value)) >= MIN_DISTINCT
+
+
+def _encodings(data: bytes) -> Iterator[str]:
+    # `hex()` of a number drops leading zeros.
+    for digits in (data.hex(), data.hex().lstrip("0")):
+        yield from (digits, digits.upper())
+    # Inside a longer base64 text, as in Basic authentication, the value starts at one of three offsets. These are the
+    # characters that depend on the value alone.
+    for offset in range(3):
+        encoded = b64encode(bytes(offset) + data).decode()[
+            -(-offset * 8 // 6) : (offset + len(data)) * 8 // 6
+        ]
+        yield from (encoded, encoded.translate(URL_SAFE))
+
+
+def _escapable(piece: str) -> str:
+    """Return a pattern for a piece of text, plain or escaped. Libraries differ in which characters they escape."""
+    if ALPHANUMERIC.fullmatch(piece):
+        return piece
+    if piece.startswith("\\"):
+        return rf"(?:\\|%(?:25)?5[Cc]){{{len(piece)},{8 * len(piece)}}}"
+    code, utf8, utf16 = (
+        ord(piece),
+        piece.encode("utf-8", "replace"),
+        piece.encode("utf-16-be", "replace").hex(),
+    )
+    escaped = [
+        "".join(f"(?:%(?:25)?|{BACKSLASHES}x){byte:02x}" for byte in utf8),
+        "".join(f"{BACKSLASHES}u{utf16[at : at + 4]}" for at in range(0, len(utf16), 4)),
+        f"{BACKSLASHES}(?:x{code:02x}|u{code:08x}|{SHORT_ESCAPES.get(piece) or re.escape(piece)})",
+        f"&(?:#0*{code}|#x{code:x}|{ENTITIES.get(piece, 'apos')});",
+    ]
+    # Results are searched as Latin-1, in which each byte is a character.
+    plain = {piece, utf8.decode("latin-1"), *("+" if piece == " " else "")}
+    return f"(?:(?i:{'|'.join(escaped)})|{'|'.join(map(re.escape, sorted(plain)))})"

@@ -1,0 +1,139 @@
+"""Removes secrets from everything that leaves a process: logs, refusals, API responses, traces and alerts.
+
+`redact` removes the values in `hourglass.secrets.known`. Texts for other parties also pass through the patterns of
+`without_secrets`, since a handler may have secrets that the node does not know, such as a session token. The patterns
+remove too much rather than too little. Outside of URLs, hexadecimal numbers with 0x stay: they are addresses and
+hashes.
+"""
+
+import json
+import re
+from collections.abc import Iterable
+
+from hourglass.errors import HandlerError
+from hourglass.reasons import Reason
+from hourglass.secrets.known import KNOWN
+
+GONE = "…"
+LOOKAHEAD = 16 * 1024
+"""Characters beyond a cut that are searched for the rest of a secret. Longer secrets are also known line by line."""
+KEPT_AT_EACH_END = 2_048
+"""Characters of a very long text for other parties. Its middle is dropped."""
+JSON_STRING = re.compile(r'("[^"\\]*(?:\\.[^"\\]*)*")(:?)')
+
+# Third parties choose some of these texts, so every pattern must take linear time.
+URL = re.compile(r"([A-Za-z][A-Za-z0-9+.-]{0,31})://([^\s'\"<>]*)")
+QUERY = re.compile(r"\?[\w.%\[\]-]+=[^\s'\"<>]*")
+"""The query of a URL, or of a path alone, as urllib3 names it."""
+PORT = re.compile(r"(?::\d*)?")
+HOST = re.compile(r"[\w.-]+|\[[\da-fA-F:.]+\]")
+PLAIN_SEGMENT = re.compile(r"[a-z_.-]+|.{0,15}", re.DOTALL)
+"""A harmless part of a path. Longer ones may be keys, as in the URLs of chain endpoints and chat hooks."""
+AUTHORIZATION = re.compile(
+    r"\b(bearer\s+|(?:basic|token|digest|apikey)\s+(?=\S*(?:[0-9=]|(?-i:[a-z][A-Z]))))[^\s'\",;]+",
+    re.IGNORECASE,
+)
+NAMED = re.compile(
+    r"""((?:(?:api|access|secret|private|auth|signing|client|session|subscription)[_-]?key(?:[_-]?id)?
+    |(?:token|secret|password|passwd|passphrase|pwd|credentials?|authorization|cookie|signature|mnemonic)
+    |\b(?:key|sig|auth|pass)(?==))
+    ["']?\s*[:=]\s*)
+    (?:(?:bearer|basic|token|digest)\s+)?
+    (?:b?"[^"]*"?|b?'[^']*'?|[^\s,;&'")}\]]+)""",
+    re.IGNORECASE | re.VERBOSE,
+)
+"""`api_key=…`, `"password": "…"`, `Authorization: Bearer …`."""
+TOKEN = re.compile(r"(?<![\w-])(?!0x[0-9a-fA-F]+\b)(?=[\w-]*[A-Za-z])(?=(?:[\w-]*?\d){2})[\w-]{20,}")
+"""Long, with letters and several digits: no word, and no name that a person chose."""
+
+
+def redact(text: str) -> str:
+    """Replace each known secret in the text with an ellipsis."""
+    spans = KNOWN.spans(text)
+    return _replaced(text, spans) if spans else text
+
+
+def truncate(text: str, limit: int) -> str:
+    """Return the redacted first `limit` characters. Use it instead of a slice, which could leave half of a secret."""
+    return redact(split_outside_secrets(text, limit)[0])
+
+
+def split_outside_secrets(text: str, at: int) -> tuple[str, str]:
+    """Split the text at this index, or at the end of a secret that covers it."""
+    at = next((end for start, end in KNOWN.spans(text[: at + LOOKAHEAD]) if start < at < end), at)
+    return text[:at], text[at:]
+
+
+def redact_json(document: str) -> str:
+    """Redact the string values of a serialized JSON document. Its keys and numbers stay, so that it still parses."""
+    if not KNOWN.spans(document):
+        return document
+    return JSON_STRING.sub(
+        lambda string: string[0] if string[2] else json.dumps(redact(json.loads(string[1]))), document
+    )
+
+
+def require_no_secret(result: bytes, inputs: Iterable[bytes] = ()) -> bytes:
+    """Return the result of a handler or reducer, given its public inputs.
+
+    Raises:
+        HandlerError: SECRET_IN_RESULT, if the result contains a known secret that the inputs do not.
+    """
+    source = KNOWN.source_in(result, inputs)
+    if source is not None:
+        raise HandlerError(Reason.SECRET_IN_RESULT, f"It comes from `{source}`.")
+    return result
+
+
+def _replaced(text: str, spans: list[tuple[int, int]]) -> str:
+    kept, position = [], 0
+    for start, end in spans:
+        kept.append(text[position:start])
+        position = end
+    return GONE.join([*kept, text[position:]])
+
+
+def without_secrets(text: str) -> str:
+    """Redact a text for other parties: known secrets, URLs' queries and credentials, and whatever looks like a key."""
+    text = redact(text)
+    if len(text) > 2 * KEPT_AT_EACH_END:
+        # A word that the cut has split could be the end of a URL, which no pattern would recognize.
+        _partial, _, end = text[-KEPT_AT_EACH_END:].partition(" ")
+        text = f"{text[:KEPT_AT_EACH_END]} {GONE} {end}"
+    text = URL.sub(_bare, text)
+    text = QUERY.sub(f"?{GONE}", text)
+    text = NAMED.sub(rf"\1{GONE}", text)
+    text = AUTHORIZATION.sub(rf"\1{GONE}", text)
+    return TOKEN.sub(GONE, text)
+
+
+def _bare(url: re.Match[str]) -> str:
+    scheme, rest = url.groups()
+    authority, path = _split(rest)
+    credentials, at, place = authority.rpartition("@")
+    if at and not _is_place(place):
+        return f"{scheme}://{GONE}"
+    if not at and not _is_place(authority):
+        # Cut off within its credentials, or these hold a slash that nobody has encoded.
+        place = rest.rpartition("@")[2].partition("/")[0] if "@" in rest else ""
+        return f"{scheme}://{GONE}@{place}" if _is_place(place) and place else f"{scheme}://{GONE}"
+    path, query, _ = path.partition("?")
+    path, fragment, _ = path.partition("#")
+    segments = (one if PLAIN_SEGMENT.fullmatch(one) else GONE for one in path.split("/"))
+    shown = f"{GONE}@{place}" if credentials else place
+    return (
+        f"{scheme}://{shown}{'/'.join(segments)}{f'?{GONE}' if query else ''}{f'#{GONE}' if fragment else ''}"
+    )
+
+
+def _split(rest: str) -> tuple[str, str]:
+    """What names the server, and what follows it."""
+    end = next((place for place, one in enumerate(rest) if one in "/?#"), len(rest))
+    return rest[:end], rest[end:]
+
+
+def _is_place(text: str) -> bool:
+    """A host, and its port if there is one."""
+    host = HOST.match(text)
+    # An exception's words may go on after the URL: `…example.com:` or `…example.com),`.
+    return host is not None and PORT.fullmatch(text[host.end() :].rstrip(").,;:]}")) is not None

@@ -1,0 +1,165 @@
+"""Decides which parts of an operator's settings are secrets. docs/operators/keys.md states the rules for operators.
+
+Keys, passwords and tokens are secrets by their role. URLs, commands and the handlers' environment mix secrets with
+ordinary values such as `ETH/USD`, which honest handlers return and messages quote.
+"""
+
+import re
+from collections.abc import Iterator, Mapping
+from urllib.parse import unquote
+
+from hourglass.secrets.known import Secret
+
+PUBLIC_PREFIX = "PUBLIC_"
+MIN_HIDDEN = 12
+"""Ordinary values of the environment from this length on are still removed from texts: they may be passphrases."""
+MIN_OPAQUE = 8
+MAX_WORD = 15
+MAX_MIXED = 2
+"""With more pieces of both letters and digits, a value is a key like `AB12-CD34-EF56`."""
+
+SECRET_NAME = re.compile(
+    r"passw|passphrase|secret|mnemonic|credential|private|(?:api|access|auth)[_-]?token"
+    r"|(?:key|(?<![a-z])(?:pass|pwd|pk|seed|auth|authorization))s?[_-]?\d*$",
+    re.IGNORECASE,
+)
+"""Not `token` alone, which usually names an ERC-20 token here. Access tokens are opaque, and found that way."""
+URL = re.compile(r"[A-Za-z][A-Za-z0-9+.-]*://(?:(?!,[a-z]+://)[^\s\"<>])+")
+ASSIGNMENT = re.compile(r"""(?<![\w-])(?=([\w-]+)["']?\s*[:=]\s*(?:"([^"]+)"|'([^']+)'|([^\s,;&"']+)))""")
+"""`password=…` in a connection string or a query, `"key": "…"` in JSON, `--api-key=…` in a command."""
+SEPARATORS = re.compile(r"""\\n|[\s,;:=&?#@|"'()\[\]{}]+""")
+ADDRESS = re.compile(r"0x[0-9a-fA-F]{40}")
+HASH = re.compile(r"0x[0-9a-fA-F]{64}")
+NUMBER = re.compile(r"[-+]?[\d._]+")
+PATH = re.compile(r"(?:~|\.{1,2})?(?:/[\w.@ -]+)+/?")
+WORD = re.compile(r"[a-z]{0,5}[A-Z]+|[A-Z]?[a-z]+(?:[A-Z][a-z]{2,})*(?:[A-Z]{2,})?")
+SHORT_OR_NUMERIC = re.compile(r"[0-9A-Za-z]{0,6}|\d{1,24}")
+
+
+def secrets_in_credential(text: str) -> Iterator[Secret]:
+    """Yield a value that is a secret by its role, and the parts of it that may appear alone.
+
+    Parts are the token after `Bearer`, the lines of a PEM key, or the keys in a list.
+    """
+    yield Secret(text.strip())
+    yield from (Secret(part) for part in SEPARATORS.split(text) if _is_opaque(part))
+    yield from _assigned_secrets(text)
+    if token := re.fullmatch(r"(?i:bearer|basic|token)\s+(\S+)", text.strip()):
+        yield Secret(token[1])
+
+
+def secrets_in_header(name: str, value: str) -> Iterator[Secret]:
+    """Yield the secrets in an HTTP header's value. A file of headers may also have `Accept: application/json`."""
+    if _is_named_secret(name, value) or name.lower().endswith(("token", "cookie")):
+        return secrets_in_credential(value)
+    return _secrets_in_variable(name, value)
+
+
+def secrets_in_urls(text: str) -> Iterator[Secret]:
+    """Yield the credentials of each URL in the text: its user info, and keys in its path and query."""
+    for url in URL.findall(text):
+        rest = url.partition("://")[2]
+        # Not `urlsplit`: passwords often have a slash that nobody has encoded.
+        if user_info := re.match(r"([^/:@]*:(?!\d+/).*|[^/:@]+)@", rest):
+            user, _, password = user_info[1].partition(":")
+            parts = (user_info[1], password) if password else (user,) if _is_opaque(user) else ()
+            yield from (Secret(form) for part in parts for form in (part, unquote(part)))
+            rest = rest[user_info.end() :]
+        tail = re.sub(r"^[^/?#]*", "", rest)
+        for form in (tail, unquote(tail)):
+            path, _, query = form.partition("?")
+            yield from _opaque_parts(f"{path.replace('/', ' ')} {query}")
+            yield from _assigned_secrets(query)
+
+
+def secrets_in_command(arguments: tuple[str, ...]) -> Iterator[Secret]:
+    """Yield the credentials in a command's URLs, and the values of options such as `--api-key`."""
+    for option, argument in zip(("", *arguments), arguments, strict=False):
+        yield from secrets_in_urls(argument)
+        yield from _assigned_secrets(argument)
+        if (
+            re.fullmatch(r"-[\w-]+", option)
+            and not argument.startswith("-")
+            and _is_named_secret(option, argument)
+        ):
+            yield from secrets_in_credential(argument)
+
+
+def secrets_in_environment(environment: Mapping[str, str]) -> dict[str, list[Secret]]:
+    """Return each variable's secrets.
+
+    A variable whose name starts with `PUBLIC_` declares its value public, also where other variables contain it.
+    """
+    public = {value.strip() for name, value in environment.items() if name.startswith(PUBLIC_PREFIX)}
+    return {
+        name: [secret for secret in _secrets_in_variable(name, value.strip()) if secret.value not in public]
+        for name, value in environment.items()
+        if value.strip() not in public
+    }
+
+
+def names_secret_file(name: str, value: str) -> bool:
+    """Return True for a variable like `API_KEY_FILE=/run/secrets/source`."""
+    stem = re.sub(r"_(?:FILE|PATH)$", "", name.upper())
+    is_secret = SECRET_NAME.search(stem) is not None or stem.endswith("TOKEN")
+    return is_secret and not name.startswith(PUBLIC_PREFIX) and (stem != name.upper() or "/" in value)
+
+
+def _secrets_in_variable(name: str, value: str) -> Iterator[Secret]:
+    yield from secrets_in_urls(value)
+    if _is_named_secret(name, value):
+        yield from secrets_in_credential(value)
+    elif not _is_path(value) and not name.upper().endswith(("_FILE", "_PATH", "_DIR")):
+        rest = URL.sub(" ", value)
+        yield from _opaque_parts(rest)
+        yield from _assigned_secrets(rest)
+        if (
+            len(value) >= MIN_HIDDEN
+            and rest == value
+            and not (ADDRESS.fullmatch(value) or NUMBER.fullmatch(value))
+        ):
+            # Punctuation may split a generated password into parts that are each too short.
+            is_password = not re.search(r"[\s,]", value) and not HASH.search(value) and _is_opaque(value)
+            yield Secret(value, blocks_results=is_password)
+
+
+def _is_named_secret(name: str, value: str) -> bool:
+    is_reference = URL.match(value) or _is_path(value) or re.search(r"[_-](?:file|path|dir)$", name.lower())
+    return SECRET_NAME.search(name) is not None and not is_reference and not ADDRESS.fullmatch(value)
+
+
+def _is_path(value: str) -> bool:
+    """A base64 key may start with a slash, too. Its first segment is not a word."""
+    return PATH.fullmatch(value) is not None and re.match(r"[~.]|/[A-Za-z][a-z]*(?:/|$)", value) is not None
+
+
+def _assigned_secrets(text: str) -> Iterator[Secret]:
+    for name, *quoted in ASSIGNMENT.findall(text):
+        value = "".join(quoted)
+        # In a query or in JSON a bare `key` often names a field: `key=timestamp`.
+        is_field = name.lower() == "key" and WORD.fullmatch(value)
+        if _is_named_secret(name, value) and not is_field and value.lower() not in ("bearer", "basic"):
+            yield Secret(value)
+
+
+def _opaque_parts(text: str) -> Iterator[Secret]:
+    for part in SEPARATORS.split(text):
+        if _is_opaque(part):
+            # Without a name that says otherwise, 32 bytes are a feed ID or a hash, which handlers return.
+            yield Secret(part, blocks_results=not HASH.fullmatch(part))
+        elif len(part) > MAX_WORD and _is_mixed(part) and not ADDRESS.search(part):
+            yield Secret(part, blocks_results=False)
+
+
+def _is_opaque(text: str) -> bool:
+    """Return True unless the text is short, or made of words, numbers, addresses and names like `v3` or `erc20`."""
+    pieces = [piece for piece in re.split(r"[^0-9A-Za-z]+", text) if not ADDRESS.fullmatch(piece)]
+    is_plain = sum(map(_is_mixed, pieces)) <= MAX_MIXED and all(
+        SHORT_OR_NUMERIC.fullmatch(piece) or (len(piece) <= MAX_WORD and WORD.fullmatch(piece))
+        for piece in pieces
+    )
+    return len(text) >= MIN_OPAQUE and not is_plain
+
+
+def _is_mixed(text: str) -> bool:
+    return any(map(str.isdigit, text)) and any(map(str.isalpha, text))

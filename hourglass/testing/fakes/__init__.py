@@ -1,0 +1,1 @@
+"""In-memory fakes of the chain, the bus and the journal."""

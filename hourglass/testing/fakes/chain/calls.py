@@ -1,0 +1,444 @@
+"""Performs calls by the state machine's rules, on plain values. Pure.
+
+It follows `WorkflowStateMachine` where the order is visible: which refusal comes first. Effects of a call are in
+`transitions.py`.
+"""
+
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+
+from hourglass.certificate.certificates import Certificate
+from hourglass.certificate.digests import (
+    approval_digest,
+    definition_hash,
+    execution_id,
+    phase_message_hash,
+    triggered_inputs_hash,
+    workflow_id,
+)
+from hourglass.certificate.ecdsa import SIGNATURE_BYTES, recover_signer
+from hourglass.certificate.slots import ObservationSlot
+from hourglass.chain.calls import (
+    Batch,
+    Call,
+    CallContract,
+    CancelExecution,
+    CheckPhaseTimeout,
+    ExecuteWorkflow,
+    RegisterWorkflow,
+    RevertedCall,
+    SetBn254End,
+    SetMaxTableAge,
+    SetPaused,
+    StoreHashesOnly,
+    SubmitPhaseResult,
+    SubmitTaskResult,
+    Trigger,
+)
+from hourglass.chain.quorum_limits import MAX_TABLE_AGE_S
+from hourglass.errors import DefinitionError, RevertedError
+from hourglass.testing.fakes.chain.after_deadline import AfterDeadline, after_deadline
+from hourglass.testing.fakes.chain.consumers import MemoryContract
+from hourglass.testing.fakes.chain.cover_rules import CoverCall
+from hourglass.testing.fakes.chain.cover_state import COVER
+from hourglass.testing.fakes.chain.delivery_rules import DELIVERIES, perform_delivery_call
+from hourglass.testing.fakes.chain.rules import (
+    ExecutionPeriod,
+    refusal,
+    require_about,
+    require_bn254,
+    require_quorum,
+    require_signed,
+    table_to_pin,
+    verified_weights,
+)
+from hourglass.testing.fakes.chain.schedule_rules import ScheduleCall
+from hourglass.testing.fakes.chain.schedule_state import SCHEDULES
+from hourglass.testing.fakes.chain.task_rules import answered
+from hourglass.testing.fakes.chain.transitions import Progress
+from hourglass.workflow import abi
+from hourglass.workflow.approval_encoding import ERC1271_SELECTOR, decode_contract_approval
+from hourglass.workflow.chain_reads import ContractError
+from hourglass.workflow.definition import (
+    MAX_PAYLOAD_BYTES,
+    MAX_RESULT_BYTES,
+    MAX_TRIGGER_DATA_BYTES,
+    RegisteredWorkflow,
+)
+from hourglass.workflow.events import (
+    ConditionalTriggerActivated,
+    PhaseCompleted,
+    PhaseSkipped,
+    PhaseStarted,
+    PhaseTimedOut,
+    WorkflowCancelled,
+    WorkflowExecutionStarted,
+    WorkflowFailed,
+    WorkflowRegistered,
+)
+from hourglass.workflow.execution import (
+    OPEN,
+    ExecutionState,
+    ExecutionStatus,
+    PhaseStatus,
+    startable,
+)
+from hourglass.workflow.identifiers import (
+    ADDRESS_BYTES,
+    WORD_BYTES,
+    Address,
+    Attempt,
+    ChainTime,
+    Digest,
+    ExecutionId,
+    PhaseIndex,
+    Round,
+    Tick,
+    WorkflowId,
+)
+from hourglass.workflow.phases import PLANS
+from hourglass.workflow.speculation import FIRST_ROUND_AHEAD, ROUNDS_AHEAD
+from hourglass.workflow.trigger_encoding import decode
+from hourglass.workflow.trigger_rules import Facts, TriggerDataError, holds
+from hourglass.workflow.validation import validate
+
+MAX_TRIGGERS = 16
+"""The most trigger sources that a workflow may authorise."""
+WHOLE_PHASE = Tick(0)
+ONLY_ROUND = Round(0)
+
+
+@dataclass(slots=True)
+class Performance(Progress):
+    """One call while it is performed. Its changes count only if `perform` returns."""
+
+    def perform(self, call: Call) -> None:
+        """Raises RevertedError where the contract reverts."""
+        match call:
+            case RegisterWorkflow():
+                self._register(call)
+            case StoreHashesOnly():
+                self._store_hashes_only(call)
+            case ExecuteWorkflow():
+                self._execute(call)
+            case SubmitPhaseResult():
+                self._submit(call)
+            case SubmitTaskResult():
+                self.state = answered(self.state, self.home, self.block, self.sender, call)
+            case Batch(calls):
+                self._each(calls)
+            case CheckPhaseTimeout(execution, phase_index):
+                self._time_out(execution, phase_index)
+            case Trigger():
+                self._trigger(call)
+            case CancelExecution(execution):
+                self._cancel(execution)
+            case SetPaused(paused):
+                self._set_paused(paused)
+            case SetMaxTableAge(age_s):
+                self._set_max_table_age(age_s)
+            case SetBn254End(last_second):
+                self._set_bn254_end(last_second)
+            case CallContract(to=to, data=data) if to == DELIVERIES:
+                perform_delivery_call(self, data)
+            case CallContract(to=to) if to == SCHEDULES or to in self.state.schedules:
+                ScheduleCall(self, self._perform_as, to).performed(call)
+            case CallContract(to=to) if to == COVER or to in self.state.cover.buyers:
+                CoverCall(self, self._perform_as).performed(call)
+            case CallContract():
+                pass  # The ledger has no code at other addresses, and such a call does nothing.
+
+    def _perform_as(self, sender: Address, call: Call) -> None:
+        """Perform a contract's call of the state machine."""
+        own = Performance(self.home, self.state, self.block, sender, contracts=self.contracts)
+        own.perform(call)
+        self.state = own.state
+        self.events += own.events
+
+    def _each(self, calls: Sequence[Call]) -> None:
+        for index, call in enumerate(calls):
+            try:
+                self._perform_as(self.sender, call)
+            except RevertedError as error:
+                self.reverted.append(RevertedCall(index, error.reason, error.error_name, error.detail))
+
+    # ── Workflows and executions ──────────────────────────────────────────────────────────────────────
+
+    def _register(self, call: RegisterWorkflow) -> None:
+        self._require_unpaused()
+        if self.sender not in self.state.creators:
+            raise refusal("AccessControlUnauthorizedAccount", self.sender, "WORKFLOW_CREATOR_ROLE")
+        _require_no_value(call.value_wei)
+        definition = call.definition
+        try:
+            validate(definition)
+        except DefinitionError as error:
+            if not error.rule:
+                raise
+            raise RevertedError(error.reason, error.rule, error.detail) from error
+        if len(call.authorized_triggers) > MAX_TRIGGERS:
+            raise refusal("TooManyTriggers", MAX_TRIGGERS, len(call.authorized_triggers))
+        version = self.state.versions.get((self.sender, definition.name), 0) + 1
+        workflow = RegisteredWorkflow(
+            workflow_id(self.home.chain_id, self.home.state_machine, self.sender, definition.name, version),
+            self.sender,
+            version,
+            definition_hash(definition),
+            self.home.avs,
+            call.authorized_triggers,
+            definition,
+        )
+        self._require_tables(workflow, lasting=True)
+        self.state = replace(
+            self.state,
+            workflows={**self.state.workflows, workflow.workflow_id: workflow},
+            versions={**self.state.versions, (self.sender, definition.name): version},
+        )
+        self.events.append(
+            WorkflowRegistered(
+                workflow.workflow_id, self.sender, definition.name, version, workflow.definition_hash
+            )
+        )
+
+    def _store_hashes_only(self, call: StoreHashesOnly) -> None:
+        workflow = self._workflow(call.workflow_id)
+        if self.sender != workflow.creator:
+            raise refusal("NotTheCreator", workflow.creator, self.sender)
+        if any(one.workflow_id == call.workflow_id for one in self.state.executions.values()):
+            raise refusal("WorkflowHasRun")
+        count = len(workflow.definition.phases)
+        if any(index >= count for index in call.phases):
+            raise refusal("PhasesOutOfRange", count)
+        hash_only = {**self.state.hash_only, call.workflow_id: call.phases}
+        self.state = replace(self.state, hash_only=hash_only)
+
+    def _execute(self, call: ExecuteWorkflow) -> None:
+        self._require_unpaused()
+        _require_no_value(call.value_wei)
+        workflow = self._workflow(call.workflow_id)
+        if len(call.payload) > MAX_PAYLOAD_BYTES:
+            raise refusal("PayloadTooLarge", MAX_PAYLOAD_BYTES, len(call.payload))
+        self._require_tables(workflow, lasting=False)
+        started = execution_id(
+            self.home.chain_id,
+            self.home.state_machine,
+            call.workflow_id,
+            len(self.state.executions) + 1,
+            self.sender,
+            call.payload,
+        )
+        timeout = workflow.definition.execution_timeout_s
+        span = ExecutionPeriod(self.now, ChainTime(self.now + timeout) if timeout else None)
+        self.state = replace(self.state, spans={**self.state.spans, started: span})
+        self.emit(WorkflowExecutionStarted(started, call.workflow_id, self.sender, call.payload))
+        for index in startable(self.state.executions[started], workflow.definition):
+            self.start(started, index)
+
+    def _cancel(self, which: ExecutionId) -> None:
+        execution = self.execution(which)
+        _require_running(execution)
+        if self.sender != execution.initiator:
+            raise refusal("NotTheInitiator", execution.initiator, self.sender)
+        self.emit(WorkflowCancelled(which, self.sender))
+
+    def _set_paused(self, paused: bool) -> None:
+        if self.sender not in self.state.pausers:
+            raise refusal("AccessControlUnauthorizedAccount", self.sender, "PAUSER_ROLE")
+        if self.state.paused == paused:
+            raise refusal("EnforcedPause" if paused else "ExpectedPause")
+        self.state = replace(self.state, paused=paused)
+
+    def _set_bn254_end(self, last_second: ChainTime) -> None:
+        if self.sender != self.home.admin:
+            raise refusal("AccessControlUnauthorizedAccount", self.sender, "DEFAULT_ADMIN_ROLE")
+        require_bn254(self.state, self.now)
+        self.state = replace(self.state, bn254_end=last_second)
+
+    def _set_max_table_age(self, age_s: int) -> None:
+        if self.sender != self.home.admin:
+            raise refusal("AccessControlUnauthorizedAccount", self.sender, "DEFAULT_ADMIN_ROLE")
+        if age_s > MAX_TABLE_AGE_S:
+            raise refusal("TableAgeOutOfRange", MAX_TABLE_AGE_S, age_s)
+        self.state = replace(self.state, max_table_age_s=age_s)
+
+    def _require_tables(self, workflow: RegisteredWorkflow, lasting: bool) -> None:
+        """Check that every phase's operator set has a table with enough stake; `lasting`: one that could last its
+        timeout."""
+        for index, phase in enumerate(workflow.definition.phases):
+            operator_set = workflow.operator_set(PhaseIndex(index))
+            table = table_to_pin(self.state, operator_set, phase.required_stake, self.now)
+            if lasting and 0 < table.max_staleness_s < phase.timeout_s:
+                raise refusal("TimeoutExceedsStaleness", index, table.max_staleness_s, phase.timeout_s)
+
+    # ── Open phases ───────────────────────────────────────────────────────────────────────────────────
+
+    def _submit(self, call: SubmitPhaseResult) -> None:
+        self._require_unpaused()
+        execution, workflow = self.known(call.execution_id, call.phase_index)
+        started = self._opened(execution, call.phase_index, frozenset({PhaseStatus.ACTIVE}))
+        definition = workflow.definition.phases[call.phase_index]
+        if self.now > started.deadline:
+            raise refusal("DeadlinePassed", started.deadline, self.now)
+        if len(call.result) > MAX_RESULT_BYTES:
+            raise refusal("ResultTooLarge", MAX_RESULT_BYTES, len(call.result))
+        is_missing = ONLY_ROUND < call.round < FIRST_ROUND_AHEAD and not PLANS[definition.phase_type].rounds
+        if is_missing or call.round >= FIRST_ROUND_AHEAD + ROUNDS_AHEAD:
+            raise refusal("InvalidRound", ONLY_ROUND, call.round)
+        slot = self._slot(call.execution_id, call.phase_index, started.attempt).in_round(call.round)
+        expected = phase_message_hash(slot, started.operator_set, started.inputs_hash, call.result)
+        require_about(call.certificate, started.reference_timestamp, expected)
+        if isinstance(call.certificate, Certificate):
+            require_bn254(self.state, self.now)
+        require_signed(call.certificate)
+        signed, total = verified_weights(
+            self.state, started.operator_set, call.certificate, self.now, self.home.backend
+        )
+        require_quorum(signed, total, definition.consensus_threshold)
+        self.emit(
+            PhaseCompleted(
+                call.execution_id,
+                call.phase_index,
+                started.attempt,
+                call.round,
+                call.result,
+                signed[0],
+                total[0],
+                self.sender,
+            )
+        )
+        self.advance(call.execution_id)
+
+    def _trigger(self, call: Trigger) -> None:
+        self._require_unpaused()
+        execution, workflow = self.known(call.execution_id, call.phase_index)
+        if self.sender not in self.state.trigger_sources | set(workflow.authorized_triggers):
+            raise refusal("NotATriggerSource", self.sender)
+        _require_running(execution)
+        phase = execution.phase(call.phase_index)
+        if phase.status is not PhaseStatus.CONDITIONAL_WAITING or phase.started is None:
+            raise refusal("PhaseNotWaiting", phase.status)
+        if self.now > phase.started.deadline:
+            raise refusal("DeadlinePassed", phase.started.deadline, self.now)
+        if len(call.data) > MAX_TRIGGER_DATA_BYTES:
+            raise refusal("TriggerDataTooLarge", MAX_TRIGGER_DATA_BYTES, len(call.data))
+        if not self._holds(call, execution, workflow, phase.started.attempt):
+            raise refusal("TriggerNotMet")
+        self.emit(
+            ConditionalTriggerActivated(
+                call.execution_id,
+                call.phase_index,
+                phase.started.attempt,
+                self.sender,
+                call.data,
+                triggered_inputs_hash(phase.started.inputs_hash, call.data),
+            )
+        )
+
+    def _time_out(self, which: ExecutionId, index: PhaseIndex) -> None:
+        execution, workflow = self.known(which, index)
+        started = self._opened(execution, index, OPEN)
+        if self.now <= started.deadline:
+            raise refusal("DeadlineNotPassed", started.deadline, self.now)
+        phase = workflow.definition.phases[index]
+        overall, is_met = self.state.spans[which].deadline, self.decision(which, index) is True
+        then = after_deadline(phase, execution.phase(index), self.now, overall, is_met)
+        if then is AfterDeadline.SKIP:
+            self.emit(PhaseSkipped(which, index, started.attempt))
+        else:
+            self.emit(PhaseTimedOut(which, index, started.attempt, started.deadline))
+        match then:
+            case AfterDeadline.END_EXECUTION:
+                self.emit(WorkflowFailed(which, index))
+            case AfterDeadline.RETRY:
+                self.start_or_end(which, index)
+            case AfterDeadline.FAIL:
+                self.give_up(which, index)
+            case AfterDeadline.SKIP:
+                pass
+        self.advance(which)
+
+    # ── How ───────────────────────────────────────────────────────────────────────────────────────────
+
+    def _workflow(self, which: WorkflowId) -> RegisteredWorkflow:
+        workflow = self.state.workflows.get(which)
+        if workflow is None:
+            raise refusal("UnknownWorkflow", which)
+        return workflow
+
+    def _require_unpaused(self) -> None:
+        if self.state.paused:
+            raise refusal("EnforcedPause")
+
+    def _opened(
+        self, execution: ExecutionState, index: PhaseIndex, statuses: frozenset[PhaseStatus]
+    ) -> PhaseStarted:
+        phase = execution.phase(index)
+        if phase.status not in statuses or phase.started is None:
+            raise refusal("PhaseNotActive", phase.status)
+        _require_running(execution)
+        return phase.started
+
+    def _slot(self, which: ExecutionId, index: PhaseIndex, attempt: Attempt) -> ObservationSlot:
+        return ObservationSlot(
+            self.home.chain_id, self.home.state_machine, which, index, attempt, WHOLE_PHASE
+        )
+
+    def _holds(
+        self, call: Trigger, execution: ExecutionState, workflow: RegisteredWorkflow, attempt: Attempt
+    ) -> bool:
+        """Does the phase's condition hold, by the contract's state and this data?"""
+        phase = workflow.definition.phases[call.phase_index]
+        results = (result or b"" for _, result in execution.results(phase.dependencies))
+        words = tuple(result if len(result) == WORD_BYTES else b"" for result in results)
+        facts = Facts(
+            self.now,
+            self.block.number,
+            approval_digest(self._slot(call.execution_id, call.phase_index, attempt)),
+            phase.dependencies,
+            words,
+            tuple(map(bool, words)),
+        )
+        condition = decode(phase.trigger_condition, phase.dependencies)
+        try:
+            return holds(condition, facts, call.data, self._approver)
+        except TriggerDataError as error:
+            raise refusal("TriggerDataMalformed") from error
+
+    def _approver(self, digest: Digest, approval: bytes) -> Address | None:
+        decoded = decode_contract_approval(approval)
+        if decoded is None:
+            return _recover(digest, approval)
+        account, signature = decoded
+        return account if contract_accepts(self.contracts.get(account), digest, signature) else None
+
+
+def contract_accepts(contract: MemoryContract | None, digest: Digest, signature: bytes) -> bool:
+    """Call `isValidSignature` (ERC-1271) as `TriggerConditions` does. Gas is not modelled."""
+    request = ERC1271_SELECTOR + abi.encode(("bytes32", "bytes"), (digest, signature))
+    try:
+        answer = b"" if contract is None else contract.call(request)
+    except ContractError:
+        return False
+    return answer[:WORD_BYTES] == ERC1271_SELECTOR.ljust(WORD_BYTES, b"\0")
+
+
+def played_approval(digest: Digest, signer: Address) -> bytes:
+    """Stands for an approval by an account whose key a test does not have. Only the in-memory chain takes it."""
+    return bytes(signer) + digest.ljust(SIGNATURE_BYTES - len(signer), b"\xff")
+
+
+def _recover(digest: bytes, signature: bytes) -> Address | None:
+    signer = Address(signature[:ADDRESS_BYTES])
+    if signature == played_approval(Digest(digest), signer):
+        return signer
+    return recover_signer(Digest(digest), signature)
+
+
+def _require_running(execution: ExecutionState) -> None:
+    if execution.status is not ExecutionStatus.RUNNING:
+        raise refusal("ExecutionNotRunning", execution.status)
+
+
+def _require_no_value(value_wei: int) -> None:
+    if value_wei:
+        raise refusal("UnexpectedValue", value_wei)

@@ -1,0 +1,433 @@
+"""The chain's in-memory twin: an endpoint to a `Ledger`, tested by the same suite as the real client.
+
+Several endpoints may share one ledger, each with its own faults: a `MemoryChain` that lags or fails simulates a node
+with a bad endpoint. The twin has no fee vault, so it takes no ether. Of other contracts' events (`logs_matching`) it
+has only those that a test has put into the ledger.
+"""
+
+from collections.abc import Awaitable, Callable, Collection, Iterator, Sequence
+from dataclasses import dataclass
+
+from hourglass.certificate.certification import AnyTable
+from hourglass.certificate.phase_certificates import PhaseCertificate
+from hourglass.chain.calldata import calldata
+from hourglass.chain.calls import Batch, Call, FeeQuote, Receipt, SigningAccount, SubmitPhaseResult
+from hourglass.chain.codec import load_contract
+from hourglass.chain.port import Block, ChainLog, ExecutionView, LoggedEvent, PhaseView
+from hourglass.chain.transactions.plan import TransactionPlan
+from hourglass.chain.transactions.storage_costs import USUAL_SLOT
+from hourglass.common.keccak import keccak
+from hourglass.errors import ChainError, RevertedError
+from hourglass.reasons import Reason
+from hourglass.testing.fakes.chain.calls import contract_accepts
+from hourglass.testing.fakes.chain.delivery_rules import DELIVERIES
+from hourglass.testing.fakes.chain.ledger import GAS_USED, Ledger, Mined
+from hourglass.testing.fakes.chain.logs import raw_delivery_log, raw_log
+from hourglass.testing.fakes.chain.report_rules import REPORTS, answer_of
+from hourglass.testing.fakes.chain.rules import AttemptStart
+from hourglass.testing.fakes.chain.schedule_state import Events
+from hourglass.workflow.abi_signatures import matches
+from hourglass.workflow.chain_reads import ContractError
+from hourglass.workflow.definition import MAX_STORED_RESULT_BYTES, RegisteredWorkflow
+from hourglass.workflow.execution import ExecutionState, PhaseStatus, status_at
+from hourglass.workflow.identifiers import (
+    WORD_BYTES,
+    Address,
+    Attempt,
+    BlockNumber,
+    ChainId,
+    ChainTime,
+    Digest,
+    ExecutionId,
+    InputsHash,
+    OperatorSetId,
+    PhaseIndex,
+    ReferenceTimestamp,
+    TxHash,
+    WorkflowId,
+)
+
+PRIORITY_FEE_WEI = 10**9
+START_BLOCK = BlockNumber(0)
+FINALITY_BLOCKS = 64
+"""Two epochs, as on anvil."""
+
+Before = Callable[[str], Awaitable[None]]
+"""Called with the method's name before each request. It may raise ChainError, or wait, as endpoints do."""
+
+
+async def _at_once(_method: str) -> None:
+    """An endpoint without faults."""
+
+
+@dataclass(slots=True)
+class MemoryChain:
+    """One endpoint. `lag` hides this many of the newest blocks from its reads."""
+
+    ledger: Ledger
+    before: Before = _at_once
+    lag: int = 0
+
+    @property
+    def chain_id(self) -> ChainId:
+        """The ledger's."""
+        return self.ledger.home.chain_id
+
+    @property
+    def state_machine(self) -> Address:
+        """The ledger's."""
+        return self.ledger.home.state_machine
+
+    @property
+    def heads(self) -> None:
+        """None: followers poll."""
+
+    # ── Blocks and events ─────────────────────────────────────────────────────────────────────────────
+
+    async def head(self) -> Block:
+        """The newest visible block."""
+        await self.before("head")
+        return self._seen.header
+
+    async def newest(self) -> Mined:
+        """The same block with the contracts' state, for the twins of other contracts."""
+        mined = self.ledger.mined((await self.head()).number)
+        assert mined is not None
+        return mined
+
+    async def check_id(self) -> None:
+        """The ledger is one chain."""
+
+    def clock(self) -> float:
+        """The newest block's time: it only advances with the ledger."""
+        return float(self.ledger.head.timestamp)
+
+    async def check_lag(self, newest: Block, now: float) -> None:
+        """The ledger's clock is not this machine's."""
+
+    async def block(self, number: BlockNumber) -> Block | None:
+        """None if the block is not visible."""
+        await self.before("block")
+        return next((one.header for one in self._visible(number, number)), None)
+
+    async def finalized(self) -> BlockNumber:
+        """The block `FINALITY_BLOCKS` below the visible head, or genesis."""
+        await self.before("finalized")
+        return BlockNumber(max(0, self._seen.header.number - FINALITY_BLOCKS))
+
+    async def start_block(self) -> BlockNumber:
+        """Genesis: the contracts exist from the start."""
+        await self.before("start_block")
+        return START_BLOCK
+
+    async def events(self, first: BlockNumber, last: BlockNumber) -> tuple[LoggedEvent, ...]:
+        """The visible events of these blocks."""
+        await self.before("events")
+        return tuple(event for block in self._visible(first, last) for event in block.events)
+
+    async def events_about(
+        self, execution_id: ExecutionId, first: BlockNumber, last: BlockNumber
+    ) -> tuple[LoggedEvent, ...]:
+        """The events about one execution."""
+        events = await self.events(first, last)
+        return tuple(one for one in events if getattr(one.event, "execution_id", None) == execution_id)
+
+    async def events_of(self, block: Block) -> tuple[LoggedEvent, ...]:
+        """The events of exactly this block. Raises ChainError if it is not visible."""
+        await self.before("events_of")
+        return self._require(block).events
+
+    # ── The contracts ─────────────────────────────────────────────────────────────────────────────────
+
+    async def workflow(self, workflow_id: WorkflowId) -> RegisteredWorkflow | None:
+        """None for an unknown id."""
+        await self.before("workflow")
+        return self._seen.state.workflows.get(workflow_id)
+
+    async def latest_workflow(self, creator: Address, name: str) -> RegisteredWorkflow | None:
+        """The newest version."""
+        await self.before("latest_workflow")
+        versions = [
+            workflow
+            for workflow in self._seen.state.workflows.values()
+            if (workflow.creator, workflow.definition.name) == (creator, name)
+        ]
+        return max(versions, key=lambda workflow: workflow.version, default=None)
+
+    async def hash_only_phases(self, workflow_id: WorkflowId) -> frozenset[PhaseIndex] | None:
+        """The phases that the creator named; the twin always has the function."""
+        await self.before("hash_only_phases")
+        return self._seen.state.hash_only.get(workflow_id, frozenset())
+
+    async def execution(self, execution_id: ExecutionId) -> ExecutionView | None:
+        """None for an unknown id."""
+        await self.before("execution")
+        seen = self._seen
+        found = seen.state.executions.get(execution_id)
+        if found is None:
+            return None
+        span = seen.state.spans[execution_id]
+        phases = len(seen.state.workflows[found.workflow_id].definition.phases)
+        return ExecutionView(
+            as_of=seen.header.timestamp,
+            execution_id=execution_id,
+            workflow_id=found.workflow_id,
+            initiator=found.initiator,
+            status=found.status,
+            started_at=span.started_at,
+            deadline=span.deadline,
+            payload=found.payload,
+            phase_count=phases,
+            resolved=frozenset(filter(found.is_resolved, map(PhaseIndex, range(phases)))),
+        )
+
+    async def phase(self, execution_id: ExecutionId, phase_index: PhaseIndex) -> PhaseView | None:
+        """None for an unknown execution or phase."""
+        await self.before("phase")
+        seen = self._seen
+        execution = seen.state.executions.get(execution_id)
+        if execution is None:
+            return None
+        workflow = seen.state.workflows[execution.workflow_id]
+        if not 0 <= phase_index < len(workflow.definition.phases):
+            return None
+        return _view(seen, execution, workflow, phase_index)
+
+    async def phases_after(
+        self,
+        execution_id: ExecutionId,
+        certified: Sequence[PhaseCertificate],
+        indices: Sequence[PhaseIndex],
+        before: Sequence[PhaseIndex] = (),
+    ) -> tuple[PhaseView, ...] | None:
+        """These phases as they would stand after the results."""
+        await self.before("phases_after")
+        if not self.ledger.takes_batches:
+            return None
+        after = self.ledger.after(execution_id, certified, self._seen)
+        execution = after.state.executions.get(execution_id)
+        if execution is None:
+            raise ChainError(Reason.UNKNOWN_EXECUTION)
+        workflow = after.state.workflows[execution.workflow_id]
+        if any(index >= len(workflow.definition.phases) for index in (*before, *indices)):
+            raise ChainError(Reason.UNKNOWN_EXECUTION)
+        seen = self._seen
+        return (
+            *(_view(seen, seen.state.executions[execution_id], workflow, index) for index in before),
+            *(_view(after, execution, workflow, index) for index in indices),
+        )
+
+    def beside(self, state_machine: Address) -> "MemoryChain":
+        """Raises ChainError(CONTRACT_MISSING) for any address but its own: the ledger has one state machine."""
+        if state_machine != self.state_machine:
+            raise ChainError(Reason.CONTRACT_MISSING, f"There is no state machine at {state_machine}.")
+        return self
+
+    async def logs_matching(
+        self, emitter: Address, topics: tuple[bytes | None, ...], first: BlockNumber, last: BlockNumber
+    ) -> tuple[ChainLog, ...]:
+        """Events of the state machine and of `Deliveries`, and those of other contracts that a test added."""
+        await self.before("logs_matching")
+        logs = (log for block in self._visible(first, last) for log in self._logs_of(block, emitter))
+        return tuple(log for log in logs if matches(log.topics, topics))
+
+    async def logs_of(self, tx_hash: TxHash) -> tuple[ChainLog, ...]:
+        """All logs of a visible transaction, in order. A log that a test added has a transaction without a receipt."""
+        await self.before("logs_of")
+        receipt = self.ledger.receipt(tx_hash)
+        first, last = (0, self.ledger.head.number) if receipt is None else (receipt.block, receipt.block)
+        logs: list[ChainLog] = []
+        for block in self._visible(first, last):
+            logs += [raw_log(self.state_machine, event) for event in block.events if event.tx_hash == tx_hash]
+            logs += [
+                raw_delivery_log(DELIVERIES, event) for event in block.deliveries if event.tx_hash == tx_hash
+            ]
+            logs += [log for log in block.logs if log.tx_hash == tx_hash]
+        return tuple(sorted(logs, key=lambda log: log.log_index))
+
+    async def call_latest(self, to: Address, data: bytes) -> bytes:
+        """Like `call_at`, at the visible head."""
+        return await self.call_at(to, data, self._seen.header)
+
+    async def call_at(self, to: Address, data: bytes, block: Block) -> bytes:
+        """What `Reports` says as of the block; of any other contract the answer that the test set, at every block."""
+        await self.before("call_at")
+        mined = self._require(block)
+        if to == REPORTS and self.ledger.remote_consumers:
+            return answer_of(mined.state, self.ledger.remote_consumers, data)
+        contract = self.ledger.contracts.get(to)
+        try:
+            return b"" if contract is None else contract.call(data)
+        except ContractError as error:
+            raise RevertedError(Reason.CALL_REFUSED, "unknown", str(error)) from error
+
+    async def accepts_approval(
+        self, digest: Digest, account: Address, signature: bytes, block: Block | None = None
+    ) -> bool:
+        """The answer of the contract that the test set, at every block."""
+        await self.before("accepts_approval")
+        self._require(block or self._seen.header)
+        return contract_accepts(self.ledger.contracts.get(account), digest, signature)
+
+    async def schedule_since(self, account: Address, block: Block) -> BlockNumber | None:
+        """None if it is not a schedule for events."""
+        await self.before("schedule_since")
+        schedule = self._require(block).state.schedules.get(account)
+        return schedule.kind.since if schedule is not None and isinstance(schedule.kind, Events) else None
+
+    async def balance_at(self, account: Address, block: Block) -> int:
+        """The balance that the test set for the contract; otherwise as `balance`."""
+        await self.before("balance_at")
+        self._require(block)
+        contract = self.ledger.contracts.get(account)
+        return self.ledger.balance_wei if contract is None else contract.balance
+
+    async def aggregators(self) -> tuple[Address, ...]:
+        """The aggregators that the contract lists."""
+        await self.before("aggregators")
+        return self._seen.state.aggregators
+
+    async def operator_table(
+        self, operator_set: OperatorSetId, reference_timestamp: ReferenceTimestamp
+    ) -> AnyTable:
+        """Raises ChainError(TABLE_UNAVAILABLE) if there is none."""
+        await self.before("operator_table")
+        table = self._seen.state.table(operator_set, reference_timestamp)
+        if table is None:
+            raise ChainError(
+                Reason.TABLE_UNAVAILABLE, f"{operator_set} has no table at {reference_timestamp}."
+            )
+        return table
+
+    async def stored_non_signers(
+        self, operator_set: OperatorSetId, timestamp: ReferenceTimestamp, indices: Collection[int]
+    ) -> frozenset[int]:
+        """Nobody: the twin's verifier has every operator proven each time."""
+        return frozenset()
+
+    # ── Sending ───────────────────────────────────────────────────────────────────────────────────────
+
+    async def balance(self, account: Address) -> int:
+        """A schedule's own balance; one common value for all other accounts."""
+        await self.before("balance")
+        schedule = self._seen.state.schedules.get(account)
+        return self.ledger.balance_wei if schedule is None else schedule.balance_wei
+
+    async def next_nonce(self, address: Address) -> int:
+        """The nonce after the pool's transactions, as in the pending state."""
+        await self.before("next_nonce")
+        return self.ledger.next_nonce(address)
+
+    async def mined_nonce(self, address: Address) -> int:
+        """The nonce as of the newest visible block."""
+        await self.before("mined_nonce")
+        return self._seen.nonces.get(address, 0)
+
+    async def new_slot_gas(self) -> int:
+        """The price on chains that charge storage like execution."""
+        return USUAL_SLOT
+
+    async def fees(self) -> FeeQuote:
+        """The ledger's present fees."""
+        await self.before("fees")
+        return FeeQuote(self.ledger.base_fee_wei, PRIORITY_FEE_WEI)
+
+    async def estimate_gas(self, call: Call, sender: Address, after_pool: bool = False) -> int:
+        """Raises RevertedError if the call would revert at the head, or after the pool's transactions."""
+        await self.before("estimate_gas")
+        self.ledger.simulate(call, sender, self._seen, after_pool)
+        return GAS_USED
+
+    async def batch(self, calls: Sequence[SubmitPhaseResult], sender: Address) -> Batch | None:
+        """The calls that would succeed together, after the pool's transactions if any is contested."""
+        await self.before("batch")
+        if not self.ledger.takes_batches:
+            return None
+        wanted = Batch(tuple(calls), (GAS_USED,) * len(calls), GAS_USED)
+        after_pool = any(call.is_contested for call in calls)
+        refused = {one.index for one in self.ledger.simulate(wanted, sender, self._seen, after_pool)}
+        taken = tuple(call for index, call in enumerate(calls) if index not in refused)
+        return Batch(taken, (GAS_USED,) * len(taken), GAS_USED) if len(taken) > 1 else None
+
+    async def send(self, call: Call, plan: TransactionPlan, account: SigningAccount) -> TxHash:
+        """Put the transaction into the pool."""
+        await self.before("send")
+        return self.ledger.submit(call, plan, account)
+
+    async def receipt(self, tx_hash: TxHash) -> Receipt | None:
+        """None until a visible block contains it."""
+        await self.before("receipt")
+        found = self.ledger.receipt(tx_hash)
+        return found if found is not None and found.block <= self._seen.header.number else None
+
+    async def calldata_of(self, tx_hash: TxHash) -> bytes | None:
+        """A transaction's calldata; None until a visible block contains it."""
+        found = await self.receipt(tx_hash)
+        block = None if found is None else self.ledger.mined(found.block)
+        sent = () if block is None else block.transactions
+        machine = load_contract("WorkflowStateMachine")
+        return next((calldata(machine, one.call) for one in sent if one.tx_hash == tx_hash), None)
+
+    # ── How ───────────────────────────────────────────────────────────────────────────────────────────
+
+    def _require(self, block: Block) -> Mined:
+        found = next(self._visible(block.number, block.number), None)
+        if found is None or found.header.hash != block.hash:
+            raise ChainError(Reason.ENDPOINT_REFUSED, f"No block 0x{block.hash.hex()}.")
+        return found
+
+    def _logs_of(self, block: Mined, emitter: Address) -> list[ChainLog]:
+        if emitter == self.state_machine:
+            return [raw_log(emitter, logged) for logged in block.events]
+        if emitter == DELIVERIES:
+            return [raw_delivery_log(emitter, logged) for logged in block.deliveries]
+        return [log for log in block.logs if log.emitter == emitter]
+
+    @property
+    def _seen(self) -> Mined:
+        mined = self.ledger.mined(max(0, self.ledger.head.number - self.lag))
+        assert mined is not None
+        return mined
+
+    def _visible(self, first: int, last: int) -> Iterator[Mined]:
+        """The blocks of this range that the endpoint shows."""
+        numbers = range(first, min(last, self._seen.header.number) + 1)
+        return filter(None, map(self.ledger.mined, numbers))
+
+
+def _view(
+    seen: Mined, execution: ExecutionState, workflow: RegisteredWorkflow, index: PhaseIndex
+) -> PhaseView:
+    """`getPhase`: zeros for everything that has not happened."""
+    definition, phase = workflow.definition.phases[index], execution.phase(index)
+    started, completed = phase.started, phase.completed
+    opening = seen.state.openings.get(
+        (execution.execution_id, index), AttemptStart(ChainTime(0), BlockNumber(0))
+    )
+    attempt = started.attempt if started else 0
+    if phase.status is PhaseStatus.FAILED or (phase.status is PhaseStatus.SKIPPED and started is None):
+        attempt += 1
+    hash_only = index in seen.state.hash_only.get(workflow.workflow_id, ())
+    stored = completed is not None and len(completed.result) <= (
+        WORD_BYTES if hash_only else MAX_STORED_RESULT_BYTES
+    )
+    return PhaseView(
+        as_of=seen.header.timestamp,
+        execution_status=execution.status,
+        workflow_id=execution.workflow_id,
+        definition_hash=workflow.definition_hash,
+        phase_type=definition.phase_type,
+        status=status_at(phase, seen.header.timestamp),
+        attempt=Attempt(attempt),
+        operator_set=workflow.operator_set(index),
+        consensus_threshold=definition.consensus_threshold,
+        reference_timestamp=started.reference_timestamp if started else ReferenceTimestamp(0),
+        started_at=opening.at,
+        deadline=started.deadline if started else ChainTime(0),
+        block=seen.header.number,
+        started_block=opening.block,
+        inputs_hash=started.inputs_hash if started else InputsHash(bytes(WORD_BYTES)),
+        result=completed.result if completed and stored else b"",
+        result_hash=keccak(completed.result) if completed else bytes(WORD_BYTES),
+        aggregators=seen.state.aggregators,
+    )

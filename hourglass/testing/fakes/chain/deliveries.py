@@ -1,0 +1,107 @@
+"""The twin of `Deliveries`. It shares ledger, blocks and clock with the state machine, so reorgs affect both.
+
+It neither refunds gas nor supports starters (`setStarter`).
+"""
+
+from dataclasses import dataclass
+
+from hourglass.chain.codec import load_contract
+from hourglass.chain.port import Block
+from hourglass.errors import ChainError
+from hourglass.extensions.delivery.contracts.consumer_errors import refusal_of
+from hourglass.extensions.delivery.contracts.port import (
+    DeliverResult,
+    DeliveryArguments,
+    DeliveryRefusal,
+    LoggedDeliveryEvent,
+)
+from hourglass.reasons import Reason
+from hourglass.testing.fakes.chain.chain import MemoryChain
+from hourglass.testing.fakes.chain.delivery_rules import (
+    DELIVERIES,
+    READING_GAS,
+    DeliveriesReverted,
+    gas_needed,
+)
+from hourglass.testing.fakes.chain.report_rules import number_of
+from hourglass.workflow.definition import Consumer
+from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId, PhaseIndex, WorkflowId
+
+
+@dataclass(slots=True)
+class MemoryDeliveries:
+    """A `deliveries.port.Deliveries`, through one endpoint."""
+
+    chain: MemoryChain
+
+    @property
+    def address(self) -> Address:
+        """The twin's fixed address."""
+        return DELIVERIES
+
+    # ── Events ────────────────────────────────────────────────────────────────────────────────────────
+
+    async def events(self, first: BlockNumber, last: BlockNumber) -> tuple[LoggedDeliveryEvent, ...]:
+        """The visible events of these blocks."""
+        head = await self.chain.head()
+        blocks = (self.chain.ledger.mined(number) for number in range(first, min(last, head.number) + 1))
+        return tuple(event for block in blocks if block is not None for event in block.deliveries)
+
+    async def events_of(self, block: Block) -> tuple[LoggedDeliveryEvent, ...]:
+        """The events of exactly this block. Raises ChainError if it is not visible."""
+        await self.chain.events_of(block)
+        found = self.chain.ledger.mined(block.number)
+        return () if found is None else found.deliveries
+
+    # ── How things stand ──────────────────────────────────────────────────────────────────────────────
+
+    async def consumer_of(self, workflow_id: WorkflowId, phase_index: PhaseIndex) -> Consumer | None:
+        """The consumer that is called with the phase's results now."""
+        return (await self.chain.newest()).state.consumers.get((workflow_id, phase_index))
+
+    async def is_delivered(self, workflow_id: WorkflowId, phase_index: PhaseIndex, number: int) -> bool:
+        """Has the consumer processed the phase's result in the execution with this number?"""
+        return (workflow_id, phase_index, number) in (await self.chain.newest()).state.delivered
+
+    async def executions_before(self, block: BlockNumber) -> int:
+        """How many executions had started before this block."""
+        await self.chain.before("executions_before")
+        mined = self.chain.ledger.mined(block - 1)
+        return 0 if mined is None else len(mined.state.executions)
+
+    async def workflow_of(self, execution_id: ExecutionId) -> WorkflowId | None:
+        """The workflow of the execution."""
+        view = await self.chain.execution(execution_id)
+        return None if view is None else view.workflow_id
+
+    async def number_of(self, execution_id: ExecutionId) -> int:
+        """The execution's number, counted from 1. Raises ChainError(UNKNOWN_EXECUTION) for an unknown id."""
+        state = (await self.chain.newest()).state
+        if execution_id not in state.executions:
+            raise ChainError(Reason.UNKNOWN_EXECUTION, f"The chain has no execution 0x{execution_id.hex()}.")
+        return number_of(state, execution_id)
+
+    async def is_own_start(self, workflow_id: WorkflowId, initiator: Address) -> bool:
+        """Does the workflow's creator answer for executions that this account starts?"""
+        workflow = (await self.chain.newest()).state.workflows.get(workflow_id)
+        return workflow is not None and workflow.creator == initiator
+
+    # ── Delivering ────────────────────────────────────────────────────────────────────────────────────
+
+    async def prepare(
+        self, arguments: DeliveryArguments, sender: Address, after_pool: bool = False
+    ) -> DeliverResult | DeliveryRefusal:
+        """Simulate the delivery."""
+        seen = await self.chain.newest()
+        data = load_contract("Deliveries").call(
+            "deliver", arguments.execution_id, arguments.phase_index, arguments.number, arguments.result
+        )
+        call = DeliverResult(DELIVERIES, data)
+        try:
+            self.chain.ledger.simulate(call, sender, seen, after_pool)
+        except DeliveriesReverted as error:
+            return refusal_of(error.data)
+        workflow = seen.state.executions[arguments.execution_id].workflow_id
+        consumer = seen.state.consumers[workflow, arguments.phase_index]
+        assert consumer is not None
+        return DeliverResult(DELIVERIES, data, least_gas=READING_GAS + gas_needed(consumer))

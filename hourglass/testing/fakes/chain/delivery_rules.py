@@ -1,0 +1,163 @@
+"""The rules of the contract `Deliveries`, for its twin. Pure: it follows the contract where order and refusals are
+visible."""
+
+from collections.abc import Sequence
+from dataclasses import replace
+
+from hourglass.certificate.digests import execution_id
+from hourglass.chain.codec import SELECTOR_BYTES, load_contract
+from hourglass.chain.contract_errors import reason_of
+from hourglass.chain.decoding import in_words
+from hourglass.common.keccak import keccak
+from hourglass.errors import RevertedError
+from hourglass.extensions.delivery.contracts.port import ConsumerSet, Delivered, DeliveryArguments
+from hourglass.testing.fakes.chain.consumers import ConsumerReverted, ReportedResult
+from hourglass.testing.fakes.chain.transitions import Progress
+from hourglass.workflow.definition import Consumer
+from hourglass.workflow.execution import PhaseStatus, status_at
+from hourglass.workflow.identifiers import (
+    ADDRESS_BYTES,
+    ZERO_ADDRESS,
+    Address,
+    ChainTime,
+    PhaseIndex,
+    WorkflowId,
+)
+
+DELIVERIES = Address(b"\xde" * ADDRESS_BYTES)
+"""The twin's address."""
+SET_CONSUMER = keccak(b"setConsumer(bytes32,uint32,address,uint32)")[:SELECTOR_BYTES]
+MAX_GAS_LIMIT = 10_000_000
+MAX_REASON_BYTES = 256
+REST_GAS = 8_000
+READING_GAS = 130_000
+"""Gas that `deliver` uses without its consumer, for a result of 32 bytes. Anvil estimates 127,000."""
+
+
+class DeliveriesReverted(RevertedError):
+    """`data` is the contract's revert data."""
+
+    def __init__(self, contract: str, name: str, *fields: object) -> None:
+        super().__init__(reason_of(name, fields), name, in_words(name, fields))
+        self.data = load_contract(contract).revert(name, *fields)
+
+
+def gas_needed(consumer: Consumer) -> int:
+    """The gas that must be left at the call, so that the consumer gets its full allowance."""
+    return consumer.gas_limit * 64 // 63 + REST_GAS
+
+
+def perform_delivery_call(progress: Progress, data: bytes) -> None:
+    """Perform a call of `Deliveries`. Raises DeliveriesReverted where it reverts."""
+    contract = load_contract("Deliveries")
+    if data.startswith(SET_CONSUMER):
+        workflow, phase, account, gas_limit = contract.arguments("setConsumer", data)
+        _set_consumer(progress, workflow, phase, Consumer(account, gas_limit))
+    else:
+        _deliver(progress, DeliveryArguments(*contract.arguments("deliver", data)))
+
+
+def _set_consumer(progress: Progress, workflow_id: WorkflowId, phase: PhaseIndex, consumer: Consumer) -> None:
+    state = progress.state
+    workflow = state.workflows.get(workflow_id)
+    if workflow is None:
+        raise DeliveriesReverted("WorkflowStateMachine", "UnknownWorkflow", workflow_id)
+    if progress.sender != workflow.creator:
+        raise DeliveriesReverted("Deliveries", "NotTheCreator", str(workflow.creator), str(progress.sender))
+    if not 1 <= consumer.gas_limit <= MAX_GAS_LIMIT:
+        raise DeliveriesReverted("Deliveries", "GasLimitOutOfRange", MAX_GAS_LIMIT, consumer.gas_limit)
+    known = None if consumer.account == ZERO_ADDRESS else consumer
+    place, named_at = (workflow_id, phase), state.named_at
+    before = state.consumers.get(place)
+    if (known and known.account) != (before and before.account):
+        named_at = {**named_at, place: progress.now}
+    progress.state = replace(state, consumers={**state.consumers, place: known}, named_at=named_at)
+    progress.events.append(ConsumerSet(workflow_id, phase, known))
+
+
+def _deliver(progress: Progress, arguments: DeliveryArguments) -> None:
+    state, certified = progress.state, _certified(progress, arguments)
+    consumer = state.consumers.get((certified.workflow_id, arguments.phase_index))
+    if consumer is None:
+        raise DeliveriesReverted("Deliveries", "NoConsumer", certified.workflow_id, arguments.phase_index)
+    which = certified.workflow_id, arguments.phase_index, arguments.number
+    if which in state.delivered:
+        raise DeliveriesReverted(
+            "Deliveries", "AlreadyDelivered", arguments.execution_id, arguments.phase_index
+        )
+    code = progress.code.get(consumer.account)
+    if code is None:
+        raise DeliveriesReverted("Deliveries", "NotAConsumer", str(consumer.account))
+    before = state.acted.get(consumer.account, ())
+    if code.is_receiver:
+        _require_own(certified, before, state.named_at[certified.workflow_id, arguments.phase_index])
+    if progress.gas < READING_GAS + gas_needed(consumer):
+        raise DeliveriesReverted("Deliveries", "TooLittleGas", gas_needed(consumer))
+    try:
+        if code.gas > consumer.gas_limit:
+            raise ConsumerReverted(b"")
+        code.judge(certified, before)
+    except ConsumerReverted as error:
+        reason = error.data[:MAX_REASON_BYTES]
+        raise DeliveriesReverted("Deliveries", "ConsumerFailed", str(consumer.account), reason) from error
+    acted = {**state.acted, consumer.account: (*before, certified)}
+    progress.state = replace(state, delivered=state.delivered | {which}, acted=acted)
+    progress.events.append(Delivered(arguments.execution_id, arguments.phase_index, consumer.account))
+
+
+def _require_own(certified: ReportedResult, before: Sequence[ReportedResult], named_at: ChainTime) -> None:
+    """What the contract judges for a consumer that can't. Raises DeliveriesReverted."""
+    creator, number = certified.creator, certified.execution_number
+    if certified.initiator != creator:
+        raise DeliveriesReverted("Deliveries", "StartedByStranger", str(creator), str(certified.initiator))
+    if certified.started_at < named_at:
+        raise DeliveriesReverted("Deliveries", "StartedTooEarly", named_at, certified.started_at)
+    workflow = creator, certified.workflow_name
+    latest = max(
+        (one.execution_number for one in before if (one.creator, one.workflow_name) == workflow), default=0
+    )
+    if number < latest:
+        raise DeliveriesReverted("Deliveries", "OldResult", latest, number)
+
+
+def _certified(progress: Progress, arguments: DeliveryArguments) -> ReportedResult:
+    """The result as the state machine has it. Raises DeliveriesReverted if the arguments have another."""
+    machine, which, index = "WorkflowStateMachine", arguments.execution_id, arguments.phase_index
+    state, home = progress.state, progress.home
+    execution = state.executions.get(which)
+    if execution is None:
+        raise DeliveriesReverted(machine, "UnknownExecution", which)
+    workflow = state.workflows[execution.workflow_id]
+    if index >= len(workflow.definition.phases):
+        raise DeliveriesReverted(machine, "UnknownPhase", which, index)
+    phase = execution.phase(index)
+    status = status_at(phase, progress.now)
+    if status is not PhaseStatus.COMPLETED or phase.completed is None:
+        raise DeliveriesReverted("Deliveries", "NotCompleted", int(status))
+    expected, actual = keccak(phase.completed.result), keccak(arguments.result)
+    if expected != actual:
+        raise DeliveriesReverted("Deliveries", "OtherResult", expected, actual)
+    numbered = execution_id(
+        home.chain_id,
+        home.state_machine,
+        execution.workflow_id,
+        arguments.number,
+        execution.initiator,
+        execution.payload,
+    )
+    if numbered != which:
+        raise DeliveriesReverted("Deliveries", "OtherNumber", which, arguments.number)
+    return ReportedResult(
+        which,
+        arguments.number,
+        execution.workflow_id,
+        workflow.creator,
+        workflow.definition.name,
+        workflow.version,
+        execution.initiator,
+        state.spans[which].started_at,
+        index,
+        state.openings[which, index].at,
+        execution.payload,
+        arguments.result,
+    )

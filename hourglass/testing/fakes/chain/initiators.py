@@ -1,0 +1,40 @@
+"""In-memory fake of `EvmInitiators`. The fake chain has neither `setStarter` nor a fee vault."""
+
+from dataclasses import dataclass
+
+from hourglass.testing.fakes.chain.chain import MemoryChain
+from hourglass.testing.fakes.chain.schedule_state import Events
+from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, ExecutionId
+from hourglass.workflow.starting_event import StartingEvent, payload_of
+
+
+@dataclass(frozen=True, slots=True)
+class MemoryInitiators:
+    """Reads the ledger's schedules through one endpoint."""
+
+    chain: MemoryChain
+
+    async def owner_of(self, account: Address) -> Address:
+        """Return a schedule's owner, or the account itself if it is not a schedule."""
+        schedule = (await self.chain.newest()).state.schedules.get(account)
+        return account if schedule is None else schedule.owner
+
+    async def is_trusted(self, creator: Address, account: Address) -> bool:
+        """Return False: creators cannot name starters here."""
+        return False
+
+    async def starter_of(self, schedule: Address, event: StartingEvent) -> Address | None:
+        """Return the event's latest starter or the zero address; None if the account is not an event schedule."""
+        kept = (await self.chain.newest()).state.schedules.get(schedule)
+        if kept is None or not isinstance(kept.kind, Events):
+            return None
+        start = kept.kind.begun.get(payload_of(event))
+        return ZERO_ADDRESS if start is None else start.starter
+
+    async def has_paid(self, execution_id: ExecutionId) -> bool:
+        """Return False: executions are free here."""
+        return False
+
+    async def pays_for_deliveries(self, creator: Address) -> bool:
+        """Return False: gas is not reimbursed here."""
+        return False

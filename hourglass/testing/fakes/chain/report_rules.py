@@ -1,0 +1,70 @@
+"""What the contract `Reports` says, told from a ledger in memory."""
+
+from collections.abc import Mapping
+
+from hourglass.chain.codec import load_contract
+from hourglass.common.keccak import keccak
+from hourglass.testing.fakes.chain.rules import ContractState, refusal
+from hourglass.workflow import abi
+from hourglass.workflow.definition import Consumer
+from hourglass.workflow.identifiers import (
+    ADDRESS_BYTES,
+    Address,
+    ChainId,
+    ExecutionId,
+    PhaseIndex,
+    WorkflowId,
+)
+
+REPORTS = Address(b"\x4e" * ADDRESS_BYTES)
+NAMED_AT = 1
+REPORT_ABI = (
+    "(uint256,(address,uint32,uint40,uint24),bool,"
+    "(bytes32,uint64,bytes32,address,string,uint32,address,uint64,uint32,uint64,bytes,bytes))"
+)
+
+RemoteConsumers = Mapping[tuple[WorkflowId, PhaseIndex, ChainId], Consumer]
+
+
+def answer_of(state: ContractState, consumers: RemoteConsumers, data: bytes) -> bytes:
+    """The answer to a call of `reportOf`. Raises RevertedError."""
+    asked = load_contract("Reports").arguments("reportOf", data)
+    chain_id, execution_id, phase_index, number, result = asked
+    execution = state.executions.get(execution_id)
+    completed = None if execution is None else execution.phase(phase_index).completed
+    if completed is None:
+        raise refusal("NotCompleted", 0)
+    if completed.result != result:
+        raise refusal("OtherResult", keccak(completed.result), keccak(result))
+    if number_of(state, execution_id) != number:
+        raise refusal("OtherNumber", execution_id, number)
+    return report_on(state, consumers, chain_id, execution_id, phase_index, result)
+
+
+def number_of(state: ContractState, execution_id: ExecutionId) -> int:
+    """The execution's number, counted from 1."""
+    return list(state.executions).index(execution_id) + 1
+
+
+def report_on(
+    state: ContractState,
+    consumers: RemoteConsumers,
+    chain_id: ChainId,
+    execution_id: ExecutionId,
+    phase_index: PhaseIndex,
+    result: bytes,
+) -> bytes:
+    """A report with this result, whether or not the phase has it. Raises RevertedError without a consumer."""
+    execution = state.executions[execution_id]
+    workflow = state.workflows[execution.workflow_id]
+    consumer = consumers.get((execution.workflow_id, phase_index, chain_id))
+    if consumer is None:
+        raise refusal("NoConsumer", execution.workflow_id, phase_index)
+    opening = state.openings[execution_id, phase_index]
+    certified = (
+        *(execution_id, number_of(state, execution_id), workflow.workflow_id, workflow.creator),
+        *(workflow.definition.name, workflow.version, execution.initiator),
+        *(state.spans[execution_id].started_at, phase_index, opening.at, execution.payload, result),
+    )
+    named = str(consumer.account), consumer.gas_limit, NAMED_AT, consumer.confirmations or 0
+    return abi.encode([REPORT_ABI], [(chain_id, named, execution.initiator == workflow.creator, certified)])

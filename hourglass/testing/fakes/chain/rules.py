@@ -1,0 +1,243 @@
+"""The contracts' state, and their rules that only read it: tables, certificates, refusals. Pure.
+
+The twin's state is one frozen value per block, so a reorg simply returns to an earlier value. Refusals carry the
+contract's own error names and fields.
+"""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+
+from hourglass.bls.curve import Backend
+from hourglass.bls.signatures import default_backend
+from hourglass.certificate.certificates import Certificate
+from hourglass.certificate.certification import AnyCertificate, AnyTable, verify_any
+from hourglass.certificate.operator_set_checks import table_lifetime
+from hourglass.certificate.operator_table import CurveType
+from hourglass.certificate.stake_tally import FULL
+from hourglass.chain.contract_errors import reason_of
+from hourglass.chain.tasks.values import TaskCreated, TaskHash, TaskStatus, TaskVerified
+from hourglass.errors import PointError, RefusedError, RevertedError
+from hourglass.testing.fakes.chain.consumers import ReportedResult
+from hourglass.testing.fakes.chain.cover_state import CoverState
+from hourglass.testing.fakes.chain.schedule_state import KeptSchedule
+from hourglass.workflow.definition import Consumer, RegisteredWorkflow
+from hourglass.workflow.execution import ExecutionState
+from hourglass.workflow.identifiers import (
+    Address,
+    BasisPoints,
+    BlockNumber,
+    ChainId,
+    ChainTime,
+    ExecutionId,
+    MessageHash,
+    OperatorSetId,
+    PhaseIndex,
+    ReferenceTimestamp,
+    StakeWeight,
+    WorkflowId,
+)
+
+
+@dataclass(frozen=True, slots=True)
+class MachineSettings:
+    """The state machine's address, and its settings from `initialize`, which never change."""
+
+    chain_id: ChainId
+    state_machine: Address
+    avs: Address
+    admin: Address
+    backend: Backend = field(default_factory=default_backend, compare=False)
+
+
+@dataclass(frozen=True, slots=True)
+class ExecutionPeriod:
+    """An execution's start, and its latest end; None: no overall deadline."""
+
+    started_at: ChainTime
+    deadline: ChainTime | None
+
+
+@dataclass(frozen=True, slots=True)
+class AttemptStart:
+    """Time and block of the start of a phase's latest attempt."""
+
+    at: ChainTime
+    block: BlockNumber
+
+
+@dataclass(frozen=True, slots=True)
+class KeptTask:
+    """A task in the mailbox, with the blocks in which it was created and answered."""
+
+    created: TaskCreated
+    created_in: BlockNumber
+    created_at: ChainTime
+    threshold: BasisPoints | None
+    verified: TaskVerified | None = None
+    verified_in: BlockNumber = BlockNumber(-1)
+
+    def status_at(self, now: ChainTime) -> TaskStatus:
+        """EXPIRED follows from the clock."""
+        if self.verified is not None:
+            return TaskStatus.VERIFIED
+        return TaskStatus.EXPIRED if now > self.created.deadline else TaskStatus.CREATED
+
+
+@dataclass(frozen=True, slots=True)
+class ContractState:
+    """The state of all contracts after one block."""
+
+    aggregators: tuple[Address, ...]
+    creators: frozenset[Address]
+    pausers: frozenset[Address]
+    trigger_sources: frozenset[Address]
+    """Sources for every workflow; a workflow may authorise more."""
+    paused: bool = False
+    bn254_end: ChainTime = ChainTime(0)
+    """The last second at which BN254 keys are accepted; 0: no end."""
+    max_table_age_s: int = 0
+    """The age at which tables expire; 0: never, as on every local network."""
+    workflows: Mapping[WorkflowId, RegisteredWorkflow] = field(default_factory=dict)
+    hash_only: Mapping[WorkflowId, frozenset[PhaseIndex]] = field(default_factory=dict)
+    """Phases whose results beyond 32 bytes are stored as hashes only."""
+    versions: Mapping[tuple[Address, str], int] = field(default_factory=dict)
+    executions: Mapping[ExecutionId, ExecutionState] = field(default_factory=dict)
+    spans: Mapping[ExecutionId, ExecutionPeriod] = field(default_factory=dict)
+    openings: Mapping[tuple[ExecutionId, PhaseIndex], AttemptStart] = field(default_factory=dict)
+    tables: Mapping[OperatorSetId, tuple[AnyTable, ...]] = field(default_factory=dict)
+    """Oldest first: phases pin the last, and its staleness limit applies to the set."""
+    tasks: Mapping[TaskHash, KeptTask] = field(default_factory=dict)
+    """The mailbox's tasks, in the order of their creation."""
+    consumers: Mapping[tuple[WorkflowId, PhaseIndex], Consumer | None] = field(default_factory=dict)
+    """The consumer of each phase's results."""
+    named_at: Mapping[tuple[WorkflowId, PhaseIndex], ChainTime] = field(default_factory=dict)
+    """Since when that account is named."""
+    delivered: frozenset[tuple[WorkflowId, PhaseIndex, int]] = frozenset()
+    """Results that a consumer has processed, by the execution's number."""
+    acted: Mapping[Address, tuple[ReportedResult, ...]] = field(default_factory=dict)
+    """The results that each consumer has processed, in order."""
+    schedules: Mapping[Address, KeptSchedule] = field(default_factory=dict)
+    """In the order of their creation."""
+    cover: CoverState = field(default_factory=CoverState)
+
+    def table(self, operator_set: OperatorSetId, timestamp: ReferenceTimestamp) -> AnyTable | None:
+        """A published table."""
+        known = self.tables.get(operator_set, ())
+        return next((table for table in known if table.reference_timestamp == timestamp), None)
+
+
+def refusal(name: str, *fields: object) -> RevertedError:
+    """A revert with this custom error."""
+    shown = ", ".join(_shown(one) for one in fields)
+    return RevertedError(reason_of(name, fields), name, f"{name}({shown})")
+
+
+# ── Tables ────────────────────────────────────────────────────────────────────────────────────────────
+
+
+def table_to_pin(
+    state: ContractState, operator_set: OperatorSetId, required_stake: int, now: ChainTime
+) -> AnyTable:
+    """The table for a phase that starts now. Raises RevertedError as `newest_table` does, and if its keys are no
+    longer accepted."""
+    tables = state.tables.get(operator_set, ())
+    if not tables or tables[-1].curve is CurveType.BN254:
+        require_bn254(state, now)
+    return newest_table(state, operator_set, required_stake)
+
+
+def newest_table(state: ContractState, operator_set: OperatorSetId, required_stake: int) -> AnyTable:
+    """The set's newest table. Raises RevertedError if there is none, or it holds too little stake."""
+    tables = state.tables.get(operator_set, ())
+    if not tables:
+        raise refusal("TableMissing", operator_set.avs, operator_set.number)
+    total = tables[-1].total_weights[0]
+    if total < max(required_stake, 1):
+        raise refusal("RequiredStakeNotMet", required_stake, total)
+    return tables[-1]
+
+
+def require_bn254(state: ContractState, now: ChainTime) -> None:
+    """Raises RevertedError if BN254 keys are no longer accepted."""
+    if 0 < state.bn254_end < now:
+        raise refusal("Bn254Ended", state.bn254_end, now)
+
+
+def require_fresh(state: ContractState, table: AnyTable, deadline: ChainTime) -> None:
+    """Raises RevertedError if the table goes stale before the deadline."""
+    lifetime_s = table_lifetime(table.max_staleness_s, state.max_table_age_s)
+    fresh_until = table.reference_timestamp + lifetime_s
+    if lifetime_s and deadline > fresh_until:
+        raise refusal("TableStale", deadline, fresh_until)
+
+
+# ── Certificates ──────────────────────────────────────────────────────────────────────────────────────
+
+
+def require_about(certificate: AnyCertificate, pinned: ReferenceTimestamp, expected: MessageHash) -> None:
+    """Raises RevertedError unless the certificate is for the pinned table and exactly this result."""
+    if certificate.reference_timestamp != pinned:
+        raise refusal("InvalidReferenceTimestamp", pinned, certificate.reference_timestamp)
+    if certificate.message_hash != expected:
+        raise refusal("InvalidMessageHash", expected, certificate.message_hash)
+
+
+def require_signed(certificate: AnyCertificate) -> None:
+    """Raises RevertedError for a certificate without signers."""
+    if not isinstance(certificate, Certificate):
+        if not certificate.signatures:
+            raise refusal("EmptyCertificate")
+        return
+    if certificate.signature.is_identity or certificate.apk.is_identity:
+        raise refusal("EmptyCertificate")
+    try:
+        certificate.signature.check()
+    except PointError as error:
+        raise refusal("InvalidPoint", certificate.signature.x, certificate.signature.y) from error
+
+
+def verified_weights(
+    state: ContractState,
+    operator_set: OperatorSetId,
+    certificate: AnyCertificate,
+    now: ChainTime,
+    backend: Backend,
+) -> tuple[Sequence[StakeWeight], Sequence[StakeWeight]]:
+    """Signed and total weights, as the verifier returns them. Raises RevertedError where it reverts."""
+    table = state.table(operator_set, certificate.reference_timestamp)
+    if table is None:
+        raise refusal("ReferenceTimestampDoesNotExist")
+    staleness = state.tables[operator_set][-1].max_staleness_s
+    if staleness and now > table.reference_timestamp + staleness:
+        raise refusal("CertificateStale")
+    try:
+        if isinstance(certificate, Certificate):
+            certificate.apk.check(backend)
+        return verify_any(certificate, table, backend), table.total_weights
+    except PointError as error:
+        raise refusal("VerificationFailed") from error
+    except RefusedError as error:
+        raise refusal(error.detail) from error
+
+
+def require_quorum(
+    signed: Sequence[StakeWeight], total: Sequence[StakeWeight], threshold: BasisPoints
+) -> None:
+    """Raises RevertedError unless the stake suffices in every column and is positive in the first."""
+    if signed[0] == 0:
+        raise refusal("NoStakeSigned")
+    for column, (have, whole) in enumerate(zip(signed, total, strict=True)):
+        if have * FULL < threshold * whole:
+            raise refusal("ThresholdNotMet", column, have, whole, threshold)
+
+
+def _shown(value: object) -> str:
+    match value:
+        case Address():
+            return str(value)
+        case bytes():
+            return "0x" + value.hex()
+        case bool() | int():
+            return str(int(value))
+        case _:
+            return str(value)

@@ -1,0 +1,336 @@
+"""The rules of `Schedules` and its schedules, for their twin. Pure: it follows the contracts where the order is
+visible.
+
+It has no fee vault, and so no fees and tokens.
+"""
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, replace
+from typing import Any
+
+from hourglass.certificate.digests import workflow_id
+from hourglass.chain.calls import CallContract, CancelExecution, CheckPhaseTimeout, ExecuteWorkflow
+from hourglass.chain.codec import load_contract
+from hourglass.chain.port import ChainLog
+from hourglass.common.keccak import keccak
+from hourglass.errors import RevertedError
+from hourglass.extensions.schedules.contracts.calls import schedule_of
+from hourglass.extensions.schedules.contracts.port import Limits
+from hourglass.reasons import Reason
+from hourglass.testing.fakes.chain.rules import refusal
+from hourglass.testing.fakes.chain.schedule_state import SCHEDULES, Beginning, Events, KeptSchedule, Times
+from hourglass.testing.fakes.chain.transitions import Progress
+from hourglass.workflow.events import WorkflowExecutionStarted
+from hourglass.workflow.execution import ExecutionState, ExecutionStatus, PhaseStatus
+from hourglass.workflow.identifiers import (
+    ADDRESS_BYTES,
+    WORD_BYTES,
+    Address,
+    BlockNumber,
+    ExecutionId,
+    PhaseIndex,
+)
+from hourglass.workflow.occurrences import following
+from hourglass.workflow.phases import PhaseType
+from hourglass.workflow.schedules import ALL_RUNS, Overlap
+from hourglass.workflow.starting_event import StartingEvent, event_in, payload_of
+
+PAID_GAS = 205_000
+"""Gas of a start, as a schedule counts it: measured on the real contracts."""
+DAY_S = 86_400
+RESTART_WINDOW_S = 3_600
+LOGGED_TOPICS = 4
+"""What the chain logs with an event, at most."""
+UINT256_MAX = 2**256 - 1
+
+
+@dataclass(slots=True)
+class ScheduleCall:
+    """One call of `Schedules` or of a schedule."""
+
+    progress: Progress
+    """The changes so far."""
+    perform: Callable[[Address, ExecuteWorkflow | CancelExecution | CheckPhaseTimeout], None]
+    """Perform this account's call of the state machine."""
+    address: Address
+    """The called contract."""
+
+    def performed(self, call: CallContract) -> None:
+        """Raises RevertedError where the contract reverts."""
+        if self.address == SCHEDULES:
+            self._made(call)
+            return
+        self._keep(balance_wei=self._own.balance_wei + call.value_wei)
+        if not call.data:
+            return
+        contract = "TimedSchedule" if isinstance(self._own.kind, Times) else "EventSchedule"
+        try:
+            function, arguments = load_contract(contract).called(call.data)
+        except ValueError as error:
+            raise RevertedError(Reason.CALL_REFUSED, "unknown", str(error)) from error
+        match function, arguments:
+            case "start", ():
+                self._start_due()
+            case "start", (told,):
+                self._start_for(told)
+            case "restart", (execution_id,):
+                self._restart(ExecutionId(execution_id))
+            case "replace", (execution_id,):
+                self._replace(ExecutionId(execution_id))
+            case "pay", (execution_id, _):
+                raise refusal("NothingOwed", execution_id)
+            case _:
+                self._by_its_owner(function, arguments)
+
+    # ── The owner ─────────────────────────────────────────────────────────────────────────────────────
+
+    def _made(self, call: CallContract) -> None:
+        function, (terms, *at_least, limits) = load_contract("Schedules").called(call.data)
+        kind: Times | Events
+        if function == "create":
+            creator, workflow, schedule = schedule_of(terms, ALL_RUNS)
+            kind = Times(schedule, None)
+        else:
+            creator, workflow = terms[0], terms[1]
+            kind = Events(terms[2], tuple(terms[3]), BlockNumber(0), *at_least)
+        owner = self.progress.sender
+        made = _address(owner, terms, 0)
+        if made in self._all:
+            made = _address(owner, terms, len(self._all))
+        self.address = made
+        self._log("Schedules", SCHEDULES, "ScheduleCreated", schedule=str(made), owner=str(owner))
+        kept = KeptSchedule(owner, creator, workflow, kind, Limits(*limits), call.value_wei)
+        self.progress.state = replace(self.progress.state, schedules={**self._all, made: kept})
+        self._begin()
+
+    def _by_its_owner(self, function: str, arguments: tuple[Any, ...]) -> None:
+        own = self._own
+        if self.progress.sender != own.owner:
+            raise refusal("NotTheOwner", str(own.owner).lower(), str(self.progress.sender).lower())
+        match function, arguments:
+            case "startNow", ():
+                assert isinstance(own.kind, Times)
+                self._log_started(0, self._executed(own.kind.schedule.payload), 0)
+            case "setPaused", (is_paused,):
+                if own.is_paused and not is_paused:
+                    self._begin()
+                self._keep(is_paused=is_paused)
+            case "setLimits", (limits,):
+                self._keep(limits=Limits(*limits))
+            case "cancel", (execution_id,):
+                self.perform(self.address, CancelExecution(ExecutionId(execution_id)))
+            case "withdraw", (amount,):
+                taken = own.balance_wei if amount == UINT256_MAX else amount
+                if taken > own.balance_wei:
+                    raise refusal("EtherRefused", str(own.owner).lower())
+                self._keep(balance_wei=own.balance_wei - taken)
+            case _:
+                raise ValueError(f"the twin of a schedule does not have {function}")
+
+    def _begin(self) -> None:
+        """Reset the schedule to its next occurrence; earlier ones are dropped."""
+        match self._own.kind:
+            case Times() as times:
+                next_at = following(times.schedule, self.progress.now - 1)
+                if next_at is None:
+                    raise refusal("NeverDue")
+                self._keep(kind=replace(times, next_at=next_at))
+            case Events() as events:
+                self._keep(kind=replace(events, since=self.progress.block.number))
+
+    # ── At certain times ──────────────────────────────────────────────────────────────────────────────
+
+    def _start_due(self) -> None:
+        own, now = self._own, self.progress.now
+        assert isinstance(own.kind, Times)
+        if own.is_paused:
+            raise refusal("Paused")
+        found = own.kind.due(own.limits.runs, now)
+        if found.at is None:
+            raise refusal("NotDue", found.later or 0)
+        first, terms = own.kind.next_at, own.kind.schedule
+        if first is not None and found.at > first:
+            self._log("TimedSchedule", self.address, "Missed", first=first, before=found.at)
+        self._keep(kind=replace(own.kind, next_at=following(terms, found.at)))
+        before = own.last_execution
+        if terms.overlap is not Overlap.START and before is not None and self._runs_on(before):
+            if terms.overlap is Overlap.WAIT:
+                raise refusal("StillRunning", before)
+            self._log("TimedSchedule", self.address, "Skipped", occurrence=found.at, executionId=before)
+            self._settle()
+            return
+        if own.limits.runs != ALL_RUNS:
+            self._keep(limits=replace(own.limits, runs=own.limits.runs - 1))
+        execution_id = self._executed(terms.payload)
+        self._log_started(found.at, execution_id, self._settle())
+
+    def _runs_on(self, execution_id: ExecutionId) -> bool:
+        """Does the execution run on, once the state machine knows which deadlines have passed?"""
+        for phase_index in overdue(self.progress.execution(execution_id), self.progress.now):
+            if self.progress.execution(execution_id).status is ExecutionStatus.RUNNING:
+                self.perform(self.address, CheckPhaseTimeout(execution_id, phase_index))
+        return self.progress.execution(execution_id).status is ExecutionStatus.RUNNING
+
+    # ── For events ────────────────────────────────────────────────────────────────────────────────────
+
+    def _start_for(self, told: tuple[bytes, int, tuple[bytes, ...], bytes]) -> None:
+        transaction_hash, index, topics, data = told
+        kind = self._events
+        is_awaited = _matches(kind.topics, topics) and _reaches(kind.at_least, data)
+        if not is_awaited:
+            raise refusal("OtherEvent")
+        payload = payload_of(StartingEvent(kind.emitter, transaction_hash, index, tuple(topics), data))
+        if payload in kind.begun:
+            raise refusal("AlreadyStarted")
+        self._run(payload)
+
+    def _restart(self, execution_id: ExecutionId) -> None:
+        """Start another execution for an event whose latest one has ended without a result."""
+        payload, latest = self._restartable(execution_id)
+        if self._runs_on(execution_id):
+            raise refusal("NothingToRestart", execution_id)
+        status = self.progress.execution(execution_id).status
+        if status is ExecutionStatus.CANCELLED and self.progress.sender != self._own.owner:
+            raise refusal("NothingToRestart", execution_id)
+        if not self._is_owner_or_listed:
+            if status is not ExecutionStatus.FAILED:
+                raise refusal("NothingToRestart", execution_id)
+            closed_at = latest.first_started_at + RESTART_WINDOW_S
+            if self.progress.now > closed_at:
+                raise refusal("RestartWindowClosed", closed_at)
+        self._run(payload, latest)
+
+    def _replace(self, execution_id: ExecutionId) -> None:
+        """Cancel an event's running execution and start another."""
+        payload, latest = self._restartable(execution_id)
+        if not self._runs_on(execution_id):
+            raise refusal("NothingToRestart", execution_id)
+        sender = self.progress.sender
+        if sender != self._own.owner:
+            is_trusted = latest.starter in (self._own.owner, *self.progress.state.aggregators)
+            is_protected = is_trusted and self._has_progress_to_lose(execution_id)
+            if is_protected or sender in latest.replaced_by or not self._is_owner_or_listed:
+                raise refusal("ReplacementNotAllowed", str(sender).lower())
+            latest = replace(latest, replaced_by=latest.replaced_by | {sender})
+        self.perform(self.address, CancelExecution(execution_id))
+        self._run(payload, latest)
+
+    def _has_progress_to_lose(self, execution_id: ExecutionId) -> bool:
+        execution = self.progress.execution(execution_id)
+        phases = self.progress.state.workflows[execution.workflow_id].definition.phases
+        return any(
+            phase.phase_type in (PhaseType.CONDITIONAL, PhaseType.CONTINUOUS)
+            and execution.phase(PhaseIndex(index)).status is not PhaseStatus.PENDING
+            for index, phase in enumerate(phases)
+        )
+
+    def _restartable(self, execution_id: ExecutionId) -> tuple[bytes, Beginning]:
+        """Return the payload and the record of an event's latest execution, which must have no result."""
+        execution = self.progress.execution(execution_id)
+        latest = self._events.begun.get(execution.payload)
+        has_result = any(phase.status is PhaseStatus.COMPLETED for phase in execution.phases.values())
+        if latest is None or latest.execution != execution_id or has_result:
+            raise refusal("NothingToRestart", execution_id)
+        return execution.payload, latest
+
+    def _run(self, payload: bytes, previous: Beginning | None = None) -> ExecutionId:
+        """Start an execution. The schedule pays for its owner and for listed aggregators."""
+        own, sender, event = self._own, self.progress.sender, event_in(payload)
+        assert event is not None
+        if own.is_paused or own.limits.runs == 0:
+            raise refusal("Paused")
+        execution_id = self._executed(payload)
+        if previous is None:
+            latest = Beginning(sender, execution_id, self.progress.now)
+        else:
+            latest = replace(previous, starter=sender, execution=execution_id)
+        self._keep(kind=replace(self._events, begun={**self._events.begun, payload: latest}))
+        spent = self._settle() if self._is_owner_or_listed else 0
+        self._log_started(int.from_bytes(event.transaction_hash, "big"), execution_id, spent)
+        return execution_id
+
+    @property
+    def _is_owner_or_listed(self) -> bool:
+        return self.progress.sender in (self._own.owner, *self.progress.state.aggregators)
+
+    @property
+    def _events(self) -> Events:
+        kind = self._own.kind
+        assert isinstance(kind, Events)
+        return kind
+
+    # ── Each of them ──────────────────────────────────────────────────────────────────────────────────
+
+    def _executed(self, payload: bytes) -> ExecutionId:
+        """Start the newest version of its workflow."""
+        own, home = self._own, self.progress.home
+        version = self.progress.state.versions.get((own.creator, own.workflow), 0)
+        if version == 0:
+            raise refusal("NoWorkflow", str(own.creator).lower(), own.workflow)
+        newest = workflow_id(home.chain_id, home.state_machine, own.creator, own.workflow, version)
+        self.perform(self.address, ExecuteWorkflow(newest, payload))
+        started = next(
+            one for one in reversed(self.progress.events) if isinstance(one, WorkflowExecutionStarted)
+        )
+        if isinstance(own.kind, Times) and own.kind.schedule.overlap is not Overlap.START:
+            self._keep(last_execution=started.execution_id)
+        return started.execution_id
+
+    def _settle(self) -> int:
+        """Refund the caller's gas."""
+        price = PAID_GAS * min(self.progress.gas_price_wei, self._own.limits.max_gas_price_wei)
+        self._spend(price)
+        if price > self._own.balance_wei:
+            raise refusal("DepositTooSmall", price, self._own.balance_wei)
+        self._keep(balance_wei=self._own.balance_wei - price)
+        return price
+
+    def _spend(self, amount: int) -> None:
+        own, today = self._own, self.progress.now // DAY_S
+        wanted = amount + (own.spent_wei if own.spent_on == today else 0)
+        if wanted > own.limits.per_day_wei:
+            raise refusal("DailyLimitReached", own.limits.per_day_wei, wanted)
+        self._keep(spent_on=today, spent_wei=wanted)
+
+    @property
+    def _all(self) -> Mapping[Address, KeptSchedule]:
+        return self.progress.state.schedules
+
+    @property
+    def _own(self) -> KeptSchedule:
+        return self._all[self.address]
+
+    def _keep(self, **changes: Any) -> None:
+        kept = {**self._all, self.address: replace(self._own, **changes)}
+        self.progress.state = replace(self.progress.state, schedules=kept)
+
+    def _log_started(self, occurrence: int, execution_id: ExecutionId, spent: int) -> None:
+        starter = str(self.progress.sender)
+        told = {"occurrence": occurrence, "executionId": execution_id, "starter": starter, "spent": spent}
+        self._log("TimedSchedule", self.address, "Started", **told)
+
+    def _log(self, contract: str, emitter: Address, name: str, **fields: Any) -> None:
+        topics, data = load_contract(contract).log(name, fields)
+        self.progress.events.append(ChainLog(self.progress.block.number, emitter, topics, data))
+
+
+def overdue(execution: ExecutionState, now: int) -> tuple[PhaseIndex, ...]:
+    """The open phases whose deadline has passed."""
+    started = ((index, execution.phase(index).started) for index in execution.open_phases)
+    return tuple(index for index, one in started if one is not None and one.deadline < now)
+
+
+def _matches(wanted: tuple[bytes, ...], topics: tuple[bytes, ...]) -> bool:
+    """A log has one form for each schedule, so that it can't be started by two."""
+    return len(wanted) <= len(topics) <= max(len(wanted), LOGGED_TOPICS) and all(
+        not any(one) or one == topic for one, topic in zip(wanted, topics, strict=False)
+    )
+
+
+def _reaches(at_least: int, data: bytes) -> bool:
+    return not at_least or (len(data) >= WORD_BYTES and int.from_bytes(data[:WORD_BYTES], "big") >= at_least)
+
+
+def _address(owner: Address, terms: tuple[Any, ...], number: int) -> Address:
+    """A new schedule's address, which binds owner and terms."""
+    return Address(keccak(SCHEDULES + owner + repr((terms, number)).encode())[-ADDRESS_BYTES:])

@@ -1,0 +1,71 @@
+"""The twin's state of each schedule. Pure."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+
+from hourglass.extensions.schedules.contracts.port import Limits
+from hourglass.workflow.identifiers import ADDRESS_BYTES, WORD_BYTES, Address, BlockNumber, ExecutionId
+from hourglass.workflow.occurrences import NextOccurrence, due
+from hourglass.workflow.schedules import Schedule
+
+SCHEDULES = Address(b"\x5c" * ADDRESS_BYTES)
+"""The twin's address."""
+NO_EXECUTION = ExecutionId(bytes(WORD_BYTES))
+
+
+@dataclass(frozen=True, slots=True)
+class Times:
+    """The state of a schedule with fixed times."""
+
+    schedule: Schedule
+    next_at: int | None
+    """The earliest occurrence that was not started, skipped or missed; None: none is left."""
+
+    def due(self, runs: int, now: int) -> NextOccurrence:
+        """The occurrence that can be started, if this many runs are left."""
+        return due(self.schedule, self.next_at if runs else None, now)
+
+
+@dataclass(frozen=True, slots=True)
+class Beginning:
+    """An execution that was started for an event."""
+
+    starter: Address
+    execution: ExecutionId
+    """The latest for the event."""
+    first_started_at: int
+    replaced_by: frozenset[Address] = frozenset()
+    """Aggregators that have used their one replacement for the event."""
+
+
+@dataclass(frozen=True, slots=True)
+class Events:
+    """The state of a schedule for events."""
+
+    emitter: Address
+    topics: tuple[bytes, ...]
+    """A zero topic matches any."""
+    since: BlockNumber
+    at_least: int = 0
+    """The first word of an event's data is not smaller."""
+    begun: Mapping[bytes, Beginning] = field(default_factory=dict)
+    """The payload identifies the event."""
+
+
+@dataclass(frozen=True, slots=True)
+class KeptSchedule:
+    """A schedule, with its account."""
+
+    owner: Address
+    creator: Address
+    workflow: str
+    kind: Times | Events
+    limits: Limits
+    balance_wei: int
+    is_paused: bool = False
+    spent_on: int = 0
+    """The day of `spent_wei`, counted since 1970."""
+    spent_wei: int = 0
+    """The amount spent on that day."""
+    last_execution: ExecutionId | None = None
+    """The newest execution, if executions must not overlap."""

@@ -1,0 +1,133 @@
+"""The rules of a TaskMailbox, for the twin. Pure: it follows the contract where order and refusals are visible."""
+
+from dataclasses import replace
+from typing import NamedTuple
+
+from hourglass.certificate.certificates import Certificate
+from hourglass.certificate.digests import task_message_hash
+from hourglass.certificate.stake_tally import FULL
+from hourglass.chain.calls import SubmitTaskResult
+from hourglass.chain.port import Block
+from hourglass.chain.tasks.values import TaskCreated, TaskHash, TaskStatus, TaskVerified, TaskView
+from hourglass.common.keccak import keccak
+from hourglass.testing.fakes.chain.rules import (
+    ContractState,
+    KeptTask,
+    MachineSettings,
+    newest_table,
+    refusal,
+    verified_weights,
+)
+from hourglass.workflow.identifiers import (
+    ADDRESS_BYTES,
+    ZERO_ADDRESS,
+    Address,
+    BasisPoints,
+    ChainTime,
+    OperatorSetId,
+)
+
+MAILBOX = Address(b"\x7a" * ADDRESS_BYTES)
+"""The twin's address."""
+
+
+class TaskTerms(NamedTuple):
+    """What is asked of whom."""
+
+    operator_set: OperatorSetId
+    payload: bytes
+    sla_s: int
+    """Seconds until its deadline."""
+    threshold: BasisPoints | None
+    """The share of the stake that must sign; None: any."""
+
+
+def created(
+    state: ContractState, home: MachineSettings, block: Block, terms: TaskTerms
+) -> tuple[ContractState, TaskHash]:
+    """The state with one more task, and its hash. Raises RevertedError unless a table stays fresh until the
+    deadline."""
+    operator_set, payload, sla_s, threshold = terms
+    if not payload:
+        raise refusal("PayloadIsEmpty")
+    table = newest_table(state, operator_set, 0)
+    if table.max_staleness_s and block.timestamp + sla_s > table.reference_timestamp + table.max_staleness_s:
+        raise refusal("CertificateStale")
+    # Any hash that covers the same fields as EigenLayer's will do: nobody recomputes it.
+    number = len(state.tasks).to_bytes(8, "big")
+    task_hash = TaskHash(
+        keccak(b"task" + number + home.chain_id.to_bytes(8, "big") + operator_set.key + payload)
+    )
+    task = TaskCreated(
+        home.admin,
+        task_hash,
+        operator_set,
+        table.reference_timestamp,
+        home.admin,
+        0,
+        ChainTime(block.timestamp + sla_s),
+        payload,
+    )
+    kept = KeptTask(task, block.number, block.timestamp, threshold)
+    return replace(state, tasks={**state.tasks, task_hash: kept}), task_hash
+
+
+def answered(
+    state: ContractState, home: MachineSettings, block: Block, sender: Address, call: SubmitTaskResult
+) -> ContractState:
+    """The state after `submitResult`. Raises RevertedError where the mailbox reverts."""
+    kept = state.tasks.get(call.task_hash)
+    status = TaskStatus.NONE if kept is None else kept.status_at(block.timestamp)
+    if kept is None or status is not TaskStatus.CREATED:
+        raise refusal("InvalidTaskStatus", TaskStatus.CREATED, status)
+    if block.timestamp <= kept.created_at:
+        raise refusal("TimestampAtCreation")
+    task, certificate = kept.created, call.certificate
+    if certificate.reference_timestamp != task.reference_timestamp:
+        raise refusal("InvalidReferenceTimestamp")
+    if certificate.message_hash != task_message_hash(call.task_hash, call.result):
+        raise refusal("InvalidMessageHash")
+    empty = (
+        certificate.signature.is_identity
+        if isinstance(certificate, Certificate)
+        else not certificate.signatures
+    )
+    if empty:
+        raise refusal("EmptyCertificateSignature")
+    signed, total = verified_weights(state, task.operator_set, certificate, block.timestamp, home.backend)
+    if kept.threshold is not None and signed[0] < total[0] * kept.threshold // FULL:
+        raise refusal("ThresholdNotMet")
+    verified = TaskVerified(sender, call.task_hash, task.operator_set, certificate.encode(), call.result)
+    done = replace(kept, verified=verified, verified_in=block.number)
+    return replace(state, tasks={**state.tasks, call.task_hash: done})
+
+
+def view(state: ContractState, block: Block, task_hash: TaskHash) -> TaskView | None:
+    """The task as of a block; None for an unknown hash."""
+    kept = state.tasks.get(task_hash)
+    if kept is None:
+        return None
+    task = kept.created
+    (table,) = [
+        one for one in state.tables[task.operator_set] if one.reference_timestamp == task.reference_timestamp
+    ]
+    return TaskView(
+        as_of=block.timestamp,
+        block=block.number,
+        task_hash=task_hash,
+        status=kept.status_at(block.timestamp),
+        creator=task.creator,
+        created_at=kept.created_at,
+        deadline=task.deadline,
+        operator_set=task.operator_set,
+        reference_timestamp=task.reference_timestamp,
+        payload=task.payload,
+        result=b"" if kept.verified is None else kept.verified.result,
+        curve=table.curve,
+        threshold=kept.threshold,
+        hook=ZERO_ADDRESS,
+        fee_token=ZERO_ADDRESS,
+        avs_fee=task.avs_fee,
+        refund_collector=task.refund_collector,
+        is_fee_refunded=False,
+    )

@@ -1,0 +1,182 @@
+"""Transitions of the state machine: phases start, fail, fall back, and release dependent phases. Pure.
+
+It follows `WorkflowStateMachine` where the order is visible: which event comes next.
+"""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field, replace
+
+from hourglass.certificate.digests import inputs_hash
+from hourglass.chain.calls import RevertedCall
+from hourglass.chain.gas_limits import GAS_CAP
+from hourglass.chain.port import Block, ChainLog
+from hourglass.errors import RevertedError
+from hourglass.extensions.delivery.contracts.port import ConsumerSet, Delivered
+from hourglass.testing.fakes.chain.consumers import MemoryConsumer, MemoryContract
+from hourglass.testing.fakes.chain.rules import (
+    AttemptStart,
+    ContractState,
+    MachineSettings,
+    refusal,
+    require_fresh,
+    table_to_pin,
+)
+from hourglass.workflow.definition import FailurePolicy, RegisteredWorkflow, TriggerMode
+from hourglass.workflow.events import (
+    ExecutionEvent,
+    PhaseFailed,
+    PhaseFellBack,
+    PhaseGivenUp,
+    PhaseSkipped,
+    PhaseStarted,
+    WorkflowCompleted,
+    WorkflowEvent,
+    WorkflowFailed,
+)
+from hourglass.workflow.execution import ExecutionState, ExecutionStatus, PhaseStatus, apply, startable
+from hourglass.workflow.identifiers import Address, Attempt, ChainTime, ExecutionId, PhaseIndex
+from hourglass.workflow.trigger_encoding import decode
+from hourglass.workflow.trigger_rules import decided
+
+
+@dataclass(slots=True)
+class Progress:
+    """The changes of a call so far, on a copy of the state."""
+
+    home: MachineSettings
+    state: ContractState
+    block: Block
+    """The block in which the call is performed, or at whose end it is simulated."""
+    sender: Address
+    gas: int = GAS_CAP
+    """The transaction's gas limit. Only deliveries read it."""
+    code: Mapping[Address, MemoryConsumer] = field(default_factory=dict)
+    """The consumer contracts by address."""
+    gas_price_wei: int = 0
+    """The price at which the transaction's gas is refunded. Only schedules read it."""
+    events: list[WorkflowEvent | ConsumerSet | Delivered | ChainLog] = field(default_factory=list)
+    reverted: list[RevertedCall] = field(default_factory=list)
+    """The reverted calls of a batch."""
+    contracts: Mapping[Address, MemoryContract] = field(default_factory=dict)
+    """Other contracts by address. Only approvals call them."""
+
+    @property
+    def now(self) -> ChainTime:
+        """The block's timestamp."""
+        return self.block.timestamp
+
+    # ── Look-ups ──────────────────────────────────────────────────────────────────────────────────────
+
+    def execution(self, which: ExecutionId) -> ExecutionState:
+        """Raises RevertedError for an unknown id."""
+        execution = self.state.executions.get(which)
+        if execution is None:
+            raise refusal("UnknownExecution", which)
+        return execution
+
+    def known(self, which: ExecutionId, index: PhaseIndex) -> tuple[ExecutionState, RegisteredWorkflow]:
+        """An execution with this phase, and its workflow. Raises RevertedError."""
+        execution = self.execution(which)
+        workflow = self.state.workflows[execution.workflow_id]
+        if not 0 <= index < len(workflow.definition.phases):
+            raise refusal("UnknownPhase", which, index)
+        return execution, workflow
+
+    def emit(self, event: ExecutionEvent) -> None:
+        """Apply the event and log it."""
+        before = self.state.executions.get(event.execution_id)
+        after = apply(before, event)
+        self.state = replace(self.state, executions={**self.state.executions, after.execution_id: after})
+        self.events.append(event)
+
+    # ── Starting phases ───────────────────────────────────────────────────────────────────────────────
+
+    def start(self, which: ExecutionId, index: PhaseIndex) -> None:
+        """Open the phase's next attempt. Raises RevertedError without a usable table, and then changes nothing."""
+        execution, workflow = self.known(which, index)
+        phase, operator_set = workflow.definition.phases[index], workflow.operator_set(index)
+        before = execution.phase(index)
+        deadline = self._deadline(which, phase.timeout_s)
+        table = table_to_pin(self.state, operator_set, phase.required_stake, self.now)
+        require_fresh(self.state, table, deadline)
+        if before.started is None:
+            inputs = inputs_hash(execution.payload, execution.results(phase.dependencies))
+        else:
+            inputs = before.started.inputs_hash
+        self.state = replace(
+            self.state,
+            openings={**self.state.openings, (which, index): AttemptStart(self.now, self.block.number)},
+        )
+        self.emit(
+            PhaseStarted(
+                which,
+                index,
+                _next_attempt(execution, index),
+                operator_set,
+                table.reference_timestamp,
+                deadline,
+                inputs,
+                waiting=phase.options.trigger_mode is TriggerMode.SOURCE and before.trigger_data is None,
+            )
+        )
+
+    def decision(self, which: ExecutionId, index: PhaseIndex) -> bool | None:
+        """Whether the results before the phase meet its condition; None: it has no condition, or they do not decide
+        it."""
+        execution, workflow = self.known(which, index)
+        phase = workflow.definition.phases[index]
+        if not phase.trigger_condition:
+            return None
+        condition = decode(phase.trigger_condition, phase.dependencies)
+        return decided(condition, execution.results(phase.dependencies))
+
+    def start_or_end(self, which: ExecutionId, index: PhaseIndex) -> None:
+        """Open the phase's next attempt, skip the phase, or apply its failure policy."""
+        execution, workflow = self.known(which, index)
+        attempt = _next_attempt(execution, index)
+        is_new = execution.phase(index).status is PhaseStatus.PENDING
+        try:
+            if is_new and self.decision(which, index) is False:
+                if workflow.definition.phases[index].options.skip_if_unmet:
+                    self.emit(PhaseSkipped(which, index, attempt))
+                    return
+                raise refusal("TriggerNotMet")
+            self.start(which, index)
+        except RevertedError as problem:
+            self.emit(PhaseFailed(which, index, attempt, problem.error_name))
+            self.give_up(which, index)
+
+    def give_up(self, which: ExecutionId, index: PhaseIndex) -> None:
+        """Apply the failure policy of a phase that has failed for good."""
+        _, workflow = self.known(which, index)
+        options = workflow.definition.phases[index].options
+        match options.on_failure:
+            case FailurePolicy.FAIL_EXECUTION:
+                self.emit(WorkflowFailed(which, index))
+            case FailurePolicy.CONTINUE:
+                self.emit(PhaseGivenUp(which, index))
+            case FailurePolicy.FALLBACK:
+                self.emit(PhaseFellBack(which, index, options.fallback_phase))
+                self.start_or_end(which, options.fallback_phase)
+
+    def advance(self, which: ExecutionId) -> None:
+        """Start phases whose dependencies are done, lowest first; then complete the execution if nothing is left."""
+        _, workflow = self.known(which, PhaseIndex(0))
+        definition = workflow.definition
+        while ready := startable(self.execution(which), definition):
+            self.start_or_end(which, ready[0])
+        execution = self.execution(which)
+        needed = set(map(PhaseIndex, range(len(definition.phases)))) - definition.fallbacks
+        if execution.status is ExecutionStatus.RUNNING and all(map(execution.is_resolved, needed)):
+            self.emit(WorkflowCompleted(which))
+
+    def _deadline(self, which: ExecutionId, timeout_s: int) -> ChainTime:
+        """The deadline of an attempt that starts now: never after the execution's own."""
+        overall = self.state.spans[which].deadline
+        deadline = ChainTime(self.now + timeout_s)
+        return deadline if overall is None else min(deadline, overall)
+
+
+def _next_attempt(execution: ExecutionState, index: PhaseIndex) -> Attempt:
+    started = execution.phase(index).started
+    return Attempt(1 if started is None else started.attempt + 1)
