@@ -18,7 +18,7 @@ from hourglass.cli.devkit.context import ProjectSettings
 from hourglass.reasons import Reason
 from hourglass.workflow import events
 
-ROOT = Path(__file__).parents[2]
+ROOT = Path(__file__).parents[3]
 PAGE = (ROOT / "docs" / "from-hourglass.md").read_text("utf-8")
 DEVKIT = (ROOT / "docs" / "developers" / "devkit.md").read_text("utf-8")
 CODE = re.compile(r"`([^`\n]+)`")

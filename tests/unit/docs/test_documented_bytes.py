@@ -26,7 +26,7 @@ from messages.subjects import STREAMS, TASK_VERB, VERB_OF
 from messages.types import PhaseRequest
 from messages.wire import KINDS, encode
 
-PAGE = (Path(__file__).parents[2] / "docs" / "protocol.md").read_text("utf-8")
+PAGE = (Path(__file__).parents[3] / "docs" / "protocol.md").read_text("utf-8")
 EXAMPLE = PAGE.partition("## 11. A worked example")[2]
 TYPEHASH = re.compile(r"^\| `([A-Z_0-9]+)` \| `0x([0-9a-f]{64})` \| `([^`]+)` \|$", re.MULTILINE)
 

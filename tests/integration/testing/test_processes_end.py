@@ -12,7 +12,7 @@ from hourglass.errors import ConfigError
 from hourglass.testing import forked_nodes
 from hourglass.testing.node_processes import NodeProcess
 
-WORKFLOW = f"{Path(__file__).parents[2]}/examples/price_agreement/workflow.py:oracle"
+WORKFLOW = f"{Path(__file__).parents[3]}/examples/price_agreement/workflow.py:oracle"
 FOR_EVER = ("performer", "serve", "examples/price_agreement/workflow.py:oracle", "--listen", "127.0.0.1:0")
 
 

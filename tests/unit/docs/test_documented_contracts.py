@@ -4,7 +4,7 @@ import json
 import re
 from pathlib import Path
 
-ROOT = Path(__file__).parents[2]
+ROOT = Path(__file__).parents[3]
 SOURCES = ROOT / "contracts" / "src"
 PAGE = (ROOT / "docs" / "contracts.md").read_text("utf-8")
 ABIS = ROOT / "hourglass" / "chain" / "abi"

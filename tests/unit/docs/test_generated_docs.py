@@ -17,7 +17,7 @@ from hourglass.workflow.phases import PLANS
 from hourglass.workflow.reducers import Reducer
 from hourglass.workflow.trigger_conditions import ResultDelivered
 
-ROOT = Path(__file__).parents[2]
+ROOT = Path(__file__).parents[3]
 DOCS = ROOT / "docs"
 ABI = ROOT / "hourglass" / "chain" / "abi"
 SELECTOR_BYTES = 4

@@ -17,7 +17,7 @@ from hourglass.cli.common.screen import Screen, marked, out
 
 ORDERS = ("\x1b]52;c;cHduZWQ=\x1b\\", "\x9b2J", "\x1b[2J", "\u202e", "\u2028")
 """To take this into the clipboard, to clear the screen, to write backwards, and to begin a line."""
-WORKFLOW = Path(__file__).parents[3] / "examples" / "price_agreement" / "workflow.py"
+WORKFLOW = Path(__file__).parents[4] / "examples" / "price_agreement" / "workflow.py"
 NODE = """
 import structlog
 from hourglass.cli.common.log_setup import set_up_logs

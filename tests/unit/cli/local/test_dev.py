@@ -10,7 +10,7 @@ import pytest
 from hourglass.cli.local.dev import _moments, network_plan, require_known_sets, stakes_in
 from hourglass.errors import ConfigError
 
-WORKFLOW = f"{Path(__file__).parents[3]}/examples/price_agreement/workflow.py:oracle"
+WORKFLOW = f"{Path(__file__).parents[4]}/examples/price_agreement/workflow.py:oracle"
 
 
 def test_handlers_see_what_the_author_gives_them_each_with_its_operator_s_name() -> None:

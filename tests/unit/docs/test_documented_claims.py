@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-ROOT = Path(__file__).parents[2]
+ROOT = Path(__file__).parents[3]
 NAMED = re.compile(r"`((?:test|testFuzz|invariant)_\w+|Test\w+)`")
 DEFINED = re.compile(
     r"(?:\b(?:function|def)\s+((?:test|testFuzz|invariant)_\w+)\s*\(|^(Test\w+) = )", re.MULTILINE

@@ -31,7 +31,7 @@ from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex, Ref
 LIAR = 3
 """By index in the operator set."""
 ONLY = PhaseIndex(0)
-RELEASED_JUDGE = Path(__file__).parents[2] / "contracts" / "test" / "fixtures" / "judge-one-slot.json"
+RELEASED_JUDGE = Path(__file__).parents[3] / "contracts" / "test" / "fixtures" / "judge-one-slot.json"
 
 
 @asynccontextmanager
