@@ -4,10 +4,8 @@ The state machine accepts an execution from anybody, with any payload. It cannot
 only thing between an invented event and a signature.
 """
 
-from collections import OrderedDict
 from dataclasses import dataclass, field
 
-from agent.bounded import remember
 from agent.checks import Objection
 from agent.starting_event_checks import StartingEvents
 from agent.verification.pipeline import Origin
@@ -15,6 +13,7 @@ from hourglass.certificate.slots import ContractKind
 from hourglass.chain.authorization import Authorization
 from hourglass.chain.port import Chain, ExecutionView
 from hourglass.chain.starting_event import found_on
+from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import RegisteredWorkflow
@@ -43,7 +42,9 @@ class CauseChecks:
     authorization: Authorization
     confirmations: int
     _events: StartingEvents = field(init=False)
-    _verified: OrderedDict[tuple[ExecutionId, bool], _Cause] = field(default_factory=OrderedDict)
+    _verified: BoundedCache[tuple[ExecutionId, bool], _Cause] = field(
+        default_factory=lambda: BoundedCache(MAX_EXECUTIONS)
+    )
 
     def __post_init__(self) -> None:
         self._events = StartingEvents(self.chain)
@@ -62,7 +63,7 @@ class CauseChecks:
             cause = await self._verify(origin)
             if isinstance(cause, Objection):
                 return cause
-            remember(self._verified, key, cause, MAX_EXECUTIONS)
+            self._verified.put_newest(key, cause)
         return cause.payload
 
     async def _verify(self, origin: Origin) -> _Cause | Objection:

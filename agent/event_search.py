@@ -1,6 +1,5 @@
 """Looks for the events and deliveries that a condition waits for: on this chain in the blocks that may hold them."""
 
-from collections import OrderedDict
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 from functools import partial
@@ -12,6 +11,7 @@ from hourglass.certificate.slots import ObservationSlot
 from hourglass.chain.block_time import SETTLED
 from hourglass.chain.endpoints.block_ranges import in_ranges
 from hourglass.chain.port import Chain, ChainLog
+from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import HandlerError
 from hourglass.reasons import Reason
 from hourglass.workflow.execution import PhaseStatus
@@ -36,8 +36,10 @@ class Searched:
 
     others: OtherChains = field(default_factory=WatchedChains)
     """Where deliveries on other chains are looked for."""
-    _next: OrderedDict[Search, BlockNumber] = field(default_factory=OrderedDict)
-    _given: OrderedDict[tuple[ObservationSlot, BlockNumber], Condition] = field(default_factory=OrderedDict)
+    _next: BoundedCache[Search, BlockNumber] = field(default_factory=lambda: BoundedCache(MAX_SEARCHES))
+    _given: BoundedCache[tuple[ObservationSlot, BlockNumber], Condition] = field(
+        default_factory=lambda: BoundedCache(MAX_SEARCHES)
+    )
     """What the workflow's code gave last as an attempt's condition. It may have read the chain as of the attempt's
     start, a state that endpoints soon let go of."""
 
@@ -52,8 +54,6 @@ class Searched:
         except HandlerError as error:
             if error.reason is not Reason.STATE_UNAVAILABLE or which not in self._given:
                 raise
-        if len(self._given) > MAX_SEARCHES:
-            self._given.popitem(last=False)
         return self._given[which]
 
     def first(self, search: Search) -> BlockNumber:
@@ -62,10 +62,7 @@ class Searched:
 
     def nothing_before(self, search: Search, block: BlockNumber) -> None:
         """In no block before this one, none of which is replaced any more."""
-        self._next[search] = block
-        self._next.move_to_end(search)
-        if len(self._next) > MAX_SEARCHES:
-            self._next.popitem(last=False)
+        self._next.put_newest(search, block)
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,13 +1,11 @@
 """An agent's steps from a message to its answer: what a duty asks for is done here, through chain, handlers, signer and
 bus. Each step is timed, and told to whoever watches the agent."""
 
-from collections import OrderedDict
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 
 import structlog
 
-from agent.bounded import remember
 from agent.causes import CauseChecks
 from agent.checks import Evidence, Identity, Objection, ReportEvidence
 from agent.condition import Met, judge
@@ -35,6 +33,7 @@ from hourglass.certificate.ticks import CertifiedTick, TickScope
 from hourglass.chain.authorization import Accounts, Authorization
 from hourglass.chain.port import Chain, PhaseView
 from hourglass.chain.tasks.port import TaskMailbox
+from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import BusError, ChainError, HandlerError, SignerError
 from hourglass.runtime.batch_verifier import SharedChecks
 from hourglass.workflow.identifiers import ExecutionId, PhaseIndex, Tick
@@ -84,9 +83,11 @@ class NodeIO:
     signing: NodeSigning = field(init=False)
     _publishing: set[bytes] = field(default_factory=set)
     """Answers that the bus has not taken yet, encoded."""
-    _built_on: OrderedDict[tuple[ExecutionId, PhaseIndex], PhaseView] = field(default_factory=OrderedDict)
+    _built_on: BoundedCache[tuple[ExecutionId, PhaseIndex], PhaseView] = field(
+        default_factory=lambda: BoundedCache(MAX_BUILT_ON)
+    )
     """The latest results on which later phases were worked."""
-    _counts: OrderedDict[ObservationSlot, int] = field(default_factory=OrderedDict)
+    _counts: BoundedCache[ObservationSlot, int] = field(default_factory=lambda: BoundedCache(MAX_STREAMS))
     """How many values the latest streams have had."""
     _searched: Searched = field(init=False)
     _reports: ReportReader = field(init=False)
@@ -193,7 +194,7 @@ class NodeIO:
     def build_on(self, execution: ExecutionId, completed: Iterable[tuple[PhaseIndex, PhaseView]]) -> None:
         """Remember results in memory. After a restart a speculation may be wasted, which costs one block."""
         for index, view in completed:
-            remember(self._built_on, (execution, index), view, MAX_BUILT_ON)
+            self._built_on.put_newest((execution, index), view)
 
     def built_on(self, slot: ObservationSlot) -> PhaseView | None:
         """Return the latest view that `build_on` received for this phase."""
@@ -201,7 +202,7 @@ class NodeIO:
 
     def count_on(self, series: ObservationSlot, count: int) -> None:
         """A restart forgets it, until the next certificate comes: the others' counts decide meanwhile."""
-        remember(self._counts, series, count, MAX_STREAMS)
+        self._counts.put_newest(series, count)
 
     @step("publish")
     async def publish(self, answer: Answer) -> None:

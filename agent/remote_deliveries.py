@@ -1,10 +1,10 @@
 """Whether results have taken effect on other chains, for phases that wait for it."""
 
-from collections import OrderedDict
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Protocol
 
+from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.port import Deliveries
 from hourglass.extensions.delivery.contracts.reports_port import RemoteDeliveries
@@ -32,7 +32,7 @@ class WatchedChains:
     home: Deliveries | None = None
     """On the workflow's own chain, which knows the executions' numbers."""
     remotes: Mapping[ChainId, RemoteDeliveries] = field(default_factory=dict)
-    _numbers: OrderedDict[ExecutionId, int] = field(default_factory=OrderedDict)
+    _numbers: BoundedCache[ExecutionId, int] = field(default_factory=lambda: BoundedCache(MAX_NUMBERS))
 
     async def is_delivered(
         self, chain_id: ChainId, workflow_id: WorkflowId, execution_id: ExecutionId, phase_index: PhaseIndex
@@ -45,8 +45,6 @@ class WatchedChains:
         await remote.terms()
         if execution_id not in self._numbers:
             self._numbers[execution_id] = await self.home.number_of(execution_id)
-            if len(self._numbers) > MAX_NUMBERS:
-                self._numbers.popitem(last=False)
         return await remote.is_delivered(workflow_id, phase_index, self._numbers[execution_id])
 
 

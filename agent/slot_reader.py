@@ -5,13 +5,13 @@ from collections import OrderedDict
 from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 
-from agent.bounded import remember
 from agent.checks import Evidence, check_tick
 from hourglass.certificate.phase_certificates import PhaseCertificate
 from hourglass.certificate.slots import ContractKind, ObservationSlot
 from hourglass.chain.port import Chain, PhaseView
 from hourglass.chain.tasks.as_phase import definition_of, view_of
 from hourglass.chain.tasks.port import TaskMailbox
+from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import TriggerMode
@@ -37,13 +37,13 @@ class SlotReader:
     tick_clock: TickClock = field(default_factory=TickClock)
     is_committed: bool = False
     """True: also read `Evidence.speculation_since`, which costs one request per execution."""
-    _open_since: OrderedDict[ObservationSlot, float] = field(default_factory=OrderedDict)
+    _open_since: BoundedCache[ObservationSlot, float] = field(default_factory=lambda: BoundedCache(MAX_SLOTS))
     """The loop time at which the chain first showed each slot as open."""
-    _triggered: OrderedDict[ObservationSlot, tuple[InputsHash, BlockNumber]] = field(
-        default_factory=OrderedDict
+    _triggered: BoundedCache[ObservationSlot, tuple[InputsHash, BlockNumber]] = field(
+        default_factory=lambda: BoundedCache(MAX_SLOTS)
     )
     """The inputs that a source's trigger has fixed, and the earliest block in which this node saw them."""
-    _began: OrderedDict[ExecutionId, ChainTime] = field(default_factory=OrderedDict)
+    _began: BoundedCache[ExecutionId, ChainTime] = field(default_factory=lambda: BoundedCache(MAX_EXECUTIONS))
     """The start times of the latest executions with speculative phases."""
     _streams: OrderedDict[ObservationSlot, tuple[Evidence, float]] = field(default_factory=OrderedDict)
     """Each stream's latest read, and its loop time; the oldest first."""
@@ -112,7 +112,7 @@ class SlotReader:
             execution = await self.chain.execution(execution_id)
             if execution is None:
                 raise ChainError(Reason.UNKNOWN_EXECUTION)
-            remember(self._began, execution_id, execution.started_at, MAX_EXECUTIONS)
+            self._began.put_newest(execution_id, execution.started_at)
         return self._began[execution_id]
 
     def _known_s(self, slot: ObservationSlot, evidence: Evidence) -> float:
@@ -121,7 +121,7 @@ class SlotReader:
         if since is not None:
             return now - since
         if _is_open(slot, evidence.view) and check_tick(slot.tick, evidence) is None:
-            remember(self._open_since, slot, now, MAX_SLOTS)
+            self._open_since.put_newest(slot, now)
         return 0.0
 
     async def _phase(self, slot: ObservationSlot) -> Evidence:
@@ -159,7 +159,7 @@ class SlotReader:
         inputs, block = self._triggered.get(slot, (view.inputs_hash, view.block))
         block = min(block, view.block) if inputs == view.inputs_hash else view.block
         if _is_open(slot, view) and slot.tick == 0:
-            remember(self._triggered, slot, (view.inputs_hash, block), MAX_SLOTS)
+            self._triggered.put_newest(slot, (view.inputs_hash, block))
         return block
 
     async def _task(self, slot: ObservationSlot) -> Evidence:

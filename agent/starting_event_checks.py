@@ -5,7 +5,6 @@ that started before its event or long after it, and an event that is older than 
 take a result twice: as it is logged, and with the topics that name its origin.
 """
 
-from collections import OrderedDict
 from dataclasses import dataclass, field
 from functools import partial
 
@@ -13,6 +12,7 @@ from agent.checks import Objection
 from hourglass.chain.codec import load_contract
 from hourglass.chain.endpoints.block_ranges import RangeSize, in_ranges
 from hourglass.chain.port import Block, Chain, ExecutionView
+from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
 from hourglass.workflow.events import WorkflowExecutionStarted
@@ -32,7 +32,9 @@ class StartingEvents:
     """Judges each execution by its schedule as it was at the start: the owner may pause and resume it later."""
 
     chain: Chain
-    _judged: OrderedDict[tuple[ExecutionId, Block], Objection | None] = field(default_factory=OrderedDict)
+    _judged: BoundedCache[tuple[ExecutionId, Block], Objection | None] = field(
+        default_factory=lambda: BoundedCache(MAX_JUDGED)
+    )
     """Verdicts by execution and event block. A reorg that changes their order also changes that block's hash."""
 
     async def check(
@@ -65,8 +67,6 @@ class StartingEvents:
 
     def _keep(self, key: tuple[ExecutionId, Block], objection: Objection | None) -> Objection | None:
         self._judged[key] = objection
-        if len(self._judged) > MAX_JUDGED:
-            self._judged.popitem(last=False)
         return objection
 
 

@@ -4,13 +4,13 @@ Which message a step belongs to is known by the task that does it: what a task s
 asked again is told again only if something else came of it, so that waiting for hours is told once.
 """
 
-from collections import OrderedDict
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from contextvars import ContextVar
 from dataclasses import dataclass, field
 
 from hourglass.certificate.slots import ObservationSlot, Slot
+from hourglass.common.bounded_cache import BoundedCache
 from hourglass.monitoring.tracing import NOBODY, Span, SpanContext, Tracer, about, step
 from hourglass.reasons import Reason, reason_by_code
 from hourglass.workflow.identifiers import Address
@@ -47,7 +47,9 @@ class AgentSpans:
 
     operator: Address
     tracer: Tracer = NOBODY
-    _told: OrderedDict[ObservationSlot | Slot, set[Outcome]] = field(default_factory=OrderedDict)
+    _told: BoundedCache[ObservationSlot | Slot, set[Outcome]] = field(
+        default_factory=lambda: BoundedCache(MAX_TOLD)
+    )
 
     def heard(self, message: Message, traceparent: str | None) -> None:
         """From here on, this task works on this message."""
@@ -97,8 +99,6 @@ class AgentSpans:
         said = answer.reason_code if isinstance(answer, Refusal) else None
         outcome = (work.span.name, *last, type(answer), said)
         told = self._told.setdefault(work.slot, set())
-        if len(self._told) > MAX_TOLD:
-            self._told.popitem(last=False)
         is_news = outcome not in told
         told.add(outcome)
         return is_news

@@ -4,7 +4,6 @@ Nothing is lost with it: the bus keeps the two messages for a day, and whoever r
 """
 
 import time
-from collections import OrderedDict
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -13,6 +12,7 @@ import structlog
 from hourglass.certificate.evidence import Equivocation
 from hourglass.certificate.evidence_file import encode_evidence
 from hourglass.certificate.slots import Slot
+from hourglass.common.bounded_cache import BoundedCache
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address
 from hourglass.workflow.speculation import round_name
@@ -28,7 +28,9 @@ class Accusations:
     """`folder`: where files are written; None: nowhere, and the status API alone has them."""
 
     folder: Path | None = None
-    found: OrderedDict[tuple[Address, Slot], Equivocation] = field(default_factory=OrderedDict)
+    found: BoundedCache[tuple[Address, Slot], Equivocation] = field(
+        default_factory=lambda: BoundedCache(MAX_KEPT)
+    )
     found_at: float | None = None
     """When the latest was, in seconds since 1970."""
 
@@ -39,8 +41,6 @@ class Accusations:
             return
         self.found[name] = evidence
         self.found_at = time.time()
-        while len(self.found) > MAX_KEPT:
-            self.found.popitem(last=False)
         path = self._write(evidence)
         log.warning(
             Reason.EQUIVOCATED.summary,

@@ -5,7 +5,7 @@ up to a limit. What others refuse is given up in the end; our own trouble never 
 """
 
 import asyncio
-from collections import OrderedDict, deque
+from collections import deque
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from dataclasses import dataclass, field, replace
 from enum import Enum
@@ -14,6 +14,7 @@ from typing import TypeVar
 import structlog
 
 from hourglass.certificate.slots import ObservationSlot
+from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.workflow.aggregator_order import aggregators_before
@@ -330,7 +331,7 @@ class _Left:
 class LeftToOthers:
     """The latest phases whose turn is another aggregator's. Times are the event loop's."""
 
-    _phases: OrderedDict[str, _Left] = field(default_factory=OrderedDict)
+    _phases: BoundedCache[str, _Left] = field(default_factory=lambda: BoundedCache(MAX_LEFT))
     """The phases, by the part of a subject that names them."""
     _at_work: dict[Address, float] = field(default_factory=dict)
     """When there was last a sign that an aggregator works."""
@@ -352,8 +353,6 @@ class LeftToOthers:
     def add(self, slot: ObservationSlot, to: Address) -> None:
         """Others begin."""
         self._phases[_named(slot)] = _Left(to)
-        if len(self._phases) > MAX_LEFT:
-            self._phases.popitem(last=False)
 
     def take_over(self, slot: ObservationSlot) -> float | None:
         """This node begins. When an operator last signed for the others."""

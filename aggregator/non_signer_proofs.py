@@ -3,7 +3,6 @@
 EigenLayer's verifier stores each such operator, once per operator set and table. From then on it needs no proof of it.
 """
 
-from collections import OrderedDict
 from collections.abc import Awaitable, Callable, Collection, Set
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -15,6 +14,7 @@ from hourglass.certificate.certification import AnyCertificate
 from hourglass.chain.calls import FeeQuote
 from hourglass.chain.endpoints.shared_reads import RecentRead
 from hourglass.chain.transactions.measured_gas import non_signer_gas
+from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import ChainError
 from hourglass.workflow.identifiers import Address, ExecutionId, OperatorSetId, ReferenceTimestamp
 
@@ -40,10 +40,12 @@ class NonSignerProofs:
     """None: nobody asks the chain."""
     ask_verifier: StoredNonSigners | None = None
     """None: every operator that did not sign is proven each time."""
-    _proven: OrderedDict[Table, frozenset[Address]] = field(default_factory=OrderedDict)
+    _proven: BoundedCache[Table, frozenset[Address]] = field(default_factory=lambda: BoundedCache(MAX_TABLES))
     _stored: dict[Table, frozenset[int]] = field(default_factory=dict)
     """Those of them that the verifier has said it has stored, by index."""
-    _absent: OrderedDict[ExecutionId, frozenset[Address]] = field(default_factory=OrderedDict)
+    _absent: BoundedCache[ExecutionId, frozenset[Address]] = field(
+        default_factory=lambda: BoundedCache(MAX_EXECUTIONS)
+    )
 
     def note_silent(self, terms: AttemptTerms, silent: Set[Address]) -> None:
         """Remember the members that missed a phase's grace period, so that later phases do not wait for them."""
@@ -51,8 +53,6 @@ class NonSignerProofs:
         absent = (self._absent.pop(execution_id, frozenset()) - terms.table.members) | silent
         if absent:
             self._absent[execution_id] = absent
-        if len(self._absent) > MAX_EXECUTIONS:
-            self._absent.popitem(last=False)
 
     def absent_in(self, execution_id: ExecutionId) -> frozenset[Address]:
         """Return the operators for which this execution has already waited."""
@@ -63,11 +63,9 @@ class NonSignerProofs:
         absent = terms.table.members - set(decision.signers)
         if not absent:
             return
-        self._proven[_table_of(terms)] = self.proven(terms) | absent
-        self._proven.move_to_end(_table_of(terms))
-        if len(self._proven) > MAX_TABLES:
-            oldest, _ = self._proven.popitem(last=False)
-            self._stored.pop(oldest, None)
+        self._proven.put_newest(_table_of(terms), self.proven(terms) | absent)
+        for evicted in self._stored.keys() - self._proven.keys():
+            del self._stored[evicted]
 
     def proven(self, terms: AttemptTerms) -> frozenset[Address]:
         """The operators that were proven under this phase's table."""

@@ -18,6 +18,7 @@ from aggregator.leader_rotation import insist
 from hourglass.bls.curve import Backend
 from hourglass.certificate.evidence import Equivocation, is_covered, key_of, statement_of
 from hourglass.certificate.slots import ObservationSlot, shares_result
+from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import RefusedError, RevertedError
 from hourglass.workflow.identifiers import Address, ChainTime, InputsHash, ReferenceTimestamp
 from messages.types import Attestation
@@ -80,7 +81,9 @@ class RoundConflicts:
     """Stores verified evidence. May write a file, so it runs in a thread."""
     announce: Callable[[Equivocation], None]
     """Shows verified evidence in the status of its phase."""
-    operators: OrderedDict[Address, RecentSignatures] = field(default_factory=OrderedDict)
+    operators: BoundedCache[Address, RecentSignatures] = field(
+        default_factory=lambda: BoundedCache(MAX_OPERATORS)
+    )
     _has_suspects: asyncio.Event = field(default_factory=asyncio.Event)
 
     def add(self, attestation: Attestation, terms: AttemptTerms) -> None:
@@ -96,10 +99,8 @@ class RoundConflicts:
             return
         recent = self.operators.get(operator)
         if recent is None:
-            recent = self.operators[operator] = RecentSignatures()
-            if len(self.operators) > MAX_OPERATORS:
-                self.operators.popitem(last=False)
-        self.operators.move_to_end(operator)
+            recent = RecentSignatures()
+        self.operators.put_newest(operator, recent)
         for earlier in recent.add(attestation):
             first, second = (
                 statement_of(table, operator, signed.inputs_hash, signed.result, signed.signature)

@@ -4,7 +4,6 @@ A stream is one phase of one workflow, in executions with one payload: when one 
 """
 
 import asyncio
-from collections import OrderedDict
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 from typing import Any
@@ -16,6 +15,7 @@ from aggregator.attempt.terms import AttemptTerms
 from hourglass.certificate.stream_proofs import StreamProof
 from hourglass.chain.port import Chain
 from hourglass.chain.transactions.measured_gas import certificate_allowance
+from hourglass.common.bounded_cache import BoundedCache
 from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
@@ -86,12 +86,12 @@ class Streams:
     chain: Chain
     number_of: NumberOf | None
     """The number of an execution; None: nobody can tell, and no value can be proven."""
-    latest: OrderedDict[StreamKey, Streamed] = field(default_factory=OrderedDict)
+    latest: BoundedCache[StreamKey, Streamed] = field(default_factory=lambda: BoundedCache(MAX_STREAMS))
     closed: bool = False
     """The node stops: whoever waits should go."""
     listeners: list[Callable[[StreamKey, Streamed], None]] = field(default_factory=list)
     """Told of each new value."""
-    _starts: OrderedDict[ExecutionId, _Start] = field(default_factory=OrderedDict)
+    _starts: BoundedCache[ExecutionId, _Start] = field(default_factory=lambda: BoundedCache(MAX_STREAMS))
     _waiting: dict[StreamKey, set[asyncio.Future[None]]] = field(default_factory=dict)
 
     async def publish(self, terms: AttemptTerms, decision: Decision) -> None:
@@ -118,7 +118,7 @@ class Streams:
         before = self.latest.get(key)
         if before is None or before.time < proof.signed.time:
             plan = decode_continuous(terms.phase.metadata)
-            new = self.latest[key] = Streamed(
+            new = Streamed(
                 slot.execution_id,
                 terms.phase.name,
                 proof,
@@ -127,8 +127,7 @@ class Streams:
                 plan.deliver_when,
                 certificate_allowance(decision.certificate, len(terms.table.operators)),
             )
-            self.latest.move_to_end(key)
-            _trim(self.latest)
+            self.latest.put_newest(key, new)
             self._tell(key)
             for listener in self.listeners:
                 listener(key, new)
@@ -185,10 +184,4 @@ class Streams:
             self._starts[execution_id] = _Start(
                 view.workflow_id, workflow.creator, workflow.version, number, view.initiator
             )
-            _trim(self._starts)
         return self._starts[execution_id]
-
-
-def _trim(kept: OrderedDict[Any, Any]) -> None:
-    while len(kept) > MAX_STREAMS:
-        kept.popitem(last=False)

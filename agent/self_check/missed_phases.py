@@ -7,7 +7,6 @@ A phase is also missed if others have completed it and its request never came: a
 just like a quiet day. A phase that nobody completed says nothing about this operator: perhaps no aggregator asked.
 """
 
-from collections import OrderedDict
 from collections.abc import Collection
 from dataclasses import dataclass, field
 from functools import partial
@@ -16,6 +15,7 @@ from hourglass.certificate.slots import ObservationSlot, Slot
 from hourglass.chain.codec import load_contract
 from hourglass.chain.endpoints.block_ranges import in_ranges
 from hourglass.chain.port import Chain, ChainLog
+from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import HourglassError
 from hourglass.reasons import NO_NEWS, Fault, Reason, reason_by_code
 from hourglass.workflow.identifiers import (
@@ -53,10 +53,12 @@ class MissedPhases:
     """One agent's latest phases: by its answers, and by what was completed on-chain since its first look."""
 
     chain: Chain
-    _unsigned: OrderedDict[ObservationSlot, Reason | None] = field(default_factory=OrderedDict)
+    _unsigned: BoundedCache[ObservationSlot, Reason | None] = field(
+        default_factory=lambda: BoundedCache(MAX_ANSWERED)
+    )
     """Why each was not signed; None: it was. In the order in which they first had an answer."""
-    _heard: OrderedDict[PhaseAttempt, None] = field(default_factory=OrderedDict)
-    _started: OrderedDict[PhaseAttempt, None] = field(default_factory=OrderedDict)
+    _heard: BoundedCache[PhaseAttempt, None] = field(default_factory=lambda: BoundedCache(MAX_REMEMBERED))
+    _started: BoundedCache[PhaseAttempt, None] = field(default_factory=lambda: BoundedCache(MAX_REMEMBERED))
     """In its sets, not heard of and not completed."""
     _completed: tuple[PhaseAttempt, ...] = ()
     """What the latest look found completed: a request may still be on its way."""
@@ -64,13 +66,13 @@ class MissedPhases:
 
     def heard(self, slot: ObservationSlot | Slot) -> None:
         """A message about it has come."""
-        _remember(self._heard, (slot.execution_id, slot.phase_index, slot.attempt))
+        self._heard[slot.execution_id, slot.phase_index, slot.attempt] = None
 
     def answered(self, answer: Observation | Attestation | Refusal) -> None:
         """It has given this answer to the bus."""
         match answer:
             case Attestation():
-                self._note(answer.slot.observation_slot, None)
+                self._unsigned[answer.slot.observation_slot] = None
             case Observation():
                 # It works again, but whether it signs depends on others, too.
                 if self._unsigned.get(answer.slot) is not None:
@@ -83,12 +85,7 @@ class MissedPhases:
     def _missed(self, slot: ObservationSlot, reason: Reason) -> None:
         """It has not signed there, so far."""
         if self._unsigned.get(slot, reason) is not None:
-            self._note(slot, reason)
-
-    def _note(self, slot: ObservationSlot, reason: Reason | None) -> None:
-        self._unsigned[slot] = reason
-        if len(self._unsigned) > MAX_ANSWERED:
-            self._unsigned.popitem(last=False)
+            self._unsigned[slot] = reason
 
     async def ask(self) -> None:
         """Raises HourglassError if it has signed none of its latest phases."""
@@ -108,7 +105,7 @@ class MissedPhases:
                 # Decoding every event of a busy chain would cost a tenth of the agent's CPU time.
                 if log.topics[0] in STARTED:
                     if (attempt := _attempt_of(log)) not in self._heard and _set_of(log) in sets:
-                        _remember(self._started, attempt)
+                        self._started[attempt] = None
                 elif log.topics[0] == COMPLETED and (attempt := _attempt_of(log)) in self._started:
                     del self._started[attempt]
                     completed.append(attempt)
@@ -134,9 +131,3 @@ def _attempt_of(log: ChainLog) -> PhaseAttempt:
 def _set_of(log: ChainLog) -> OperatorSetId | None:
     found = MACHINE.event(list(log.topics), log.data)
     return None if found is None else OperatorSetId(found[1]["avs"], found[1]["operatorSetId"])
-
-
-def _remember(attempts: OrderedDict[PhaseAttempt, None], attempt: PhaseAttempt) -> None:
-    attempts[attempt] = None
-    if len(attempts) > MAX_REMEMBERED:
-        attempts.popitem(last=False)

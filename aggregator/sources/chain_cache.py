@@ -5,6 +5,7 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping, Set
 from dataclasses import dataclass, field
 from typing import Generic, TypeVar
 
+from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import ChainError
 
 MAX_REMEMBERED = 16_384
@@ -21,7 +22,7 @@ class ChainCache(Generic[Key, Value]):
 
     read: Callable[[Key], Awaitable[Value | None]]
     """None: there is none. Raises ChainError."""
-    _known: dict[Key, Value] = field(default_factory=dict)
+    _known: BoundedCache[Key, Value] = field(default_factory=lambda: BoundedCache(MAX_REMEMBERED))
     _asked: dict[Key, asyncio.Task[None]] = field(default_factory=dict)
 
     async def look_up(self, keys: Iterable[Key], patience_s: float) -> Mapping[Key, Value]:
@@ -47,12 +48,11 @@ class ChainCache(Generic[Key, Value]):
     def know(self, key: Key, value: Value) -> None:
         """Somebody has read it for another reason."""
         self._known[key] = value
-        if len(self._known) > MAX_REMEMBERED:
-            del self._known[next(iter(self._known))]
 
     def forget(self, is_gone: Callable[[Key], bool]) -> None:
         """After a reorg. Pending answers about what is gone do not count either."""
-        self._known = {key: value for key, value in self._known.items() if not is_gone(key)}
+        for gone in [key for key in self._known if is_gone(key)]:
+            del self._known[gone]
         self._asked = {key: task for key, task in self._asked.items() if not is_gone(key)}
 
     async def _read(self, key: Key) -> None:

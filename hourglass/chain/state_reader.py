@@ -14,6 +14,7 @@ from hourglass.chain.endpoints.shared_reads import JointReads
 from hourglass.chain.port import ExecutionView, PhaseView
 from hourglass.chain.simulated_block import simulate_block
 from hourglass.chain.view_calls import UNNAMED, ContractCalls, as_bytes
+from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import MAX_PHASES, RegisteredWorkflow
@@ -48,7 +49,7 @@ class StateReader:
     _describing: JointReads[WorkflowId, RegisteredWorkflow | None] = field(
         default_factory=JointReads, init=False
     )
-    _tables: dict[int, dict[TableId, "AnyTable"]] = field(default_factory=dict, init=False)
+    _tables: dict[int, BoundedCache[TableId, "AnyTable"]] = field(default_factory=dict, init=False)
     """The latest verified tables, by curve. A published table never changes."""
     _reading: JointReads[TableId, "AnyTable"] = field(default_factory=JointReads, init=False)
     _verifier: Address | None = field(default=None, init=False)
@@ -169,10 +170,7 @@ class StateReader:
 
     async def _read_and_keep(self, which: TableId) -> "AnyTable":
         table = await self._read_table(which)
-        known = self._tables.setdefault(table.curve, {})
-        known[which] = table
-        if len(known) > MAX_TABLES:
-            del known[next(iter(known))]
+        self._tables.setdefault(table.curve, BoundedCache(MAX_TABLES))[which] = table
         return table
 
     async def _read_table(self, which: TableId) -> "AnyTable":

@@ -18,6 +18,7 @@ from hourglass.certificate.stream_proofs import StreamProof, StreamSource
 from hourglass.chain.client import EvmChain
 from hourglass.chain.port import PhaseView
 from hourglass.client.connection import Connection
+from hourglass.common.bounded_cache import BoundedCache
 from hourglass.common.logger import Logger
 from hourglass.errors import ConfigError, HourglassError, RefusedError
 from hourglass.reasons import Reason
@@ -70,7 +71,9 @@ class StreamChecks:
     registered: RegisteredWorkflow
     phase_index: PhaseIndex
     payload: bytes
-    _views: dict[tuple[ExecutionId, Attempt], PhaseView] = field(default_factory=dict)
+    _views: BoundedCache[tuple[ExecutionId, Attempt], PhaseView] = field(
+        default_factory=lambda: BoundedCache(MOST_KNOWN)
+    )
 
     async def check(self, proof: StreamProof) -> None:
         """Raises RefusedError(CERTIFICATE_REJECTED) for a value that the operators have not signed, and ChainError."""
@@ -107,8 +110,6 @@ class StreamChecks:
             view = await self.chain.phase(execution, self.phase_index)
             if view is None or view.attempt != attempt:
                 raise RefusedError(Reason.CERTIFICATE_REJECTED, "The chain has no such execution.")
-            while len(self._views) >= MOST_KNOWN:
-                del self._views[next(iter(self._views))]
             self._views[which] = view
         return self._views[which]
 

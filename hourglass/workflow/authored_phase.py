@@ -4,11 +4,11 @@ For these the definition only has a placeholder.
 """
 
 import inspect
-from collections import OrderedDict
 from collections.abc import Awaitable, Callable, Coroutine
 from dataclasses import dataclass, field
 from typing import Any, TypeVar
 
+from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import DefinitionError
 from hourglass.workflow.context import Context, PhaseReference
 from hourglass.workflow.definition import Consumer, TriggerMode
@@ -119,13 +119,11 @@ class LatestConditions:
     An event may come weeks later, when the endpoint may no longer have the chain state that the function read.
     """
 
-    _kept: OrderedDict[tuple[object, ...], Condition] = field(default_factory=OrderedDict)
+    _kept: BoundedCache[tuple[object, ...], Condition] = field(default_factory=lambda: BoundedCache(MAX_KEPT))
 
     def keep(self, phase: Phase[Any], context: Context, given: Condition) -> Condition:
         """Remember the condition for this attempt of the phase, and return it."""
         self._kept[_attempt(phase, context)] = given
-        if len(self._kept) > MAX_KEPT:
-            self._kept.popitem(last=False)
         return given
 
     def last(self, phase: Phase[Any], context: Context) -> Condition | None:

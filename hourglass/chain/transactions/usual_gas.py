@@ -8,6 +8,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING
 
+from hourglass.common.bounded_cache import BoundedCache
+
 if TYPE_CHECKING:
     from hourglass.chain.calls import SubmitPhaseResult
 
@@ -28,7 +30,7 @@ gas."""
 class UsualGas:
     """What the results of one state machine took."""
 
-    _latest: dict[Kind, tuple[float, int]] = field(default_factory=dict)
+    _latest: BoundedCache[Kind, tuple[float, int]] = field(default_factory=lambda: BoundedCache(MOST))
     """When one of this kind was simulated, and what it took."""
 
     def known(self, calls: "Sequence[SubmitPhaseResult]", now: float) -> list[int] | None:
@@ -51,10 +53,7 @@ class UsualGas:
                 kind = _kind_of(call)
                 found[kind] = max(as_first, found.get(kind, 0))
         for kind, gas in found.items():
-            self._latest.pop(kind, None)
-            self._latest[kind] = now, gas
-        while len(self._latest) > MOST:
-            del self._latest[next(iter(self._latest))]
+            self._latest.put_newest(kind, (now, gas))
 
     def forget(self) -> None:
         """The chain has refused something that was to succeed."""

@@ -8,7 +8,7 @@ Nothing is stored but the latest certificates: made anew from the operators' jou
 """
 
 import asyncio
-from collections import Counter, OrderedDict
+from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 
@@ -21,6 +21,7 @@ from hourglass.certificate.certification import AnyCertificate, AnyTable, BadSig
 from hourglass.certificate.digests import message_hash
 from hourglass.certificate.slots import ObservationSlot
 from hourglass.certificate.stake_tally import Tally, TallyOutcome, without_spoilers
+from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import BusError, ChainError, PointError
 from hourglass.reasons import Reason, reason_by_code
 from hourglass.runtime.batch_verifier import SharedChecks
@@ -117,7 +118,9 @@ class ReportSignatures:
     checks: SharedChecks
     pace: Callable[[], Pace]
     _asked: dict[ObservationSlot, _Asked] = field(default_factory=dict)
-    _made: OrderedDict[ObservationSlot, CertifiedReport] = field(default_factory=OrderedDict)
+    _made: BoundedCache[ObservationSlot, CertifiedReport] = field(
+        default_factory=lambda: BoundedCache(MAX_KEPT)
+    )
 
     async def certified(
         self, request: ReportRequest, table: AnyTable, threshold: BasisPoints
@@ -138,8 +141,6 @@ class ReportSignatures:
             del self._asked[slot]
             asked.over.set()
         self._made[slot] = made
-        if len(self._made) > MAX_KEPT:
-            self._made.popitem(last=False)
         return made
 
     def receive(self, message: Attestation | Observation | Refusal) -> Reason | None:

@@ -21,6 +21,7 @@ from aggregator.streams import MAX_STREAMS, Streamed, StreamKey
 from aggregator.work.base import Work
 from hourglass.chain.port import Chain
 from hourglass.chain.watcher import HeadAdvanced
+from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.port import ConsumerSet, LoggedDeliveryEvent
 from hourglass.extensions.delivery.contracts.reports_port import LoggedNaming
@@ -86,7 +87,7 @@ class StreamFeedWork(Work[TrackedFeed]):
     send: SendCall
     creators: frozenset[Address]
     """The accounts for whose feeds this node pays."""
-    feeds: dict[StreamKey, TrackedFeed] = field(default_factory=dict)
+    feeds: BoundedCache[StreamKey, TrackedFeed] = field(default_factory=lambda: BoundedCache(MAX_STREAMS))
 
     def certified(self, key: StreamKey, value: Streamed) -> None:
         """A stream has a new value."""
@@ -96,8 +97,6 @@ class StreamFeedWork(Work[TrackedFeed]):
         # The longest without a value comes first.
         one = self.feeds[key] = self.feeds.pop(key, TrackedFeed(key, value, now, Progress(now, FEED)))
         one.value, one.certified_at = value, now
-        if len(self.feeds) > MAX_STREAMS:
-            del self.feeds[next(iter(self.feeds))]
         if not one.is_due and (one.needs_value or now >= one.read_at + READ_EVERY_S):
             one.is_due, one.progress.since = True, now
         if one.is_due:

@@ -18,6 +18,7 @@ from hourglass.chain.endpoints.urls import masked
 from hourglass.chain.port import ChainLog
 from hourglass.chain.results import described
 from hourglass.chain.tables.operator_sets import require_valid_tables
+from hourglass.common.bounded_cache import BoundedCache
 from hourglass.common.logger import Logger
 from hourglass.errors import ChainError, ConfigError, RevertedError
 from hourglass.extensions.schedules.contracts.calls import creation, creation_for_events, schedule_of
@@ -28,7 +29,6 @@ from hourglass.extensions.schedules.contracts.listing import (
     MOST_KEPT,
     PAGE,
     ScheduleList,
-    drop_oldest,
     is_too_much,
 )
 from hourglass.extensions.schedules.contracts.lists import ContractLists
@@ -85,8 +85,12 @@ class EvmSchedules(LoggedSchedules):
     _lists: ContractLists = field(init=False)
     _listed: dict[bool, ScheduleList] = field(init=False)
     """The lists, by whether they are for events."""
-    _least: dict[Address, int | None] = field(default_factory=dict, init=False)
-    _certifiable_until: dict[tuple[Address, str], float] = field(default_factory=dict, init=False)
+    _least: BoundedCache[Address, int | None] = field(
+        default_factory=lambda: BoundedCache(MOST_KEPT), init=False
+    )
+    _certifiable_until: BoundedCache[tuple[Address, str], float] = field(
+        default_factory=lambda: BoundedCache(MOST_KEPT), init=False
+    )
     """Workflows whose stake tables were valid at the latest look, by loop time."""
 
     def __post_init__(self) -> None:
@@ -122,7 +126,6 @@ class EvmSchedules(LoggedSchedules):
             except RevertedError:
                 # Only schedules of the first release lack the function.
                 self._least[schedule] = None
-            drop_oldest(self._least, MOST_KEPT)
         return self._least.get(schedule)
 
     async def _with_least(self, one: Overview) -> Overview:
@@ -151,7 +154,6 @@ class EvmSchedules(LoggedSchedules):
         if workflow is not None:
             await require_valid_tables(self.chain, workflow)
         self._certifiable_until[started] = now + TABLES_LOOK_S
-        drop_oldest(self._certifiable_until, MOST_KEPT)
 
     async def simulated(
         self, sender: Address, schedule: Address, data: bytes

@@ -10,9 +10,9 @@ from hourglass.chain.codec import Contract, load_contract
 from hourglass.chain.endpoints.block_ranges import MAX_RANGE, in_ranges, wide_ranges
 from hourglass.chain.port import Block, Chain, ChainLog
 from hourglass.chain.results import with_origin
+from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import ChainError
 from hourglass.extensions.schedules.contracts.calls import start
-from hourglass.extensions.schedules.contracts.listing import drop_oldest
 from hourglass.extensions.schedules.contracts.port import (
     CATCH_UP_S,
     Begun,
@@ -53,7 +53,9 @@ class LoggedSchedules(ABC):
     _blocks: dict[Address, int] = field(default_factory=dict, init=False)
     """The number of blocks that are read at once for each schedule."""
     _restarts: EventRestarts = field(default_factory=EventRestarts, init=False)
-    _results: dict[tuple[bytes, ...], tuple[bytes, ...]] = field(default_factory=dict, init=False)
+    _results: BoundedCache[tuple[bytes, ...], tuple[bytes, ...]] = field(
+        default_factory=lambda: BoundedCache(MAX_RESULTS), init=False
+    )
     """Workflow and phase of the latest results, by their logs' emitters and topics."""
 
     @abstractmethod
@@ -186,7 +188,6 @@ class LoggedSchedules(ABC):
         known = self._results.get(which) or (await with_origin(self.chain, result)).topics
         if is_result(known):
             self._results[which] = known
-            drop_oldest(self._results, MAX_RESULTS)
         return known
 
     async def _all_of(

@@ -6,8 +6,8 @@ number of requests, and thousands of schedules that hold nothing delay no other.
 
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field, replace
-from typing import Any
 
+from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import ChainError, RevertedError
 from hourglass.extensions.schedules.contracts.port import Overview
 from hourglass.reasons import Reason
@@ -59,9 +59,11 @@ class ScheduleList:
     _kept: dict[Address, Overview] = field(default_factory=dict)
     _size: int = PAGE
     _registered: set[tuple[Address, str]] = field(default_factory=set)
-    _checked: dict[tuple[Address, str], int] = field(default_factory=dict)
+    _checked: BoundedCache[tuple[Address, str], int] = field(
+        default_factory=lambda: BoundedCache(MOST_REMEMBERED)
+    )
     """The look at which a workflow was not registered."""
-    _unreadable: dict[Address, int] = field(default_factory=dict)
+    _unreadable: BoundedCache[Address, int] = field(default_factory=lambda: BoundedCache(MOST_REMEMBERED))
     """The look at which such a schedule is tried again."""
     _looks: int = 0
 
@@ -99,7 +101,6 @@ class ScheduleList:
                 if len(some) == 1:
                     self._kept.pop(some[0], None)
                     self._unreadable[some[0]] = self._looks + AGAIN_AFTER
-                    drop_oldest(self._unreadable, MOST_REMEMBERED)
                     at += 1
                 self._size = max(1, len(some) // 4)
                 continue
@@ -119,18 +120,11 @@ class ScheduleList:
                 self._registered.add(one)
             else:
                 self._checked[one] = self._looks
-        drop_oldest(self._checked, MOST_REMEMBERED)
 
 
 def claim(one: Overview) -> tuple[bool, bool, int]:
     """Sorts schedules by their claim to be served: the creators' own first, then those that can pay, by deposit."""
     return not one.is_own, not (one.can_pay and one.is_registered), -one.balance_wei
-
-
-def drop_oldest(remembered: dict[Any, Any], most: int) -> None:
-    """Keep only the `most` newest entries."""
-    while len(remembered) > most:
-        del remembered[next(iter(remembered))]
 
 
 def is_too_much(error: ChainError) -> bool:

@@ -10,8 +10,8 @@ from functools import partial
 from hourglass.chain.codec import load_contract
 from hourglass.chain.endpoints.block_ranges import Read, in_ranges, wide_ranges
 from hourglass.chain.port import Chain, ChainLog, ExecutionView
+from hourglass.common.bounded_cache import BoundedCache
 from hourglass.extensions.schedules.contracts.calls import replacement, restart
-from hourglass.extensions.schedules.contracts.listing import drop_oldest
 from hourglass.extensions.schedules.contracts.port import NotStarted, Occurrence, StartOccurrence
 from hourglass.reasons import Reason
 from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
@@ -35,9 +35,13 @@ Simulate = Callable[[bytes], Awaitable[StartOccurrence | NotStarted]]
 class EventRestarts:
     """Remembers only what can be read again."""
 
-    _events: dict[ExecutionId, StartingEvent | None] = field(default_factory=dict)
+    _events: BoundedCache[ExecutionId, StartingEvent | None] = field(
+        default_factory=lambda: BoundedCache(MAX_REMEMBERED)
+    )
     """The events for which executions were started."""
-    _searched_to: dict[Occurrence, BlockNumber] = field(default_factory=dict)
+    _searched_to: BoundedCache[Occurrence, BlockNumber] = field(
+        default_factory=lambda: BoundedCache(MAX_REMEMBERED)
+    )
     """The block at which the backward search for an early start continues."""
 
     async def prepared(
@@ -88,7 +92,6 @@ class EventRestarts:
             pages += 1
             if pages == MOST_PAGES:
                 self._searched_to[occurrence] = BlockNumber(start - 1)
-                drop_oldest(self._searched_to, MAX_REMEMBERED)
                 break
         return None
 
@@ -101,7 +104,6 @@ class EventRestarts:
             if execution is None:
                 return False
             self._events[which] = event_in(execution.payload)
-            drop_oldest(self._events, MAX_REMEMBERED)
         return self._events[which] == shortened(event)
 
 

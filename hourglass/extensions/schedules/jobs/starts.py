@@ -25,6 +25,7 @@ from hourglass.chain.authorization import Authorization
 from hourglass.chain.block_time import Span
 from hourglass.chain.port import Block
 from hourglass.chain.watcher import HeadAdvanced
+from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import ChainError, RevertedError
 from hourglass.extensions.schedules.contracts.errors import OVER, starts_unpaid
 from hourglass.extensions.schedules.contracts.listing import claim
@@ -84,7 +85,9 @@ class MissedRuns:
     schedules: Schedules
     refused: dict[Address, tuple[int, str]] = field(default_factory=dict)
     """Each schedule's latest occurrence that could not be started, and why."""
-    _known: dict[Address, tuple[float, LeftOut | None]] = field(default_factory=dict)
+    _known: BoundedCache[Address, tuple[float, LeftOut | None]] = field(
+        default_factory=lambda: BoundedCache(MOST_KEPT)
+    )
     """The latest ones, and when they were read."""
 
     async def latest(self, schedule: Address, head: Block | None, block_s: float) -> LeftOut | None:
@@ -99,8 +102,6 @@ class MissedRuns:
                 run = left_out(await self.schedules.runs(schedule, since))
             known = None if run is None else LeftOut(run, self._refusal_of(schedule, run))
         self._known[schedule] = now, known
-        if len(self._known) > MOST_KEPT:
-            del self._known[next(iter(self._known))]
         return known
 
     def _refusal_of(self, schedule: Address, missed: Run) -> str | None:
