@@ -6,7 +6,7 @@ Apart from `port.py`, since programs that only read need none of it.
 from collections.abc import Hashable
 from dataclasses import dataclass, field
 from functools import cached_property
-from typing import TYPE_CHECKING, Protocol
+from typing import TYPE_CHECKING, ClassVar, Protocol
 
 from hourglass.certificate.ecdsa import EcdsaSigner, sign_digest
 from hourglass.chain.codec import load_contract
@@ -30,8 +30,17 @@ if TYPE_CHECKING:
     from hourglass.chain.transactions.plan import Transaction
 
 
+class BaseCall:
+    """The properties of a call that decide how its transaction is sent. Subclasses override the defaults."""
+
+    __slots__ = ()
+
+    is_single_use: ClassVar[bool] = False
+    """True if the contract rejects a second identical call. Concurrent senders of such a call share one nonce."""
+
+
 @dataclass(frozen=True, slots=True)
-class RegisterWorkflow:
+class RegisterWorkflow(BaseCall):
     """`registerWorkflow`, or `registerWorkflowWithOptions` for a definition with options: store the workflow's next
     version."""
 
@@ -43,7 +52,7 @@ class RegisterWorkflow:
 
 
 @dataclass(frozen=True, slots=True)
-class StoreHashesOnly:
+class StoreHashesOnly(BaseCall):
     """`storeHashesOnly`: name the phases whose results beyond 32 bytes are stored as hashes only; for the workflow's
     creator, before its first execution."""
 
@@ -53,7 +62,7 @@ class StoreHashesOnly:
 
 
 @dataclass(frozen=True, slots=True)
-class ExecuteWorkflow:
+class ExecuteWorkflow(BaseCall):
     """`executeWorkflow`: start a run with this payload."""
 
     workflow_id: WorkflowId
@@ -63,8 +72,10 @@ class ExecuteWorkflow:
 
 
 @dataclass(frozen=True)
-class SubmitPhaseResult:
+class SubmitPhaseResult(BaseCall):
     """`submitPhaseResult`: complete a phase with a quorum's certificate."""
+
+    is_single_use = True
 
     execution_id: ExecutionId
     phase_index: PhaseIndex
@@ -88,8 +99,10 @@ class SubmitPhaseResult:
 
 
 @dataclass(frozen=True, slots=True)
-class SubmitTaskResult:
+class SubmitTaskResult(BaseCall):
     """`TaskMailbox.submitResult`: answer a task with a quorum's certificate. The mailbox receives the call."""
+
+    is_single_use = True
 
     mailbox: Address
     task_hash: ExecutionId
@@ -98,16 +111,20 @@ class SubmitTaskResult:
 
 
 @dataclass(frozen=True, slots=True)
-class CheckPhaseTimeout:
+class CheckPhaseTimeout(BaseCall):
     """`checkPhaseTimeout`: end a phase attempt after its deadline; the definition decides what follows."""
+
+    is_single_use = True
 
     execution_id: ExecutionId
     phase_index: PhaseIndex
 
 
 @dataclass(frozen=True, slots=True)
-class Trigger:
+class Trigger(BaseCall):
     """`trigger`: open the gate of a phase that waits for it."""
+
+    is_single_use = True
 
     execution_id: ExecutionId
     phase_index: PhaseIndex
@@ -115,28 +132,32 @@ class Trigger:
 
 
 @dataclass(frozen=True, slots=True)
-class CancelExecution:
+class CancelExecution(BaseCall):
     """`cancelExecution`: end a running execution; for its initiator."""
+
+    is_single_use = True
 
     execution_id: ExecutionId
 
 
 @dataclass(frozen=True, slots=True)
-class SetPaused:
+class SetPaused(BaseCall):
     """`pause` or `unpause`; for pausers."""
+
+    is_single_use = True
 
     paused: bool
 
 
 @dataclass(frozen=True, slots=True)
-class SetMaxTableAge:
+class SetMaxTableAge(BaseCall):
     """`setMaxTableAge`: the age at which operator tables expire, 0 for never; for the admin."""
 
     age_s: int
 
 
 @dataclass(frozen=True, slots=True)
-class SetBn254End:
+class SetBn254End(BaseCall):
     """`setBn254End`: the last time at which BN254 keys are accepted; for the admin."""
 
     last_second: ChainTime
@@ -144,7 +165,7 @@ class SetBn254End:
 
 
 @dataclass(frozen=True, slots=True)
-class CallContract:
+class CallContract(BaseCall):
     """A call of another contract, such as a fee vault or a token, as calldata."""
 
     to: Address
@@ -153,8 +174,10 @@ class CallContract:
 
 
 @dataclass(frozen=True, slots=True)
-class Batch:
+class Batch(BaseCall):
     """`batch`: several results in one transaction, each accepted or refused by itself. `Chain.batch` creates it."""
+
+    is_single_use = True
 
     calls: tuple[SubmitPhaseResult, ...]
     gas_limits: tuple[int, ...]

@@ -11,25 +11,11 @@ from collections.abc import Hashable, Iterator
 from dataclasses import dataclass, field
 from enum import Enum, auto
 
-from hourglass.chain.calls import (
-    Batch,
-    Call,
-    CallContract,
-    ExecuteWorkflow,
-    Receipt,
-    RegisterWorkflow,
-    SetBn254End,
-    SetMaxTableAge,
-    StoreHashesOnly,
-    SubmitPhaseResult,
-    SubmitTaskResult,
-)
+from hourglass.chain.calls import Batch, Call, Receipt, SubmitPhaseResult, SubmitTaskResult
 from hourglass.chain.transactions.batches import brings, part_of
 from hourglass.chain.transactions.plan import TransactionPlan
 from hourglass.chain.transactions.pricing import Cause, worst_cost
 from hourglass.errors import ChainError
-from hourglass.extensions.delivery.contracts.port import DeliverResult
-from hourglass.extensions.schedules.contracts.port import StartOccurrence
 from hourglass.workflow.identifiers import TxHash
 
 MAX_MINED = 256
@@ -255,7 +241,7 @@ class NonceTracker:
             if not tracked.reported:
                 return tracked
         for tracked in _serving(self.open, call):
-            if not tracked.waiters or happens_once(call):
+            if not tracked.waiters or call.is_single_use:
                 return tracked
         return None
 
@@ -327,16 +313,6 @@ class NonceTracker:
         if tracked.nonce == self.mined and (is_abandoned or now - tracked.since >= self.patience_s):
             return NonceAction.STUCK
         return None
-
-
-def happens_once(call: Call) -> bool:
-    """Does the contract refuse the same a second time?"""
-    if isinstance(call, DeliverResult | StartOccurrence):
-        return True
-    repeatable = (
-        RegisterWorkflow | StoreHashesOnly | ExecuteWorkflow | SetBn254End | SetMaxTableAge | CallContract
-    )
-    return not isinstance(call, repeatable)
 
 
 def _serving(nonces: dict[int, TrackedNonce], call: Call) -> Iterator[TrackedNonce]:

@@ -26,7 +26,6 @@ from hourglass.chain.transactions.nonces import (
     NonceTracker,
     Replaced,
     TrackedNonce,
-    happens_once,
 )
 from hourglass.chain.transactions.pricing import Cause
 from hourglass.chain.transactions.receipt_polling import TransactionMonitor
@@ -149,7 +148,7 @@ class TransactionSender:
             finally:
                 tracked.waiters -= 1
             match outcome:
-                case Mined(_, receipt) if receipt == reported and not happens_once(call):
+                case Mined(_, receipt) if receipt == reported and not call.is_single_use:
                     # It was never taken back: the endpoint was a block behind, and this is wanted once more.
                     await asyncio.sleep(self.nonces.look_s)
                 case Mined(transaction, receipt) if brings(transaction.call, call):

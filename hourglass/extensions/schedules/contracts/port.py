@@ -45,6 +45,8 @@ class Occurrence:
 class StartOccurrence(CallContract):
     """`start` of a schedule, ready to be sent."""
 
+    is_single_use = True
+
     is_paid: bool = True
     """Does the schedule refund the gas in the same transaction?"""
 
