@@ -37,6 +37,15 @@ class BaseCall:
 
     is_single_use: ClassVar[bool] = False
     """True if the contract rejects a second identical call. Concurrent senders of such a call share one nonce."""
+    is_reimbursable: ClassVar[bool] = False
+    """True if a contract may reimburse the gas. Such a call is priced by `pricing.as_refunded`, and may use only part
+    of the daily budget."""
+
+    @property
+    def is_reimbursed_in_full(self) -> bool:
+        """True if a successful transaction repays its own gas in ether. It then does not count against the spending
+        limit for third parties."""
+        return False
 
 
 @dataclass(frozen=True, slots=True)

@@ -17,7 +17,7 @@ from hourglass.chain.transactions.nonces import (
 )
 from hourglass.chain.transactions.plan import TransactionPlan
 from hourglass.chain.transactions.pricing import Cause, as_refunded, bumped, outbidding, plan, worst_cost
-from hourglass.chain.transactions.spending import WEI_PER_GWEI, Spending, is_refunded
+from hourglass.chain.transactions.spending import WEI_PER_GWEI, Spending
 from hourglass.common.logger import Logger
 from hourglass.errors import ChainError, RevertedError
 from hourglass.extensions.delivery.contracts.port import DeliverResult
@@ -54,7 +54,7 @@ class Broadcaster:
 
     async def send_new(self, call: Call, gas: int, quote: FeeQuote, cause: Cause) -> TrackedNonce:
         """Send a call with the next nonce. Raises ChainError if it may not cost so much, or no endpoint takes it."""
-        if is_refunded(call):
+        if call.is_reimbursable:
             quote = as_refunded(quote)
         for _ in range(MAX_SKIPPED):
             offer = plan(self.nonces.next, gas, quote, self.spending.max_fee_wei)

@@ -8,14 +8,11 @@ from hourglass.chain.loop_time import loop_time
 from hourglass.chain.transactions.nonces import NonceTracker, SentTransaction, TrackedNonce
 from hourglass.chain.transactions.pricing import Cause
 from hourglass.errors import ChainError
-from hourglass.extensions.delivery.contracts.port import DeliverResult
-from hourglass.extensions.delivery.contracts.reports_port import DeliverReport
-from hourglass.extensions.schedules.contracts.port import StartOccurrence
 from hourglass.reasons import Reason
 
 WEI_PER_GWEI = 10**9
 REFUNDED_PERCENT = 50
-"""The share of the daily budget for deliveries and schedules: the rest is kept for certificates."""
+"""The share of the daily budget for reimbursable calls: the rest is kept for certificates."""
 UNPAID_PERCENT = 50
 """The share of the strangers' daily limit for those who pay nothing. The rest is kept for those who do: until the fee
 vault has paid the gas back, theirs counts, too."""
@@ -26,11 +23,6 @@ MAX_NONCES = 1_024
 CAPPED_S = 30.0
 """How long nothing more is simulated for strangers after they were refused: thousands may wait, and each look at one
 takes requests."""
-
-
-def is_refunded(call: Call) -> bool:
-    """Is it a delivery on this chain, or a schedule's start? Contracts may pay their gas back."""
-    return isinstance(call, DeliverResult | StartOccurrence) and not isinstance(call, DeliverReport)
 
 
 @dataclass(slots=True)
@@ -107,7 +99,7 @@ class Spending:
 
     def require_new(self, call: Call, cause: Cause, quote: FeeQuote, wei: int, nonces: NonceTracker) -> None:
         """Raises ChainError if a new transaction for this call may not cost so much."""
-        self.require(quote, wei, nonces.reserved_wei(), REFUNDED_PERCENT if is_refunded(call) else 100)
+        self.require(quote, wei, nonces.reserved_wei(), REFUNDED_PERCENT if call.is_reimbursable else 100)
         percent = UNPAID_PERCENT if cause is Cause.STRANGER else 100
         self.require_for(cause, wei, nonces.reserved_wei(for_strangers=True), percent)
 
@@ -135,8 +127,7 @@ class Spending:
     def count(self, tracked: TrackedNonce, transaction: SentTransaction, receipt: Receipt) -> None:
         """This transaction is mined."""
         call = transaction.call
-        # A schedule pays the start back in ether.
-        is_paid_back = isinstance(call, StartOccurrence) and call.is_paid and receipt.succeeded
+        is_paid_back = call is not None and call.is_reimbursed_in_full and receipt.succeeded
         lost_wei = 0 if tracked.cause is Cause.CREATOR or is_paid_back else receipt.net_cost_wei
         self.budget.spend(tracked.nonce, receipt.net_cost_wei, loop_time())
         self.for_strangers.spend(tracked.nonce, lost_wei, loop_time())

@@ -66,6 +66,7 @@ class DeliverResult(CallContract):
     """`deliver`, ready to be sent."""
 
     is_single_use = True
+    is_reimbursable = True
 
     least_gas: int = field(default=0, compare=False)
     """The gas that the transaction must offer. It uses less: the contract checks that the consumer gets its full

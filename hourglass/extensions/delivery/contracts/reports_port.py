@@ -42,6 +42,8 @@ class LoggedNaming:
 class DeliverReport(DeliverResult):
     """`RemoteDeliveries.deliver`, ready to be sent."""
 
+    is_reimbursable = False
+
     execution_id: ExecutionId = field(default=ExecutionId(b""), compare=False)
     """The execution whose result it is."""
 

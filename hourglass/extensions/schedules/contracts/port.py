@@ -46,9 +46,15 @@ class StartOccurrence(CallContract):
     """`start` of a schedule, ready to be sent."""
 
     is_single_use = True
+    is_reimbursable = True
 
     is_paid: bool = True
     """Does the schedule refund the gas in the same transaction?"""
+
+    @property
+    def is_reimbursed_in_full(self) -> bool:
+        """True if the schedule pays for this start."""
+        return self.is_paid
 
 
 @dataclass(frozen=True, slots=True)
