@@ -47,6 +47,11 @@ class BaseCall:
         limit for third parties."""
         return False
 
+    @property
+    def min_gas(self) -> int:
+        """The lowest gas limit that the transaction may have, whatever the endpoint estimates."""
+        return 0
+
 
 @dataclass(frozen=True, slots=True)
 class RegisterWorkflow(BaseCall):

@@ -20,7 +20,6 @@ from hourglass.chain.transactions.pricing import Cause, as_refunded, bumped, out
 from hourglass.chain.transactions.spending import WEI_PER_GWEI, Spending
 from hourglass.common.logger import Logger
 from hourglass.errors import ChainError, RevertedError
-from hourglass.extensions.delivery.contracts.port import DeliverResult
 from hourglass.reasons import UNANSWERED, Reason
 from hourglass.workflow.identifiers import TxHash
 
@@ -50,7 +49,7 @@ class Broadcaster:
             await self.estimate(call.calls[-1], after_pool)
             return call.gas
         used = await self.chain.estimate_gas(call, self.account.address, after_pool=after_pool)
-        return max(used, call.least_gas) if isinstance(call, DeliverResult) else used
+        return max(used, call.min_gas)
 
     async def send_new(self, call: Call, gas: int, quote: FeeQuote, cause: Cause) -> TrackedNonce:
         """Send a call with the next nonce. Raises ChainError if it may not cost so much, or no endpoint takes it."""

@@ -145,7 +145,7 @@ class EvmDeliveries(FollowedContract[LoggedDeliveryEvent]):
         found = await gas_to_deliver(self.chain, self.address, data, sender, after_pool)
         if isinstance(found, DeliveryRefusal):
             return await self._with_limit(found, arguments)
-        ready = DeliverResult(self.address, data, least_gas=found)
+        ready = DeliverResult(self.address, data, min_gas=found)
         if not self.judges_for_receivers and (judged := await self._judged(arguments, ready)) is not ready:
             return judged
         if self.only_paid:

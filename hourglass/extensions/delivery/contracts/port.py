@@ -68,7 +68,7 @@ class DeliverResult(CallContract):
     is_single_use = True
     is_reimbursable = True
 
-    least_gas: int = field(default=0, compare=False)
+    min_gas: int = field(default=0, compare=False)
     """The gas that the transaction must offer. It uses less: the contract checks that the consumer gets its full
     allowance."""
     is_judged: bool = field(default=True, compare=False)

@@ -108,7 +108,7 @@ class EvmRemoteDeliveries(DeployedContract):
                 raise ChainError(found.reason, found.error)
         if isinstance(found, DeliveryRefusal):
             return found
-        return DeliverReport(self.address, data, least_gas=found, execution_id=execution_id)
+        return DeliverReport(self.address, data, min_gas=found, execution_id=execution_id)
 
     @contextmanager
     def _named(self) -> Iterator[None]:

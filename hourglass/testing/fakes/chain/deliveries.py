@@ -104,4 +104,4 @@ class MemoryDeliveries:
         workflow = seen.state.executions[arguments.execution_id].workflow_id
         consumer = seen.state.consumers[workflow, arguments.phase_index]
         assert consumer is not None
-        return DeliverResult(DELIVERIES, data, least_gas=READING_GAS + gas_needed(consumer))
+        return DeliverResult(DELIVERIES, data, min_gas=READING_GAS + gas_needed(consumer))

@@ -76,7 +76,7 @@ async def test_half_of_the_daily_budget_is_kept_for_certificates(scene: Scene) -
         DeliveryArguments(scene.execution, FIRST, 1, PRICE), STRANGER.address
     )
     assert isinstance(ready, DeliverResult)
-    cost = worst_cost(plan(0, ready.least_gas, as_refunded(await scene.chain.fees()), 10**12))
+    cost = worst_cost(plan(0, ready.min_gas, as_refunded(await scene.chain.fees()), 10**12))
     poor, rich = (
         TransactionSender(scene.chain, STRANGER, timeout_s=10, spending=Spending(budget=Budget(budget)))
         for budget in (cost * 3 // 2, cost * 3)

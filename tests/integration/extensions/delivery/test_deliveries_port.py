@@ -179,7 +179,7 @@ async def test_a_result_takes_effect_once_by_whoever_brings_it(scene: Scene) -> 
     assert await deliveries.consumer_of(scene.workflow, FIRST) == Consumer(feed, GAS_LIMIT)
 
     ready = await scene.ready(first)
-    assert ready.least_gas > GAS_LIMIT
+    assert ready.min_gas > GAS_LIMIT
     assert not await deliveries.is_delivered(scene.workflow, FIRST, 1)
     assert (await scene.deliver(first)).succeeded
     assert await deliveries.is_delivered(scene.workflow, FIRST, 1)
@@ -294,7 +294,7 @@ async def test_only_the_creator_names_consumers_and_none_without_gas_or_with_too
 async def test_a_transaction_with_too_little_gas_for_the_consumer_delivers_nothing(scene: Scene) -> None:
     await scene.name(scene.feed)
     chain, ready = scene.world.chain, await scene.ready(scene.first)
-    for gas, delivers in ((GAS_LIMIT, False), (ready.least_gas, True)):
+    for gas, delivers in ((GAS_LIMIT, False), (ready.min_gas, True)):
         fees = await chain.fees()
         offer = TransactionPlan(
             await chain.next_nonce(STRANGER.address), gas, 3 * fees.base_fee_wei + 10**9, 10**9
