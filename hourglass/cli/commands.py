@@ -6,98 +6,157 @@ So a command starts without the libraries of the others, and shell completion is
 from collections.abc import Iterator, Mapping
 from functools import cache
 from importlib import import_module
-from typing import Any
+from typing import Any, NamedTuple
 
 import typer
+from typer._click import Context
 from typer.core import TyperCommand, TyperGroup
 
 from hourglass.cli.common.help_pages import Command, Group
 
-COMMANDS = {
-    "new": "hourglass.cli.project.new:new",
-    "status": "hourglass.cli.executions.status:status",
-    "why": "hourglass.cli.executions.why:why",
-    "stream": "hourglass.cli.executions.stream:stream",
-    "health": "hourglass.cli.nodes.health:health",
-    "doctor": "hourglass.cli.doctor.app:doctor",
-    "logs": "hourglass.cli.executions.execution_logs:logs",
-    "export": "hourglass.cli.executions.export:export",
-    "debug": "hourglass.cli.executions.debug:debug",
-    "replay": "hourglass.cli.executions.replay:replay",
-    "sim": "hourglass.devtools.simulator.command:sim",
-    "dev": "hourglass.cli.local.dev:dev",
-    "demo": "hourglass.cli.local.demo:demo",
-    "agent": "hourglass.cli.nodes.agent:app",
-    "aggregator": "hourglass.cli.nodes.aggregator:app",
-    "bus": "hourglass.cli.bus.app:app",
-    "network": "hourglass.cli.nodes.network_init:app",
-    "performer": "hourglass.cli.nodes.performer:app",
-    "signer": "hourglass.cli.nodes.signer:app",
-    "operator": "hourglass.cli.operators.score:app",
-    "workflow": "hourglass.cli.workflow.app:app",
-    "deploy": "hourglass.cli.deploy.app:app",
-    "consumer": "hourglass.cli.consumer.app:consumer",
-    "schedule": "hourglass.cli.schedule.app:app",
-    "fees": "hourglass.cli.fees.app:app",
-    "cover": "hourglass.cli.insurance.app:app",
-    "keys": "hourglass.cli.keys.app:app",
-    "journal": "hourglass.cli.nodes.journal:app",
-    "evidence": "hourglass.cli.operators.evidence:app",
-    "config": "hourglass.cli.config.app:app",
-    "trust": "hourglass.cli.project.trust:trust",
-    "alerts": "hourglass.cli.nodes.alerts:app",
-    "bench": "hourglass.devtools.bench.app:app",
-    "devkit": "hourglass.cli.devkit.app:app",
+
+class Entry(NamedTuple):
+    """A top-level command or command group."""
+
+    target: str
+    """The function or Typer app, as `module:attribute`."""
+    summary: str
+    """The text in `hourglass --help`. For a function, it must equal the first paragraph of the docstring."""
+
+
+SECTIONS = {
+    "Workflow authors": {
+        "new": Entry(
+            "hourglass.cli.project.new:new",
+            "Create a project with a workflow, contracts, tests, and a schedule or trigger.",
+        ),
+        "dev": Entry(
+            "hourglass.cli.local.dev:dev",
+            "Run a local network until Ctrl-C: chain, message bus, contracts, operators and aggregator.",
+        ),
+        "demo": Entry(
+            "hourglass.cli.local.demo:demo",
+            "Run an example service on a local network of five operators, one of them faulty.",
+        ),
+        "workflow": Entry(
+            "hourglass.cli.workflow.app:app",
+            "Validate, draw, register, execute, trigger and cancel workflows.",
+        ),
+        "schedule": Entry(
+            "hourglass.cli.schedule.app:app", "Run workflows on a schedule or on events, and list past runs."
+        ),
+        "deploy": Entry(
+            "hourglass.cli.deploy.app:app",
+            "Deploy contracts that consume results or start executions, and upgrade the state machine. Existing "
+            "deployments are reused.",
+        ),
+        "consumer": Entry(
+            "hourglass.cli.consumer.app:consumer",
+            "Inspect a consumer contract: a price feed's latest answer, a guard's call, or a starter's workflow.",
+        ),
+        "stream": Entry(
+            "hourglass.cli.executions.stream:stream",
+            'Print each new value of a `keep="latest"` phase until Ctrl-C.',
+        ),
+        "fees": Entry(
+            "hourglass.cli.fees.app:app",
+            "Show workflow prices, claim and withdraw earned fees, and fund deliveries.",
+        ),
+        "cover": Entry(
+            "hourglass.cli.insurance.app:app", "Insure executions against failure or a missed deadline."
+        ),
+        "trust": Entry(
+            "hourglass.cli.project.trust:trust",
+            "Trust a discovered file or folder that belongs to another user or references external secrets.",
+        ),
+    },
+    "Node operators": {
+        "agent": Entry("hourglass.cli.nodes.agent:app", "Run an operator's agent."),
+        "aggregator": Entry(
+            "hourglass.cli.nodes.aggregator:app", "Run an aggregator, and rotate its account."
+        ),
+        "signer": Entry(
+            "hourglass.cli.nodes.signer:app", "Run a remote signer that holds an operator's keys."
+        ),
+        "performer": Entry("hourglass.cli.nodes.performer:app", "Serve Python handlers as a gRPC performer."),
+        "keys": Entry(
+            "hourglass.cli.keys.app:app",
+            "Create, import, export, inspect, register and rotate operator keys.",
+        ),
+        "journal": Entry(
+            "hourglass.cli.nodes.journal:app",
+            "Inspect or migrate an operator's journal (its slashing-protection database).",
+        ),
+        "bus": Entry(
+            "hourglass.cli.bus.app:app", "Manage the message bus's keys, TLS certificates and permissions."
+        ),
+        "network": Entry(
+            "hourglass.cli.nodes.network_init:app", "Set up a network whose nodes are started separately."
+        ),
+        "config": Entry(
+            "hourglass.cli.config.app:app", "Validate a node's settings, and show the source of each value."
+        ),
+        "alerts": Entry("hourglass.cli.nodes.alerts:app", "Test the alert webhook."),
+        "evidence": Entry(
+            "hourglass.cli.operators.evidence:app",
+            "Verify evidence of double-signing, and submit it for slashing.",
+        ),
+    },
+    "Diagnostics": {
+        "status": Entry(
+            "hourglass.cli.executions.status:status",
+            "List executions, or show one execution's phases with their state, signers, stake and transactions.",
+        ),
+        "why": Entry(
+            "hourglass.cli.executions.why:why",
+            "Explain why a phase is stalled or failed, and why operators did not sign.",
+        ),
+        "logs": Entry(
+            "hourglass.cli.executions.execution_logs:logs",
+            "Show the events of an execution or a workflow in causal order.",
+        ),
+        "debug": Entry(
+            "hourglass.cli.executions.debug:debug",
+            "Explain timed-out phase attempts, optionally for one execution, task or workflow.",
+        ),
+        "export": Entry(
+            "hourglass.cli.executions.export:export",
+            "Export an execution's chain events and bus messages to a file for `hourglass replay`.",
+        ),
+        "replay": Entry(
+            "hourglass.cli.executions.replay:replay",
+            "Replay a recorded execution offline, and compare the outcome with the recording.",
+        ),
+        "health": Entry(
+            "hourglass.cli.nodes.health:health",
+            "Check whether a node is ready. If not, print the failing checks and exit with 1.",
+        ),
+        "doctor": Entry(
+            "hourglass.cli.doctor.app:doctor", "Diagnose a running or stopped node, and suggest fixes."
+        ),
+        "operator": Entry("hourglass.cli.operators.score:app", "Show operators' participation."),
+    },
+    "Contributors and tooling": {
+        "sim": Entry(
+            "hourglass.devtools.simulator.command:sim",
+            "Run the nodes in a deterministic simulation with fault injection, and check invariants at every "
+            "step.",
+        ),
+        "bench": Entry(
+            "hourglass.devtools.bench.app:app",
+            "Benchmark certificates, phases, deliveries, gas, the web console, RPC endpoints and monitoring "
+            "overhead.",
+        ),
+        "devkit": Entry(
+            "hourglass.cli.devkit.app:app",
+            "Run a DevKit project's scripts. Called by `devkit avs`, not directly.",
+        ),
+    },
 }
-"""The commands in the order of `--help`: module and attribute."""
-SUMMARIES = {
-    "new": "Create a new service: a workflow, its contracts with source code, tests, and a schedule "
-    "or trigger.",
-    "status": "List executions, or show one as a tree of phases: states, stake, who has signed, time "
-    "left, transactions.",
-    "why": "Say in one sentence why a phase stalls or has failed, and why operators missed it, with "
-    "the proof.",
-    "stream": 'Show each new value of a phase with `keep="latest"`, until Ctrl-C.',
-    "health": "Ask a node whether it is ready. Otherwise print each check that fails, and exit with 1.",
-    "doctor": "Check a node, running or not, and show what is wrong and how to fix it.",
-    "logs": "Show what happened to an execution, or to all of a workflow's, in causal order.",
-    "export": "Write everything that chain and bus have about one execution to a file, for `hourglass "
-    "replay`.",
-    "debug": "Explain the phase attempts that timed out: of one execution or plain task, of a "
-    "workflow, or of all.",
-    "replay": "Replay a recorded execution offline with the code of agents and aggregators, and "
-    "compare every bit.",
-    "sim": "Run the production nodes on in-memory copies of bus, chain and disks, and check every "
-    "guarantee at every step.",
-    "dev": "Run a local network until Ctrl-C: chain, bus, contracts, operators and aggregator.",
-    "demo": "Watch a service on a local network of five operators, one of them faulty.",
-    "agent": "Run an operator's agent.",
-    "aggregator": "Run an aggregator, and change its account.",
-    "bus": "Secure the message bus: keys, certificates, permissions.",
-    "network": "Set up networks whose nodes you start one by one.",
-    "performer": "Serve Python handlers as a gRPC performer.",
-    "signer": "Keep an operator's keys in a separate process.",
-    "operator": "See how operators do their part.",
-    "workflow": "Check, draw, register, execute, trigger and cancel workflows.",
-    "deploy": "Deploy contracts that act on results or start executions, and upgrade the state machine. "
-    "Contracts that exist are found and reused.",
-    "consumer": "Show a consumer contract: a price feed's latest answer, a guard's call, or the workflow "
-    "that a starter executes.",
-    "schedule": "Run workflows automatically, and see what ran.",
-    "fees": "Show prices of workflows, claim and withdraw earned fees, and pay for deliveries.",
-    "cover": "Insure executions: the buyer is paid if one fails or misses its deadline.",
-    "keys": "Create, import, export, show, list, register and change operators' keys.",
-    "journal": "Show an operator's journal, and move it to another machine.",
-    "evidence": "Check proof that an operator signed twice, and submit it to the judge.",
-    "config": "Check a node's settings, and see where each comes from.",
-    "trust": "Let commands use a file or folder that they find, although it is another user's or names "
-    "secrets elsewhere.",
-    "alerts": "Test the webhook for alerts.",
-    "bench": "Measure certificates, phases, deliveries, gas, the web console, endpoints and the cost "
-    "of being watched.",
-    "devkit": "Run the scripts of a DevKit project. Called by `devkit avs`, not by users.",
-}
-"""The first sentences of their help, for `--help`, which imports none of them. Groups have no other."""
+"""The commands by audience, in the order of `hourglass --help`."""
+COMMANDS = {name: entry for section in SECTIONS.values() for name, entry in section.items()}
+DEVTOOLS = "hourglass.devtools"
+"""An installation may omit this package."""
 
 
 class OnDemand(Mapping[str, Any]):
@@ -115,17 +174,17 @@ class OnDemand(Mapping[str, Any]):
 
 
 @cache
-def _made(name: str, place: str) -> Any:
+def _made(name: str, entry: Entry) -> Any:
     # The list of commands loads none of what they share.
     from hourglass.cli.common.context import with_options
 
-    module, _, attribute = place.partition(":")
+    module, _, attribute = entry.target.partition(":")
     found = getattr(import_module(module), attribute)
     alone = typer.Typer(rich_markup_mode="rich")
     if isinstance(found, typer.Typer):
         for command in found.registered_commands:
             command.callback, command.cls = with_options(command.callback), Command
-        alone.add_typer(found, name=name, cls=Group, help=SUMMARIES[name], no_args_is_help=True)
+        alone.add_typer(found, name=name, cls=Group, help=entry.summary, no_args_is_help=True)
     else:
         alone.command(name=name, cls=Command)(with_options(found))
     return typer.main.get_group(alone).commands[name]
@@ -138,10 +197,27 @@ class Root(Group):
         super().__init__(**attributes)
         self.commands: Any = OnDemand()
 
+    def get_command(self, ctx: Context, cmd_name: str) -> TyperCommand | TyperGroup | None:
+        """Import a command. Fail with a usage error if it belongs to the developer tools and they are missing."""
+        try:
+            command: TyperCommand | TyperGroup | None = self.commands.get(cmd_name)
+        except ModuleNotFoundError as error:
+            if error.name != DEVTOOLS:
+                raise
+            ctx.fail(
+                f"`hourglass {cmd_name}` requires the package {DEVTOOLS}, which this installation lacks. "
+                "Reinstall hourglass-workflow, or run the command from a full checkout."
+            )
+        return command
+
     def format_help(self, ctx: Any, formatter: Any) -> None:
-        """List the commands by their summaries."""
+        """List the commands by section, without importing them."""
         whole = self.commands
-        self.commands = {name: TyperCommand(name, help=text) for name, text in SUMMARIES.items()}
+        self.commands = {
+            name: TyperCommand(name, help=entry.summary, rich_help_panel=title)
+            for title, section in SECTIONS.items()
+            for name, entry in section.items()
+        }
         try:
             super().format_help(ctx, formatter)
         finally:

@@ -36,7 +36,7 @@ async def consumer(
     ] = None,
     output: Output = Format.table,
 ) -> None:
-    """Show a consumer contract: a price feed's latest answer, a guard's call, or the workflow that a starter executes.
+    """Inspect a consumer contract: a price feed's latest answer, a guard's call, or a starter's workflow.
 
     Also shows missing permissions or ether. For your own contract based on ResultConsumer it shows whose results it
     accepts.

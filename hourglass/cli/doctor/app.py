@@ -62,7 +62,7 @@ def doctor(
     output: Output = Format.table,
     as_json: Annotated[bool, typer.Option("--json", help="The same as `--output json`.")] = False,
 ) -> None:
-    """Check a node, running or not, and show what is wrong and how to fix it.
+    """Diagnose a running or stopped node, and suggest fixes.
 
     Checks keys, certificates, journal, clock, chain endpoints, contract, operator sets, bus, handlers and account.
     Changes nothing, and takes none of the node's messages. Grades: A all checks pass, B one or two warnings, C more

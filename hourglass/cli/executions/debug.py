@@ -60,7 +60,7 @@ async def debug(
     log: LogFiles = None,
     output: Output = Format.table,
 ) -> None:
-    """Explain the phase attempts that timed out: of one execution or plain task, of a workflow, or of all.
+    """Explain timed-out phase attempts, optionally for one execution, task or workflow.
 
     For each: the cause in one sentence and what to do next, who signed, who refused and why, who was silent, how much
     stake was missing, and when the first and the last signature came. `hourglass why` explains one phase, with proof.

@@ -52,7 +52,7 @@ async def logs(
     follow: Annotated[bool, typer.Option("--follow", "-f", help="Go on until Ctrl-C.")] = False,
     output: Output = Format.table,
 ) -> None:
-    """Show what happened to an execution, or to all of a workflow's, in causal order.
+    """Show the events of an execution or a workflow in causal order.
 
     The chain tells what started, completed and ended; nodes' logs tell what they refused and why. For one execution the
     bus has every message of the last day. For a workflow, or if the bus cannot be read, aggregators tell who answered

@@ -54,7 +54,7 @@ async def export(
     ] = False,
     output: Output = Format.table,
 ) -> None:
-    """Write everything that chain and bus have about one execution to a file, for `hourglass replay`.
+    """Export an execution's chain events and bus messages to a file for `hourglass replay`.
 
     The bus keeps messages for a day, so export before that is over. The file has the payload and all results, and no
     secrets.

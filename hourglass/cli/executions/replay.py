@@ -63,7 +63,7 @@ async def replay(
     ] = None,
     output: Output = Format.table,
 ) -> None:
-    """Replay a recorded execution offline with the code of agents and aggregators, and compare every bit.
+    """Replay a recorded execution offline, and compare the outcome with the recording.
 
     With --handlers, the deterministic handlers and reducers of new code run on the recorded inputs, and their results
     are compared with the certified ones: do that before you deploy. The exit code is 1 if anything differs. What the

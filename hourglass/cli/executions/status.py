@@ -103,7 +103,7 @@ async def status(
     ] = False,
     output: Output = Format.table,
 ) -> None:
-    """List executions, or show one as a tree of phases: states, stake, who has signed, time left, transactions.
+    """List executions, or show one execution's phases with their state, signers, stake and transactions.
 
     The chain tells states; an aggregator tells who has answered, and why others have not. EXECUTION may also be a plain
     task's hash. Exits with 1 if the execution failed or was cancelled, or the task expired.

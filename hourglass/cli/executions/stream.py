@@ -61,7 +61,7 @@ async def stream(
     ] = "1h",
     output: Output = Format.table,
 ) -> None:
-    """Show each new value of a phase with `keep="latest"`, until Ctrl-C.
+    """Print each new value of a `keep="latest"` phase until Ctrl-C.
 
     Aggregators tell the values, and none is believed: each is checked against the stake that has signed it. JSON has
     one object a line, with the proof that a `StreamFeed` takes.

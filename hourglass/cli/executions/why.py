@@ -23,7 +23,7 @@ async def why(
     log: LogFiles = None,
     output: Output = Format.table,
 ) -> None:
-    """Say in one sentence why a phase stalls or has failed, and why operators missed it, with the proof.
+    """Explain why a phase is stalled or failed, and why operators did not sign.
 
     EXECUTION may also be the hash of a plain task, or a schedule's address: then it says what the schedule waits for,
     or why it has not started what was due.

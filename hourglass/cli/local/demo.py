@@ -61,7 +61,7 @@ def demo(
         str, typer.Argument(help=f"One of {', '.join(templates())}.", autocompletion=beginning)
     ] = "price-oracle",
 ) -> None:
-    """Watch a service on a local network of five operators, one of them faulty.
+    """Run an example service on a local network of five operators, one of them faulty.
 
     The service is the one that `hourglass new --template` creates.
     """

@@ -98,7 +98,7 @@ def dev(
         ),
     ] = None,
 ) -> None:
-    """Run a local network until Ctrl-C: chain, bus, contracts, operators and aggregator.
+    """Run a local network until Ctrl-C: chain, message bus, contracts, operators and aggregator.
 
     Other commands in this folder find it automatically. In a project made by `hourglass new`, it first deploys the
     project's contracts, and starts scheduled workflows at once.

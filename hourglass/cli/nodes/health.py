@@ -17,7 +17,7 @@ def health(
         ),
     ] = NODE,
 ) -> None:
-    """Ask a node whether it is ready. Otherwise print each check that fails, and exit with 1.
+    """Check whether a node is ready. If not, print the failing checks and exit with 1.
 
     For a container's health check use the file hourglass/monitoring/probe.py, which starts faster.
     """

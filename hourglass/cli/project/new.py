@@ -46,7 +46,7 @@ def new(
         typer.Option("--template", "-t", help=f"One of {', '.join(templates())}.", autocompletion=beginning),
     ] = "price-oracle",
 ) -> None:
-    """Create a new service: a workflow, its contracts with source code, tests, and a schedule or trigger.
+    """Create a project with a workflow, contracts, tests, and a schedule or trigger.
 
     Change anything in the new folder. Run it there with `hourglass dev`.
     """

@@ -10,7 +10,7 @@ from hourglass.project.trusted_files import trust as allow
 
 
 def trust(path: Annotated[Path, typer.Argument(help="The file or folder, as the refusal names it.")]) -> None:
-    """Let commands use a file or folder that they find, although it is another user's or names secrets elsewhere.
+    """Trust a discovered file or folder that belongs to another user or references external secrets.
 
     A file is allowed as it is now: after a change, allow it again. A folder is allowed with all that will ever be in
     it, and its code runs as you.

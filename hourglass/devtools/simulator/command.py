@@ -58,7 +58,7 @@ def sim(
     list_faults: Annotated[bool, typer.Option("--list-faults", help="List the kinds of faults.")] = False,
     output: Output = Format.table,
 ) -> None:
-    """Run the production nodes on in-memory copies of bus, chain and disks, and check every guarantee at every step.
+    """Run the nodes in a deterministic simulation with fault injection, and check invariants at every step.
 
     The same seed gives the same trace, byte for byte. For a seed that breaks a guarantee, the command prints how to
     replay it with as few faults as possible. Exits with 1 if any guarantee was broken.

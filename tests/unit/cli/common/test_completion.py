@@ -17,7 +17,7 @@ from commands import run
 from shell_completion import completed
 
 from hourglass.cli.app import app
-from hourglass.cli.commands import COMMANDS, SUMMARIES
+from hourglass.cli.commands import COMMANDS
 from hourglass.cli.common.completion import STARTED
 
 NETWORK = """
@@ -161,7 +161,7 @@ def test_every_command_is_where_the_table_says() -> None:
     commands = typer.main.get_command(app).commands  # type: ignore[attr-defined]
     assert [command.name for command in commands.values()] == list(COMMANDS)
     summaries = {name: " ".join(one.help.split("\n\n")[0].split()) for name, one in commands.items()}
-    assert summaries == SUMMARIES
+    assert summaries == {name: entry.summary for name, entry in COMMANDS.items()}
 
 
 def test_executions_are_found_by_the_contract_s_own_event() -> None:

@@ -1,5 +1,8 @@
 """Help pages fit the terminal, and show flags without a value."""
 
+import re
+import subprocess
+import sys
 from collections.abc import Iterator
 from typing import Any
 
@@ -8,6 +11,7 @@ import typer
 from typer.testing import CliRunner
 
 from hourglass.cli.app import app
+from hourglass.cli.commands import SECTIONS
 from hourglass.cli.common.help_pages import Command, Group
 
 
@@ -49,3 +53,33 @@ def test_paragraphs_are_reflowed_and_lists_keep_their_lines() -> None:
     lines = [line.strip() for line in CliRunner().invoke(sample, ["--help"]).stdout.splitlines()]
     start = lines.index("First line, second line:")
     assert lines[start + 1 : start + 6] == ["- an item", "- another", "", "an example", "of two lines"]
+
+
+def test_root_help_lists_each_command_in_its_section() -> None:
+    page = CliRunner().invoke(app, ["--help"]).stdout
+    panels = re.findall(r"[╭┌]─ (.+?) ─(.*?)[╰└]", page, re.DOTALL)
+    listed = [(title, re.findall(r"^│ (\w+)", body, re.MULTILINE)) for title, body in panels]
+    assert listed == [("Options", []), *((title, list(section)) for title, section in SECTIONS.items())]
+
+
+WITHOUT_DEVTOOLS = """
+import sys
+
+class HideDevtools:
+    def find_spec(self, name, path, target=None):
+        if name == "hourglass.devtools":
+            raise ModuleNotFoundError(name=name)
+
+sys.meta_path.insert(0, HideDevtools())
+from hourglass.cli.app import main
+main()
+"""
+
+
+@pytest.mark.parametrize("command", ["sim", "bench"])
+def test_missing_devtools_is_a_usage_error(command: str) -> None:
+    ended = subprocess.run(
+        [sys.executable, "-c", WITHOUT_DEVTOOLS, command], capture_output=True, text=True, check=False
+    )
+    assert ended.returncode == 2
+    assert f"`hourglass {command}` requires the package hourglass.devtools" in ended.stderr
