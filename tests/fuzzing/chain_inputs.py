@@ -23,8 +23,8 @@ from hourglass.certificate.digests import (
 from hourglass.chain.calls import CancelExecution
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import Contract, load_contract
+from hourglass.chain.endpoints.aiohttp_session import HttpAnswer, HttpSession
 from hourglass.chain.endpoints.http import Rpc
-from hourglass.chain.endpoints.keep_alive import HttpAnswer, KeptConnections
 from hourglass.chain.port import Block
 from hourglass.chain.tasks.mailbox import EvmTaskMailbox
 from hourglass.chain.tasks.values import TaskHash
@@ -69,14 +69,14 @@ EVENTS: tuple[WorkflowEvent, ...] = (
 )
 
 
-class _Answers(KeptConnections):
+class _Answers(HttpSession):
     """An endpoint that answers with these bodies, the last one again and again."""
 
     def __init__(self, bodies: list[bytes]) -> None:
-        super().__init__("127.0.0.1", 1, b"", 1)
+        super().__init__({}, 1)
         self._bodies = bodies
 
-    async def post(self, data: bytes) -> HttpAnswer:
+    async def post(self, url: str, data: bytes) -> HttpAnswer:
         return HttpAnswer(200, self._bodies.pop(0) if len(self._bodies) > 1 else self._bodies[0])
 
 
@@ -93,7 +93,7 @@ def _asking(ask: Callable[[EvmChain], Awaitable[Any]]) -> Callable[[bytes], Any]
 
     def decode(data: bytes) -> Any:
         bodies = data.split(b"\n")
-        rpc = Rpc(URL, 10.0, kept=_Answers(bodies))
+        rpc = Rpc(URL, 10.0, _Answers(bodies))
         return _loop().run_until_complete(asked(EvmChain(rpc, samples.CHAIN_ID, samples.MACHINE, MACHINE)))
 
     return decode

@@ -1,53 +1,91 @@
-"""HTTP by aiohttp: for endpoints with TLS, redirects or credentials in their URL.
+"""POST requests to a chain endpoint, with connection reuse and a limit on the response size.
 
-It is loaded only for them, since that takes a sixth of a second.
+Importing aiohttp takes about 0.2 s, so code that may never send a request imports this module lazily.
 """
 
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
-from dataclasses import dataclass
-from typing import Self
+from dataclasses import dataclass, field
+from typing import NamedTuple
 
 import aiohttp
-
-from hourglass.chain.endpoints.keep_alive import HttpAnswer, LibraryError, ServerDisconnectedError
 
 JSON = {"Content-Type": "application/json"}
 
 
+class HttpAnswer(NamedTuple):
+    """An endpoint's response to one POST."""
+
+    status: int
+    body: bytes | None
+    """None if the body exceeds the size limit."""
+    retry_after: str = ""
+    location: str = ""
+    """The target of a redirect."""
+
+
+class ServerDisconnectedError(ConnectionError):
+    """The endpoint closed or reset the connection before the response was complete."""
+
+
+class LibraryError(ConnectionError):
+    """The name of the underlying exception, without its text, which contains the whole URL and possibly a key."""
+
+
 @dataclass(slots=True)
-class LibrarySession:
-    """An aiohttp session, which keeps its connections."""
+class HttpSession:
+    """A connection pool. It follows no redirects, ignores proxy variables, and leaves timeouts to the caller."""
 
-    session: aiohttp.ClientSession
+    headers: Mapping[str, str] = field(repr=False)
+    """Sent with every request. They may contain secrets."""
+    max_response_bytes: int
+    _session: aiohttp.ClientSession | None = field(default=None, init=False, repr=False)
+    _in_flight: int = field(default=0, init=False)
+    _is_closed: bool = field(default=False, init=False)
 
-    @classmethod
-    def opened(cls, headers: Mapping[str, str]) -> Self:
-        """A session with these secret headers. The caller closes it."""
-        return cls(aiohttp.ClientSession(headers=headers))
-
-    async def post(self, url: str, data: bytes, most: int) -> HttpAnswer:
-        """At most `most` bytes are read. Raises OSError, ServerDisconnectedError and LibraryError."""
-        with _plain_errors():
-            async with self.session.post(url, data=data, headers=JSON, allow_redirects=False) as response:
-                body = await body_of(response, most)
-                told = (response.headers.get(name, "") for name in ("Retry-After", "Location"))
-                return HttpAnswer(response.status, body, *told)
+    async def post(self, url: str, data: bytes) -> HttpAnswer:
+        """Send a JSON body. Raises OSError, which includes ServerDisconnectedError and LibraryError."""
+        if self._session is None:
+            self._session = aiohttp.ClientSession(
+                headers={**JSON, **self.headers}, timeout=aiohttp.ClientTimeout()
+            )
+        self._in_flight += 1
+        try:
+            with _plain_errors():
+                async with self._session.post(url, data=data, allow_redirects=False) as response:
+                    body = await body_of(response, self.max_response_bytes)
+                    header = response.headers.get
+                    return HttpAnswer(
+                        response.status, body, header("Retry-After", ""), header("Location", "")
+                    )
+        finally:
+            self._in_flight -= 1
+            if self._is_closed:
+                await self.close()
 
     async def close(self) -> None:
-        """Close the session and its connections."""
-        await self.session.close()
+        """Close the connections, now or when the last request in flight ends."""
+        self._is_closed = True
+        if self._session is not None and not self._in_flight:
+            session, self._session = self._session, None
+            await session.close()
 
 
 @contextmanager
 def _plain_errors() -> Iterator[None]:
     try:
         yield
-    except aiohttp.ServerDisconnectedError as error:
+    except aiohttp.ClientConnectorError as error:
+        # The operating system's error says more: ConnectionRefusedError, SSLCertVerificationError.
+        raise LibraryError(type(error.__cause__ or error).__name__) from None
+    except (
+        aiohttp.ServerDisconnectedError,
+        aiohttp.ClientConnectionResetError,
+        aiohttp.ClientOSError,
+        aiohttp.ClientPayloadError,
+    ) as error:
         raise ServerDisconnectedError from error
     except aiohttp.ClientError as error:
-        if isinstance(error, OSError):
-            raise
         raise LibraryError(type(error).__name__) from None
 
 

@@ -10,7 +10,7 @@ from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
-from hourglass.chain.endpoints.keep_alive import HttpAnswer
+from hourglass.chain.endpoints.aiohttp_session import HttpAnswer
 from hourglass.chain.loop_time import loop_time
 
 MOST = 32

@@ -5,26 +5,23 @@ import json
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any
-from urllib.parse import urljoin
+from functools import partial
+from typing import Any
+from urllib.parse import urljoin, urlsplit
 
-from hourglass.chain.endpoints.batch_requests import JointRequests, is_quick
-from hourglass.chain.endpoints.keep_alive import (
-    CompressedAnswerError,
+from hourglass.chain.endpoints.aiohttp_session import (
     HttpAnswer,
-    KeptConnections,
+    HttpSession,
     LibraryError,
     ServerDisconnectedError,
 )
+from hourglass.chain.endpoints.batch_requests import JointRequests, is_quick
 from hourglass.chain.endpoints.provider_errors import TOO_MANY_REQUESTS
 from hourglass.chain.endpoints.rpc import RateLimitedError, RpcRefusedError, answered, refusal_of, seconds_in
 from hourglass.chain.endpoints.urls import masked, said_by
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.secrets.redaction import truncate
-
-if TYPE_CHECKING:
-    from hourglass.chain.endpoints.aiohttp_session import LibrarySession
 
 REQUEST_ID = 1
 """Each request has a connection of its own while it lasts, so one id suffices."""
@@ -51,17 +48,14 @@ class Rpc:
 
     url: str
     timeout_s: float
-    headers: Mapping[str, str] = field(default_factory=dict, repr=False)
-    """Secret headers for the endpoint."""
-    kept: KeptConnections | None = field(default=None, repr=False)
-    """Connections to an endpoint without TLS."""
+    session: HttpSession
     _joint: JointRequests | None = field(default=None, init=False, repr=False)
-    _library: "LibrarySession | None" = field(default=None, repr=False)
-    """Opened when a request first needs it."""
 
     def __post_init__(self) -> None:
-        if self.kept is not None:
-            self._joint = JointRequests(self.kept.post, self.timeout_s)
+        # Hosted providers limit batches, so only endpoints without TLS or credentials receive them.
+        parts = urlsplit(self.url)
+        if parts.scheme == "http" and not (parts.username or parts.password):
+            self._joint = JointRequests(partial(self.session.post, self.url), self.timeout_s)
 
     async def request(self, method: str, *parameters: Any) -> Any:
         """The result. Raises ChainError for a reason in UNANSWERED, or RpcRefusedError with what the endpoint said."""
@@ -86,11 +80,11 @@ class Rpc:
             raise ChainError(Reason.CHAIN_UNREACHABLE, detail) from None
         match answer:
             case {"error": dict(refusal)}:
-                raise refusal_of(self.url, method, refusal, self.headers)
+                raise refusal_of(self.url, method, refusal, self.session.headers)
             case {"result": result}:
                 return answered(method, result)
             case None if is_error:
-                words = said_by(self.url, _words_in(told.body), self.headers.values())
+                words = said_by(self.url, _words_in(told.body), self.session.headers.values())
                 detail = f"{masked(self.url)}: HTTP {told.status} on {method}{words and f': {words}'}."
                 if told.status == TOO_MANY_REQUESTS:
                     raise RateLimitedError(detail, seconds_in(told.retry_after))
@@ -103,10 +97,7 @@ class Rpc:
         """Close all connections."""
         if self._joint is not None:
             self._joint.close()
-        if self.kept is not None:
-            self.kept.close()
-        if self._library is not None:
-            await self._library.close()
+        await self.session.close()
 
     async def _post(self, method: str, data: bytes) -> HttpAnswer:
         try:
@@ -119,25 +110,13 @@ class Rpc:
             return await self._post_once(data)
 
     async def _post_once(self, data: bytes) -> HttpAnswer:
-        if (kept := self.kept) is not None:
-            try:
-                answer = await kept.post(data)
-                if answer.status not in REDIRECTS:
-                    return answer
-            except CompressedAnswerError:
-                kept.close()
-                self.kept = self._joint = None
-        if self._library is None:
-            from hourglass.chain.endpoints.aiohttp_session import LibrarySession
-
-            self._library = LibrarySession.opened(self.headers)
         url = self.url
         for _ in range(MAX_REDIRECTS):
-            answer = await self._library.post(url, data, MAX_ANSWER_BYTES)
+            answer = await self.session.post(url, data)
             if answer.status not in REDIRECTS or not answer.location:
                 return answer
             url = urljoin(url, answer.location)
-            if self.headers:
+            if self.session.headers:
                 # The redirect's target was not configured, so it must not receive the secret headers.
                 break
         detail = f"{masked(self.url)} redirects to {masked(url)}. Configure that URL instead."
@@ -179,7 +158,7 @@ async def open_rpc(
     url: str, timeout_s: float = 10.0, headers: Mapping[str, str] | None = None
 ) -> AsyncIterator[Rpc]:
     """A session with an endpoint, closed on leaving."""
-    rpc = Rpc(url, timeout_s, headers or {}, KeptConnections.to(url, headers or {}, MAX_ANSWER_BYTES))
+    rpc = Rpc(url, timeout_s, HttpSession(headers or {}, MAX_ANSWER_BYTES))
     try:
         yield rpc
     finally:

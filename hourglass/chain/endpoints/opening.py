@@ -1,12 +1,10 @@
-"""Opens the configured endpoints: HTTP by this project's own client, WebSocket and IPC by web3.py, which is loaded
-only for them."""
+"""Opens the configured endpoints: HTTP with aiohttp, WebSocket and IPC with web3.py. Each is imported on first use."""
 
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
 from functools import partial
 
 from hourglass.chain.config import ConnectionConfig, EndpointConfig
-from hourglass.chain.endpoints.http import open_rpc
 from hourglass.chain.endpoints.monotonic_reads import MonotonicReads
 from hourglass.chain.endpoints.new_blocks import Heads, Subscription
 from hourglass.chain.endpoints.rpc import Requests, RpcRefusedError
@@ -23,6 +21,8 @@ async def open_endpoint(endpoint: EndpointConfig, timeout_s: float) -> AsyncIter
     and ConfigError(KEY_UNUSABLE) for unreadable headers."""
     headers = _headers(endpoint)
     if is_http(endpoint.url):
+        from hourglass.chain.endpoints.http import open_rpc
+
         async with open_rpc(endpoint.url, timeout_s, headers) as rpc:
             yield rpc
         return

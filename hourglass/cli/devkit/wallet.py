@@ -12,7 +12,6 @@ from hourglass.chain.calls import Account, CallContract, Receipt
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
 from hourglass.chain.create2 import address_of_creation, deploy_once
-from hourglass.chain.endpoints.http import open_rpc
 from hourglass.chain.endpoints.lag import is_for_development
 from hourglass.chain.endpoints.monotonic_reads import MonotonicReads
 from hourglass.chain.endpoints.rpc import Requests
@@ -39,6 +38,8 @@ class Wallet:
 
         Raises ConfigError(KEY_UNUSABLE), ConfigError(INVALID_CONFIG) for another chain, ChainError.
         """
+        from hourglass.chain.endpoints.http import open_rpc
+
         secret = secret_of(key, what)
         async with open_rpc(where.rpc_url) as opened:
             rpc = MonotonicReads(opened, bridges_outages=True)

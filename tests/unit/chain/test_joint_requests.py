@@ -4,8 +4,8 @@ import asyncio
 import json
 from typing import Any
 
+from hourglass.chain.endpoints.aiohttp_session import HttpAnswer
 from hourglass.chain.endpoints.batch_requests import PAUSE_S, JointRequests, is_quick
-from hourglass.chain.endpoints.keep_alive import HttpAnswer
 from hourglass.testing.virtual_time import run_simulated
 
 

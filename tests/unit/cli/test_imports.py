@@ -13,7 +13,6 @@ LIBRARIES = frozenset(
         "Crypto.Cipher",
         "agent",
         "aggregator",
-        "aiohttp",
         "eth_abi",
         "eth_utils",
         "grpc",
