@@ -1,12 +1,10 @@
 """Reads nodes' status APIs: a node's health, and an aggregator's records of an execution."""
 
 import json
-import urllib.request
-from http.client import HTTPException
 from typing import Any
 
 from hourglass.extensions.delivery.contracts.port import DeliveryArguments
-from hourglass.runtime.http_fetch import fetch
+from hourglass.runtime.http_fetch import Request, fetch
 from hourglass.workflow.identifiers import ExecutionId
 
 API_TIMEOUT_S = 2.0
@@ -15,9 +13,9 @@ SIGNING_S = 70.0
 """How long it may have operators sign."""
 
 
-def request(url: str, token: str) -> urllib.request.Request:
+def request(url: str, token: str) -> Request:
     """A request to an aggregator."""
-    return urllib.request.Request(url, headers={"Authorization": f"Bearer {token}"} if token else {})
+    return Request(url, headers={"Authorization": f"Bearer {token}"} if token else {})
 
 
 def ask_phases(url: str, execution_id: ExecutionId, token: str) -> list[dict[str, Any]] | None:
@@ -51,7 +49,7 @@ def send_approval(url: str, execution_id: ExecutionId, phase: int, approval: byt
     asked.data = json.dumps({"phase": phase, "approval": "0x" + approval.hex()}).encode("ascii")
     try:
         answer = json.loads(fetch(asked, API_TIMEOUT_S, 5 * API_TIMEOUT_S, any_status=True))
-    except (OSError, HTTPException, ValueError, RecursionError) as error:
+    except (OSError, ValueError, RecursionError) as error:
         return f"no answer that can be read: {type(error).__name__}"
     match answer:
         case {"signer": str()}:
@@ -75,7 +73,7 @@ def ask_report(url: str, chain_id: int, result: DeliveryArguments, token: str) -
                 return f"{code}: {detail}"
             case _:
                 return "it serves no other chain"
-    except (OSError, HTTPException, ValueError, RecursionError) as error:
+    except (OSError, ValueError, RecursionError) as error:
         return f"no answer that can be read: {type(error).__name__}"
 
 
@@ -98,6 +96,6 @@ def _records(kind: str, url: str, execution_id: ExecutionId, token: str) -> list
 def _get(url: str, token: str, any_status: bool = False) -> dict[str, Any]:
     try:
         answer = json.loads(fetch(request(url, token), API_TIMEOUT_S, 5 * API_TIMEOUT_S, any_status))
-    except (OSError, HTTPException, ValueError, RecursionError):
+    except (OSError, ValueError, RecursionError):
         return {}  # no node answers there
     return answer if isinstance(answer, dict) else {}

@@ -1,55 +1,105 @@
-"""Fetches an answer over HTTP from a server that may be anybody's: of limited length, in limited time, and without
-following it elsewhere, where the request's token would go too."""
+"""A blocking HTTP request to an untrusted server, with limits on size and time.
 
-import time
-import urllib.error
-import urllib.request
-from http.client import HTTPResponse, IncompleteRead
-from typing import IO, Any
+Redirects are not followed, because the request's token would be sent to their target. aiohttp is imported on the first
+request, so that commands which send none start faster.
+"""
 
-PIECE_BYTES = 64 * 1024
+import asyncio
+import threading
+from collections.abc import Mapping
+from concurrent.futures import Future
+from dataclasses import dataclass, field
+from urllib.parse import urlsplit
+
 MOST_BYTES = 64 * 1024 * 1024
 """An aggregator's longest answers have some megabytes: executions of 64 phases by hundreds of operators."""
 
 
-class _Stays(urllib.request.HTTPRedirectHandler):
-    """Makes a redirect an HTTPError."""
+@dataclass(slots=True)
+class Request:
+    """A GET request, or a POST if `data` holds a JSON body. Credentials in the URL are sent as basic authentication."""
 
-    def redirect_request(
-        self, req: urllib.request.Request, fp: IO[bytes], code: int, msg: str, headers: Any, newurl: str
-    ) -> None:
-        return None
+    url: str = field(repr=False)
+    headers: Mapping[str, str] = field(default_factory=dict, repr=False)
+    data: bytes | None = None
+    use_proxy: bool = True
+    """Whether `http_proxy`, `https_proxy` and `no_proxy` apply."""
 
 
-def fetch(asked: urllib.request.Request, silence_s: float, most_s: float, any_status: bool = False) -> bytes:
-    """The answer's body.
+class HttpStatusError(OSError):
+    """The response's status is not 2xx."""
 
-    `silence_s`: how long the server may say nothing; `most_s`: how long the whole answer may take. Raises HTTPException
-    or OSError: an HTTPError for any answer but a success, unless `any_status` is true.
+    def __init__(self, status: int) -> None:
+        super().__init__(f"HTTP {status}")
+        self.status = status
+
+
+def fetch(request: Request, silence_s: float, most_s: float, any_status: bool = False) -> bytes:
+    """Send the request and return the response body.
+
+    Args:
+        request: The request.
+        silence_s: The timeout for connecting, and for each read.
+        most_s: The timeout for the whole response.
+        any_status: Return the body even if the status is not 2xx.
+
+    Raises:
+        HttpStatusError: The status is not 2xx.
+        OSError: The request failed or timed out, or the response is invalid or too large.
     """
-    ends = time.monotonic() + most_s
+    result: Future[bytes] = Future()
+
+    def run() -> None:
+        try:
+            result.set_result(asyncio.run(_fetch(request, silence_s, most_s, any_status)))
+        except BaseException as error:
+            result.set_exception(error)
+
+    # The caller's thread may already run an event loop. A daemon thread does not delay the exit after Ctrl-C.
+    threading.Thread(target=run, name="http fetch", daemon=True).start()
+    return result.result()
+
+
+async def _fetch(request: Request, silence_s: float, most_s: float, any_status: bool) -> bytes:
+    import aiohttp
+
+    timeout = aiohttp.ClientTimeout(total=most_s, sock_connect=silence_s, sock_read=silence_s)
+    content_type = {} if request.data is None else {"Content-Type": "application/json"}
     try:
-        answer = urllib.request.build_opener(_Stays).open(asked, timeout=silence_s)
-    except urllib.error.HTTPError as refusal:
-        if not any_status:
-            refusal.close()
-            raise
-        answer = refusal
-    with answer:
-        return _read(answer, ends)
+        async with (
+            aiohttp.ClientSession(timeout=timeout) as session,
+            session.request(
+                "GET" if request.data is None else "POST",
+                request.url,
+                data=request.data,
+                headers={**content_type, **request.headers},
+                allow_redirects=False,
+                proxy=_proxy_for(request.url) if request.use_proxy else None,
+            ) as response,
+        ):
+            if not any_status and response.status // 100 != 2:
+                raise HttpStatusError(response.status)
+            body = bytearray()
+            async for chunk in response.content.iter_any():
+                body += chunk
+                if len(body) > MOST_BYTES:
+                    raise OSError(f"the answer has more than {MOST_BYTES >> 20} MiB")
+            return bytes(body)
+    except TimeoutError:
+        raise TimeoutError("the answer takes too long") from None
+    except aiohttp.ClientConnectorError as error:
+        raise ConnectionError(str(error.__cause__ or type(error).__name__)) from None
+    except (aiohttp.ClientError, ValueError) as error:
+        # Only the name: the message may contain the URL, and so a key.
+        raise ConnectionError(type(error).__name__) from None
 
 
-def _read(answer: HTTPResponse | urllib.error.HTTPError, ends: float) -> bytes:
-    said = answer.headers.get("Content-Length", "")
-    expected = int(said) if said.isdecimal() else None
-    body = bytearray()
-    # `read` would wait for a whole piece, and a server could send a byte now and then.
-    while expected != len(body) and (piece := answer.read1(PIECE_BYTES)):
-        body += piece
-        if len(body) > MOST_BYTES:
-            raise OSError(f"the answer has more than {MOST_BYTES >> 20} MiB")
-        if time.monotonic() > ends:
-            raise TimeoutError("the answer takes too long")
-    if expected is not None and len(body) < expected:
-        raise IncompleteRead(bytes(body), expected - len(body))
-    return bytes(body)
+def _proxy_for(url: str) -> str | None:
+    """Return the environment's proxy for the URL. aiohttp's `trust_env` would also send passwords from ~/.netrc."""
+    from urllib.request import getproxies, proxy_bypass
+
+    parts = urlsplit(url)
+    proxy = getproxies().get(parts.scheme)
+    if proxy is None or proxy_bypass(parts.netloc.rpartition("@")[2]):
+        return None
+    return proxy if "://" in proxy else f"http://{proxy}"

@@ -2,7 +2,6 @@
 
 import asyncio
 import json
-import urllib.request
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack
 from dataclasses import dataclass, replace
@@ -26,6 +25,7 @@ from hourglass.extensions.delivery.contracts.client import EvmDeliveries
 from hourglass.extensions.delivery.contracts.port import Delivered
 from hourglass.monitoring.status_client import request
 from hourglass.project.workflow_files import load_workflow
+from hourglass.runtime.http_fetch import fetch
 from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local
 from hourglass.workflow.events import WorkflowExecutionStarted
 from hourglass.workflow.execution import ExecutionStatus
@@ -113,7 +113,7 @@ class Scene:
     async def page(self, execution: ExecutionId, under: str = "") -> str:
         """What the first aggregator serves about it."""
         asked = request(f"{self.play.network.api_url}{under}/executions/0x{execution.hex()}", "")
-        read = await asyncio.to_thread(lambda: urllib.request.urlopen(asked, timeout=10).read())
+        read = await asyncio.to_thread(fetch, asked, 10, 10)
         return bytes(read).decode()
 
     async def told(self, execution: ExecutionId) -> dict[str, Any]:

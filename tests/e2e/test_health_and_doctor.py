@@ -4,7 +4,6 @@ import asyncio
 import json
 import resource
 import sys
-import urllib.request
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack
 from dataclasses import dataclass
@@ -30,7 +29,7 @@ from hourglass.cli.doctor.checks import examine
 from hourglass.cli.doctor.results import CheckStatus, grade
 from hourglass.monitoring.status_client import ask_readiness
 from hourglass.reasons import Reason
-from hourglass.runtime.http_fetch import fetch
+from hourglass.runtime.http_fetch import Request, fetch
 from hourglass.testing.anvil import Anvil
 from hourglass.testing.deployment import DeploymentScript, replace_key
 from hourglass.testing.local_network import LocalNetwork, LocalNode, NetworkPlan, OperatorPlan, start_local
@@ -286,7 +285,7 @@ async def test_an_aggregator_without_money_or_a_place_in_the_list_says_so_and_se
     await anvil.fund(account, 0)
     await until_both_say(node, Reason.INSUFFICIENT_FUNDS, "Send ether")
     console = f"http://127.0.0.1:{settings_of(node)['api']['port']}/console/"
-    assert await asyncio.to_thread(fetch, urllib.request.Request(console), PATIENCE_S, PATIENCE_S)
+    assert await asyncio.to_thread(fetch, Request(console), PATIENCE_S, PATIENCE_S)
     await anvil.fund(account, balance_wei)
     await list_aggregator(watched, watched.nodes[0].account.address)
     await until_both_say(node, Reason.AGGREGATOR_UNLISTED, "list it")

@@ -6,7 +6,6 @@ from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from urllib.request import Request
 
 import pytest
 from consumer_contracts import deploy_first_remote_deliveries
@@ -33,7 +32,7 @@ from hourglass.extensions.delivery.contracts.reports import open_reports
 from hourglass.monitoring.status_client import ask_remote_deliveries, ask_report
 from hourglass.project.workflow_files import load_workflow
 from hourglass.reasons import Reason
-from hourglass.runtime.http_fetch import fetch
+from hourglass.runtime.http_fetch import Request, fetch
 from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local
 from hourglass.testing.second_chain import SecondChain
 from hourglass.workflow.definition import UNTIL_FINALIZED

@@ -8,11 +8,9 @@ import ast
 import json
 import os
 import re
-from base64 import b64encode
 from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any
-from urllib.parse import unquote, urlsplit
 
 import typer
 
@@ -112,24 +110,10 @@ def executions_in(logs: list[Any]) -> list[str]:
 
 
 def _asked(url: str, method: str, *parameters: Any) -> Any:
-    import urllib.request
-    from http.client import HTTPException
+    from hourglass.runtime.http_fetch import Request, fetch
 
-    from hourglass.runtime.http_fetch import fetch
-
-    question = {"jsonrpc": "2.0", "id": 1, "method": method, "params": parameters}
-    # urllib takes credentials for a part of the host, and would show them in an error.
-    user, at, host = urlsplit(url).netloc.rpartition("@")
-    headers = {"Content-Type": "application/json"}
-    if at:
-        headers["Authorization"] = f"Basic {b64encode(unquote(user).encode()).decode()}"
-    asked = urllib.request.Request(
-        urlsplit(url)._replace(netloc=host).geturl(), json.dumps(question).encode(), headers
-    )
-    try:
-        return json.loads(fetch(asked, PATIENCE_S, PATIENCE_S))["result"]
-    except HTTPException as error:
-        raise ConnectionError(type(error).__name__) from None
+    body = json.dumps({"jsonrpc": "2.0", "id": 1, "method": method, "params": parameters}).encode()
+    return json.loads(fetch(Request(url, data=body), PATIENCE_S, PATIENCE_S))["result"]
 
 
 def _python_files(folder: Path, begun: str) -> Iterator[Path]:

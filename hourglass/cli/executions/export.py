@@ -1,7 +1,5 @@
 """`hourglass export`: one execution as a file, to replay it or to look at it."""
 
-import urllib.error
-from http.client import HTTPException
 from pathlib import Path
 from typing import Annotated
 
@@ -20,7 +18,7 @@ from hourglass.cli.executions.recorder import record
 from hourglass.monitoring.status_client import request
 from hourglass.replay.recording import Recording
 from hourglass.replay.recording_file import encode_recording
-from hourglass.runtime.http_fetch import fetch
+from hourglass.runtime.http_fetch import HttpStatusError, fetch
 from hourglass.workflow.identifiers import ExecutionId
 
 SUFFIX, PAGE_SUFFIX = ".recording", ".html"
@@ -91,10 +89,9 @@ def _page(network: NetworkConfig, execution: str) -> bytes:
         asked = request(f"{url}/console/executions/0x{execution}.html", token)
         try:
             return fetch(asked, PAGE_TIMEOUT_S, 3 * PAGE_TIMEOUT_S)
-        except urllib.error.HTTPError as error:
-            refusals.append(f"{url} {REFUSALS.get(error.code, f'answers {error.code}')}")
-        except (OSError, HTTPException) as error:
-            why = getattr(error, "reason", error) or type(error).__name__
-            refusals.append(f"{url} does not answer: {why}")
+        except HttpStatusError as error:
+            refusals.append(f"{url} {REFUSALS.get(error.status, f'answers {error.status}')}")
+        except OSError as error:
+            refusals.append(f"{url} does not answer: {error}")
     said = "; ".join(refusals) or "the network's file lists no `aggregators`"
     raise unknown_name(f"No aggregator gives execution 0x{execution}: {said}.")

@@ -15,7 +15,6 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any, TypeVar
 from unittest.mock import patch
-from urllib.request import ProxyHandler, Request, build_opener
 
 from agent import node as agent_node
 from agent.config import AgentConfig
@@ -40,6 +39,7 @@ from hourglass.devtools.bench.network import network_serving
 from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.extensions.schedules.contracts.client import open_schedules
 from hourglass.monitoring.config import AlertsConfig
+from hourglass.runtime.http_fetch import Request, fetch
 from hourglass.testing.direct_performer import DirectPerformer
 from hourglass.testing.fakes.bus import MemoryBus, MemoryHub
 from hourglass.testing.paced_chain import PacedChain, PacedEvent
@@ -116,9 +116,7 @@ class _Endpoint:
 
     def _post(self, body: str) -> dict[str, Any]:
         """Blocks, since the virtual loop has no sockets."""
-        request = Request(self.url, body.encode(), {"Content-Type": "application/json"})
-        with build_opener(ProxyHandler({})).open(request, timeout=60) as response:
-            return dict(json.load(response))
+        return dict(json.loads(fetch(Request(self.url, data=body.encode(), use_proxy=False), 60, 60)))
 
 
 def _as_json(block: Block) -> dict[str, str]:

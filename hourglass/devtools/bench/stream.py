@@ -5,7 +5,6 @@ import asyncio
 import json
 import statistics
 import time
-import urllib.request
 from collections.abc import AsyncIterator
 from contextlib import aclosing, asynccontextmanager
 from dataclasses import dataclass
@@ -24,6 +23,7 @@ from hourglass.devtools.bench.network import network_serving
 from hourglass.devtools.bench.overhead import cpu_ms
 from hourglass.extensions.delivery.contracts.stream_feed import updating
 from hourglass.records.sources import Sources
+from hourglass.runtime.http_fetch import Request, fetch
 from hourglass.testing.anvil import Anvil
 from hourglass.testing.local_network import LocalNetwork
 from hourglass.workflow.definition import RegisteredWorkflow
@@ -171,8 +171,7 @@ class _Bench:
 
     def _latest(self, stream: int) -> dict[str, Any]:
         path = f"/streams/0x{self.registered.workflow_id.hex()}/latest?payload=0x{_payload(stream).hex()}"
-        with urllib.request.urlopen(self.network.api_url + path) as answer:
-            told: dict[str, Any] = json.loads(answer.read())
+        told: dict[str, Any] = json.loads(fetch(Request(self.network.api_url + path), 60, 60))
         return told
 
     async def updates(self) -> list[dict[str, Any]]:

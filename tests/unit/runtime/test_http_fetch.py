@@ -5,16 +5,14 @@ import threading
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
-from http.client import IncompleteRead
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
-from urllib.error import HTTPError
-from urllib.request import Request
+from urllib.parse import urlsplit
 
 import pytest
 
 from hourglass.monitoring.status_client import ask_readiness, ask_status
 from hourglass.runtime import http_fetch
-from hourglass.runtime.http_fetch import fetch
+from hourglass.runtime.http_fetch import HttpStatusError, Request, fetch
 
 TOKEN = "a token of the reader's"
 
@@ -27,7 +25,7 @@ class Hostile(BaseHTTPRequestHandler):
 
     def do_GET(self):
         asked.append(self.path)
-        getattr(self, self.path.strip("/").split("/")[0])()
+        getattr(self, urlsplit(self.path).path.strip("/").split("/")[0])()
 
     def elsewhere(self):
         self.send_response(302)
@@ -36,6 +34,9 @@ class Hostile(BaseHTTPRequestHandler):
 
     def taken(self):
         self._says(b"{}")
+
+    def authorization(self):
+        self._says(self.headers.get("Authorization", "").encode())
 
     def endless(self):
         self.send_response(200)
@@ -91,9 +92,9 @@ def serving() -> Iterator[str]:
 def test_a_token_goes_nowhere_but_where_it_was_sent() -> None:
     with serving() as url:
         assert ask_status(f"{url}/elsewhere", TOKEN) is None
-        with pytest.raises(HTTPError) as refused:
+        with pytest.raises(HttpStatusError) as refused:
             fetch(Request(f"{url}/elsewhere"), 2, 2)
-        assert refused.value.code == 302
+        assert refused.value.status == 302
         assert asked == ["/elsewhere/status", "/elsewhere"]
 
 
@@ -105,8 +106,37 @@ def test_an_answer_without_end_is_given_up(monkeypatch: pytest.MonkeyPatch) -> N
         fetch(Request(f"{url}/dripping"), 5, 0.2)
 
 
+async def test_fetch_works_inside_a_running_event_loop() -> None:
+    with serving() as url:
+        assert fetch(Request(f"{url}/taken"), 5, 5) == b"{}"
+
+
+def test_url_credentials_are_sent_as_basic_auth() -> None:
+    with serving() as url:
+        request = Request(url.replace("//", "//user:p%40ss@") + "/authorization")
+        assert fetch(request, 5, 5) == b"Basic dXNlcjpwQHNz"
+
+
+def test_errors_do_not_contain_the_url() -> None:
+    with pytest.raises(ConnectionError) as raised:
+        fetch(Request("http://user:secret@127.0.0.1:no-port/secret"), 5, 5)
+    assert "secret" not in str(raised.value)
+
+
+def test_proxy_variables_apply_unless_bypassed(monkeypatch: pytest.MonkeyPatch) -> None:
+    with serving() as url:
+        monkeypatch.setenv("http_proxy", url)
+        monkeypatch.setenv("no_proxy", "")
+        fetch(Request(f"{url}/taken"), 5, 5)
+        fetch(Request(f"{url}/taken", use_proxy=False), 5, 5)
+        monkeypatch.setenv("no_proxy", "127.0.0.1")
+        fetch(Request(f"{url}/taken"), 5, 5)
+        # A request to a proxy names the whole URL.
+        assert asked == [f"{url}/taken", "/taken", "/taken"]
+
+
 def test_half_an_answer_is_none() -> None:
-    with serving() as url, pytest.raises(IncompleteRead):
+    with serving() as url, pytest.raises(ConnectionError, match="Payload"):
         fetch(Request(f"{url}/short"), 5, 5)
 
 
