@@ -217,7 +217,7 @@ def plain_square_root(number: int) -> int | None:
 def _square_root() -> Callable[[int], int | None]:
     """The function of mcl where there is mcl, four times as fast."""
     try:
-        from hourglass.bls.mcl import square_root
+        from hourglass.bls.mcl_library import square_root
     except ImportError:
         return plain_square_root
     return square_root

@@ -1,17 +1,13 @@
 """The native backend: mcl, from the wheel `mclbn256`.
 
-WARNING: the wheel initialises its library for another curve (CurveFp254BNb), which verifies its own signatures
-and nobody else's. It is re-initialised here for alt_bn128 and refuses to load unless a known product of pairings
-holds. The library is used through ctypes because the wheel's own classes convert through decimal strings, at
-forty times the cost; ctypes also releases the interpreter lock while it computes.
+The backend refuses to load unless a known product of pairings holds, which shows that the library uses alt_bn128.
+The library is used through ctypes because the wheel's own classes convert through decimal strings, at forty times the
+cost; ctypes also releases the interpreter lock while it computes.
 """
 
 import ctypes
 from collections.abc import Sequence
 from functools import lru_cache
-from typing import Any
-
-from mclbn256 import mclbn256
 
 from hourglass.bls.curve import (
     COORDINATE_BYTES,
@@ -22,12 +18,8 @@ from hourglass.bls.curve import (
     G1Point,
     G2Point,
 )
+from hourglass.bls.mcl_library import FP_BYTES, LIBRARY
 
-ALT_BN128 = 4
-COMPILED_TIME_VARIABLE = 44
-TRY_AND_INCREMENT = 1
-"""The library's way from a number to a point that is `hash_to_g1`'s."""
-FP_BYTES = 32
 G1_STRUCT = 3 * FP_BYTES
 G2_STRUCT = 6 * FP_BYTES
 GT_STRUCT = 12 * FP_BYTES
@@ -35,34 +27,6 @@ MAX_STRUCTS = 8_192
 """Points kept in mcl's form: some operator sets of the largest size, about 3 MB."""
 
 Buffer = ctypes.Array[ctypes.c_char]
-
-
-def _load() -> Any:
-    """Load the library for our curve. Raises ImportError if it is missing or does not initialise."""
-    library = mclbn256.loaded_libraries["libmclbn256"]
-    if library.mclBn_init(ALT_BN128, COMPILED_TIME_VARIABLE) != 0:
-        raise ImportError("mclbn256's library does not initialise for alt_bn128")
-    if library.mclBn_setMapToMode(TRY_AND_INCREMENT) != 0:
-        raise ImportError("mclbn256's library does not hash as the contracts do")
-    # The wheel keeps the bytes of what it has loaded: 10 MB in each process.
-    mclbn256.mcl_bs = mclbn256.mclbn256_bs = b""
-    return library
-
-
-LIBRARY = _load()
-"""Initialised once, under the import lock: a second initialisation would change constants while other threads
-compute."""
-
-
-def square_root(number: int) -> int | None:
-    """The number's root in the field, by the power that the contracts take; None if it has none."""
-    value, length = ctypes.create_string_buffer(FP_BYTES), ctypes.c_size_t(FP_BYTES)
-    LIBRARY.mclBnFp_setLittleEndian(value, number.to_bytes(FP_BYTES, "little"), length)
-    if LIBRARY.mclBnFp_squareRoot(value, value) != 0:
-        return None
-    out = ctypes.create_string_buffer(FP_BYTES)
-    LIBRARY.mclBnFp_getLittleEndian(out, length, value)
-    return int.from_bytes(out.raw, "little")
 
 
 class MclBackend:

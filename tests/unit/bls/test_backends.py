@@ -17,7 +17,8 @@ from hourglass.bls.curve import (
     hash_to_g1,
     plain_square_root,
 )
-from hourglass.bls.mcl import MclBackend, square_root
+from hourglass.bls.mcl import MclBackend
+from hourglass.bls.mcl_library import square_root
 from hourglass.bls.reference import ReferenceBackend, bn128
 from hourglass.bls.signatures import SecretKey, sign, verify
 from hourglass.errors import ConfigError, PointError
