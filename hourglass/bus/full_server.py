@@ -11,16 +11,14 @@ import json
 from collections.abc import Mapping
 from dataclasses import dataclass
 from datetime import datetime
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from hourglass.bus.nats_client import PASSING, Error, reason_of
+from hourglass.bus.nats_connection import NatsConnection
 from hourglass.bus.permissions import look_at, update
 from hourglass.common.logger import Logger
 from hourglass.errors import BusError
 from hourglass.reasons import Reason
-
-if TYPE_CHECKING:
-    from hourglass.bus.nats import NatsBus
 
 RETRY_S = 5.0
 NOTE = "hourglass_stored_nothing_at"
@@ -35,7 +33,7 @@ log = Logger()
 class FullServer:
     """What one node knows of whether the server stores messages."""
 
-    bus: "NatsBus"
+    bus: NatsConnection
     error: BusError | None = None
     """None: the server stores messages, as far as this node knows."""
     _trying: asyncio.Task[None] | None = None

@@ -12,16 +12,14 @@ connection, and reports the reason as long as the server refuses.
 import asyncio
 import itertools
 import json
-from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Mapping
+from collections.abc import AsyncGenerator, AsyncIterator, Mapping
 from contextlib import aclosing, asynccontextmanager, suppress
 from dataclasses import dataclass, field
 from datetime import datetime
 from functools import partial
-from typing import Any, TypeVar
 
 import nats.js.errors
 from nats.aio.msg import Msg
-from nats.js import JetStreamContext
 from nats.js.api import AckPolicy, ConsumerConfig, ConsumerInfo, DeliverPolicy
 
 from hourglass.bus.config import BusConfig
@@ -31,7 +29,6 @@ from hourglass.bus.nats_client import (
     TRACEPARENT,
     Error,
     NatsDelivery,
-    NodeClient,
     close_client,
     describe,
     failure,
@@ -40,8 +37,8 @@ from hourglass.bus.nats_client import (
     open_client,
     reason_of,
 )
-from hourglass.bus.nats_consumer import RETRY_S, SILENCE_S, DurableConsumer, Pulls
-from hourglass.bus.nats_publishing import Publisher
+from hourglass.bus.nats_connection import FIRST_PATIENCE_S, RETRY_S, SILENCE_S, NatsConnection
+from hourglass.bus.nats_consumer import DurableConsumer, Pulls
 from hourglass.bus.nats_streams import NatsStreams
 from hourglass.bus.node_health import NodeHealth
 from hourglass.bus.permissions import (
@@ -51,7 +48,6 @@ from hourglass.bus.permissions import (
     drop_reader,
     is_of,
     list_consumers,
-    look_at,
     look_at_consumer,
     make_reader,
     reader_of,
@@ -60,8 +56,7 @@ from hourglass.bus.port import ConsumerState, Notes, StoredMessage, StreamSpec, 
 from hourglass.bus.server_errors import Refusals
 from hourglass.bus.shown_certificate import certificate_end
 from hourglass.bus.stream_repair import keep_repaired
-from hourglass.common.logger import Logger
-from hourglass.errors import BusError, ConfigError
+from hourglass.errors import BusError
 from hourglass.reasons import Reason
 
 TRACEPARENT_BYTES = 128
@@ -70,34 +65,23 @@ READ_S = 5.0
 """How long a reader waits for messages that may have expired."""
 READER_S = 30.0
 """How long the server keeps an unused reader, a consumer without a stored position."""
-FIRST_PATIENCE_S = 1.0
 PROBE_S = 3.0
 DOUBTFUL_TRY = 3
 """The try to publish one message, after four seconds, with which the node asks whether the server is full."""
-T = TypeVar("T")
-
-log = Logger()
 
 
 @dataclass(slots=True)
-class NatsBus:
+class NatsBus(NatsConnection):
     """One node's connection, opened with `connect`."""
 
-    config: BusConfig
-    refusals: Refusals
-    client: NodeClient
-    jetstream: JetStreamContext
-    streams: NatsStreams
-    publisher: Publisher | None = None
-    """This connection's publisher, opened when it is first needed."""
     health: NodeHealth = field(init=False)
     full: FullServer = field(init=False)
     listening: dict[str, DurableConsumer] = field(default_factory=dict)
     """The consumers that the node listens to, by name."""
-    _opening: asyncio.Lock = field(default_factory=asyncio.Lock)
 
     def __post_init__(self) -> None:
-        self.health, self.full = NodeHealth(self), FullServer(self)
+        self.full = FullServer(self)
+        self.health = NodeHealth(self, self.full, self.listening)
 
     @classmethod
     @asynccontextmanager
@@ -116,12 +100,6 @@ class NatsBus:
         finally:
             await bus.full.close()
             await close_client(bus.client)
-
-    async def ensure_streams(self, streams: tuple[StreamSpec, ...], limit_s: float | None = None) -> None:
-        """Create or update these streams, and remember them. A node with read-only permissions waits until another
-        creates them. `limit_s`: as for `retry`."""
-        self.streams.wanted.update({stream.name: stream for stream in streams})
-        await self.retry(lambda: self.streams.make(self.jetstream), limit_s=limit_s)
 
     @property
     def clock_ahead_s(self) -> float:
@@ -179,19 +157,6 @@ class NatsBus:
     @property
     def _stored(self) -> int:
         return 0 if self.publisher is None else self.publisher.stored
-
-    async def _publish(
-        self, subject: str, data: bytes, headers: Mapping[str, str] | None, limit_s: float
-    ) -> None:
-        if self.publisher is None:
-            self.publisher = await Publisher.open(self.client, self.refusals)
-        await self.publisher.publish(subject, data, headers, limit_s)
-
-    async def publish_once(self, subject: str, data: bytes) -> None:
-        """Raises BusError unless the server stores it soon."""
-        await self.retry(
-            partial(self._publish, subject, data, None, FIRST_PATIENCE_S), limit_s=FIRST_PATIENCE_S
-        )
 
     async def _discards(self, subject: str, data: bytes) -> bool:
         """Return True if the server provably drops this message, as it does after a failed disk write.
@@ -343,79 +308,6 @@ class NatsBus:
             or state["messages"] >= config["max_msgs"] > 0
         )
         return datetime.fromisoformat(state["first_ts"] if is_full else answer["created"]).timestamp()
-
-    async def stream_seen(self, stream: str, timeout_s: float = SILENCE_S) -> dict[str, Any] | None:
-        """The stream's state as the server reports it; None if it does not exist. Raises BusError, or an error of
-        the client's."""
-        try:
-            return await self.ask(look_at(stream), timeout_s=timeout_s)
-        except nats.js.errors.NotFoundError:
-            return None
-
-    async def ask(self, subject: str, question: bytes = b"", timeout_s: float = SILENCE_S) -> dict[str, Any]:
-        """JetStream's answer. Raises an error of the client's, also for an error answer: servers without a leader
-        cannot say whether a stream exists."""
-        async with self.refusals.raised(subject):
-            message = await self.client.request(subject, question, timeout_s)
-        answer: dict[str, Any] = json.loads(message.data)
-        if "error" in answer:
-            raise nats.js.errors.APIError.from_error(answer["error"])
-        return answer
-
-    async def retry(
-        self, attempt: Callable[[], Awaitable[T]], began: float | None = None, limit_s: float | None = None
-    ) -> T:
-        """Retry until it works or the time is up; create the streams if the server lost them.
-
-        `began`: when the first try was made, by the event loop's clock; None: now. `limit_s`: instead of
-        `bus.publish_timeout_s`.
-
-        A server that dies with a request never answers it, and the other servers do not know of the request. So each
-        try has its own timeout. It grows from try to try, since a slow server is not helped by more requests.
-        """
-        clock = asyncio.get_running_loop().time
-        last: BaseException | None = None
-        limit_s = self.config.publish_timeout_s if limit_s is None else limit_s
-        ends, patience_s = (began or clock()) + limit_s, FIRST_PATIENCE_S
-        while True:
-            try:
-                if self.client.is_closed:
-                    async with asyncio.timeout_at(ends):
-                        await self.open_again()
-                async with asyncio.timeout_at(min(ends, clock() + patience_s)):
-                    return await attempt()
-            except (nats.js.errors.NoStreamResponseError, nats.js.errors.NotFoundError) as error:
-                last = error
-                with suppress(TimeoutError):
-                    async with asyncio.timeout_at(min(ends, clock() + patience_s)):
-                        await self.try_making_streams()
-            except TimeoutError:
-                patience_s *= 2
-            except Error as error:
-                last = error
-                if reason_of(error) not in PASSING:
-                    raise BusError(reason_of(error), describe(error)) from error
-            if clock() + RETRY_S >= ends:
-                detail = f"{mask(self.config.url)}: {describe(last) if last else 'no answer in time'}"
-                raise BusError(reason_of(last), detail) from last
-            await asyncio.sleep(RETRY_S)
-
-    async def open_again(self) -> None:
-        """Open a new connection if the client has given up."""
-        async with self._opening:
-            if self.client.is_closed:
-                try:
-                    self.client = await open_client(self.config, self.refusals)
-                except ConfigError as error:  # a file that was readable at the start
-                    raise BusError(Reason.BUS_DENIED, error.detail) from error
-                self.jetstream, self.publisher = self.client.jetstream(timeout=SILENCE_S), None
-
-    async def try_making_streams(self) -> None:
-        """Create streams that the server may have lost; a failure is logged, and the next call tries again."""
-        try:
-            await self.streams.make(self.jetstream)
-        except Error as error:
-            log.debug("streams cannot be created", error=describe(error))
 
 
 async def _all_of(pulls: Pulls, left: int) -> AsyncGenerator[tuple[NatsDelivery, Msg.Metadata], None]:

@@ -11,7 +11,6 @@ from collections.abc import AsyncIterator, Callable
 from dataclasses import dataclass, field
 from datetime import datetime
 from math import inf
-from typing import TYPE_CHECKING
 
 import nats.js.errors
 from nats.aio.subscription import Subscription
@@ -27,14 +26,12 @@ from hourglass.bus.nats_client import (
     reason_of,
     status_of,
 )
+from hourglass.bus.nats_connection import RETRY_S, SILENCE_S, NatsConnection
 from hourglass.bus.permissions import consume, pull
 from hourglass.bus.port import Notes, Subjects
 from hourglass.common.logger import Logger
 from hourglass.errors import BusError
 from hourglass.reasons import Reason
-
-if TYPE_CHECKING:
-    from hourglass.bus.nats import NatsBus
 
 BATCH = 256
 """Messages per request: enough to keep a busy node supplied."""
@@ -44,13 +41,10 @@ PULL_S = 30.0
 """Lifetime of one pull request; the next one follows."""
 HEARTBEAT_S = 0.5
 """Interval of the server's heartbeats while a pull is open."""
-SILENCE_S = 2.0
-"""Four heartbeats missed: server, stream or consumer is gone, or the subscription is dead."""
 NANOSECONDS = 1_000_000_000
 ACK_WAIT_S = 10.0
 """Redelivery after this time without an acknowledgement, for example when a site's server died with a message."""
 MAX_ACK_PENDING = 4_096
-RETRY_S = 0.1
 CHECK_EVERY_S = 30.0
 """Creating a consumer that exists is a write to the server's disk, which shows whether that is full."""
 HEARTBEAT = "100"
@@ -163,7 +157,7 @@ class Backlog:
 class DurableConsumer:
     """A durable pull consumer that is created again whenever it may be gone."""
 
-    bus: "NatsBus"
+    bus: NatsConnection
     stream: str
     durable: str
     subjects: tuple[str, ...]

@@ -7,24 +7,23 @@ not JSON. Nothing is stored or created, and no consumer's message is taken.
 
 import asyncio
 import time
+from collections.abc import Mapping
 from dataclasses import dataclass
 from datetime import datetime
 from functools import partial
-from typing import TYPE_CHECKING
 
 import nats.errors
 
-from hourglass.bus.full_server import is_noted
+from hourglass.bus.full_server import FullServer, is_noted
 from hourglass.bus.nats_client import Error, failure, inbox_prefix
+from hourglass.bus.nats_connection import NatsConnection
+from hourglass.bus.nats_consumer import DurableConsumer
 from hourglass.bus.nats_publishing import FOR_NO_STREAM
 from hourglass.bus.permissions import ACKS_NAME_ACCOUNT, Access, consumer_of, names_account, permissions_for
 from hourglass.bus.port import StreamSpec
 from hourglass.bus.stream_repair import is_leaderless
 from hourglass.errors import BusError
 from hourglass.reasons import Reason
-
-if TYPE_CHECKING:
-    from hourglass.bus.nats import NatsBus
 
 CHECK_S = 1.5
 """Shorter than the time limit of a readiness check, which would hide the reason."""
@@ -36,7 +35,10 @@ PERMITTED_S = 30.0
 class NodeHealth:
     """What the latest check found for one node."""
 
-    bus: "NatsBus"
+    bus: NatsConnection
+    full: FullServer
+    consumers: Mapping[str, DurableConsumer]
+    """The node's active consumers by name, kept current by the bus."""
     clock_ahead_s: float = 0.0
     _permitted_until: float = 0.0
     """The time of the next look at the permissions, by the loop's clock."""
@@ -45,9 +47,9 @@ class NodeHealth:
         """Raise BusError unless the node can work with the bus. See `port.Bus.check`."""
         bus = self.bus
         await bus.ensure_streams(streams, CHECK_S)
-        if (error := bus.full.error) is not None:
+        if (error := self.full.error) is not None:
             raise BusError(error.reason, error.detail)
-        for consumer in tuple(bus.listening.values()):
+        for consumer in tuple(self.consumers.values()):
             await consumer.check(CHECK_S)
         for stream in streams:
             seen = await bus.retry(partial(bus.stream_seen, stream.name), limit_s=CHECK_S)
@@ -97,7 +99,7 @@ class ServerSeen:
     """The replicated streams that have no leader."""
 
 
-async def look_at_server(bus: "NatsBus", streams: tuple[str, ...]) -> ServerSeen:
+async def look_at_server(bus: NatsConnection, streams: tuple[str, ...]) -> ServerSeen:
     """Query the server without creating anything. Raises BusError."""
     try:
         latency_s = min([await bus.client.rtt() for _ in range(TRIES)])
@@ -122,7 +124,7 @@ REFUSALS_S = 0.5
 at once, but never says that nobody listens."""
 
 
-async def forbidden(bus: "NatsBus", access: Access) -> tuple[str, ...]:
+async def forbidden(bus: NatsConnection, access: Access) -> tuple[str, ...]:
     """The subjects of this access that the server forbids. Raises BusError if the server does not answer."""
     inbox = inbox_prefix(bus.config)
     subjects = [_example(subject) for subject in permissions_for(access, inbox).publish]
@@ -154,7 +156,7 @@ def _example(subject: str) -> str:
     return ".".join("0" if token in ("*", ">") else token for token in subject.split("."))
 
 
-async def _may_publish(bus: "NatsBus", subject: str) -> bool:
+async def _may_publish(bus: NatsConnection, subject: str) -> bool:
     try:
         async with bus.refusals.raised(subject):
             await bus.client.request(subject, NO_JSON, timeout=ANSWER_S, headers=FOR_NO_STREAM)

@@ -11,16 +11,14 @@ stored messages, so it waits until an election would have ended, and does nothin
 import asyncio
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from hourglass.bus.nats_client import Error, describe, reason_of
+from hourglass.bus.nats_consumer import DurableConsumer
 from hourglass.bus.nats_streams import REPLICAS
 from hourglass.bus.permissions import delete
 from hourglass.common.logger import Logger
 from hourglass.reasons import Reason
-
-if TYPE_CHECKING:
-    from hourglass.bus.nats_consumer import DurableConsumer
 
 POLL_S = 1.0
 UNREPLICATED_POLL_S = 30.0
@@ -102,7 +100,7 @@ class RepairPolicy:
         return True
 
 
-async def keep_repaired(consumer: "DurableConsumer") -> None:
+async def keep_repaired(consumer: DurableConsumer) -> None:
     """Watch the consumer's in-memory stream until cancelled, and replace it when it is stuck."""
     bus, policy = consumer.bus, RepairPolicy()
 
@@ -141,7 +139,7 @@ def _can_get_stuck(stream: StreamState) -> bool:
     return bool(stream["config"]["storage"] == "memory" and stream["config"]["num_replicas"] > 1)
 
 
-async def _replace(consumer: "DurableConsumer") -> None:
+async def _replace(consumer: DurableConsumer) -> None:
     bus = consumer.bus
     server = bus.client.connected_server_version
     if (server.major, server.minor) < FIRST_AFFECTED:

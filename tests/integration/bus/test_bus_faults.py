@@ -19,7 +19,7 @@ from structlog.testing import capture_logs
 
 from hourglass.bus.config import BusConfig
 from hourglass.bus.nats import NatsBus
-from hourglass.bus.nats_consumer import SILENCE_S
+from hourglass.bus.nats_connection import SILENCE_S
 from hourglass.bus.node_health import look_at_server
 from hourglass.bus.port import Delivery, StreamSpec
 from hourglass.errors import BusError

@@ -1,0 +1,150 @@
+"""A connection to NATS JetStream: requests, retries, reconnection, and the streams that the node needs.
+
+Consumers, health checks and stream repair use it, and `NatsBus` builds the bus port from all of them.
+"""
+
+import asyncio
+import json
+from collections.abc import Awaitable, Callable, Mapping
+from contextlib import suppress
+from dataclasses import dataclass, field
+from functools import partial
+from typing import Any, TypeVar
+
+import nats.js.errors
+from nats.js import JetStreamContext
+
+from hourglass.bus.config import BusConfig
+from hourglass.bus.nats_client import (
+    PASSING,
+    Error,
+    NodeClient,
+    describe,
+    mask,
+    open_client,
+    reason_of,
+)
+from hourglass.bus.nats_publishing import Publisher
+from hourglass.bus.nats_streams import NatsStreams
+from hourglass.bus.permissions import (
+    look_at,
+)
+from hourglass.bus.port import StreamSpec
+from hourglass.bus.server_errors import Refusals
+from hourglass.common.logger import Logger
+from hourglass.errors import BusError, ConfigError
+from hourglass.reasons import Reason
+
+SILENCE_S = 2.0
+"""Four heartbeats missed: server, stream or consumer is gone, or the subscription is dead."""
+RETRY_S = 0.1
+FIRST_PATIENCE_S = 1.0
+T = TypeVar("T")
+
+log = Logger()
+
+
+@dataclass(slots=True)
+class NatsConnection:
+    """A client that is replaced when it gives up, and whose streams are recreated when the server loses them."""
+
+    config: BusConfig
+    refusals: Refusals
+    client: NodeClient
+    jetstream: JetStreamContext
+    streams: NatsStreams
+    publisher: Publisher | None = None
+    """This connection's publisher, opened when it is first needed."""
+    _opening: asyncio.Lock = field(default_factory=asyncio.Lock)
+
+    async def ensure_streams(self, streams: tuple[StreamSpec, ...], limit_s: float | None = None) -> None:
+        """Create or update these streams, and remember them. A node with read-only permissions waits until another
+        creates them. `limit_s`: as for `retry`."""
+        self.streams.wanted.update({stream.name: stream for stream in streams})
+        await self.retry(lambda: self.streams.make(self.jetstream), limit_s=limit_s)
+
+    async def _publish(
+        self, subject: str, data: bytes, headers: Mapping[str, str] | None, limit_s: float
+    ) -> None:
+        if self.publisher is None:
+            self.publisher = await Publisher.open(self.client, self.refusals)
+        await self.publisher.publish(subject, data, headers, limit_s)
+
+    async def publish_once(self, subject: str, data: bytes) -> None:
+        """Raises BusError unless the server stores it soon."""
+        await self.retry(
+            partial(self._publish, subject, data, None, FIRST_PATIENCE_S), limit_s=FIRST_PATIENCE_S
+        )
+
+    async def stream_seen(self, stream: str, timeout_s: float = SILENCE_S) -> dict[str, Any] | None:
+        """The stream's state as the server reports it; None if it does not exist. Raises BusError, or an error of
+        the client's."""
+        try:
+            return await self.ask(look_at(stream), timeout_s=timeout_s)
+        except nats.js.errors.NotFoundError:
+            return None
+
+    async def ask(self, subject: str, question: bytes = b"", timeout_s: float = SILENCE_S) -> dict[str, Any]:
+        """JetStream's answer. Raises an error of the client's, also for an error answer: servers without a leader
+        cannot say whether a stream exists."""
+        async with self.refusals.raised(subject):
+            message = await self.client.request(subject, question, timeout_s)
+        answer: dict[str, Any] = json.loads(message.data)
+        if "error" in answer:
+            raise nats.js.errors.APIError.from_error(answer["error"])
+        return answer
+
+    async def retry(
+        self, attempt: Callable[[], Awaitable[T]], began: float | None = None, limit_s: float | None = None
+    ) -> T:
+        """Retry until it works or the time is up; create the streams if the server lost them.
+
+        `began`: when the first try was made, by the event loop's clock; None: now. `limit_s`: instead of
+        `bus.publish_timeout_s`.
+
+        A server that dies with a request never answers it, and the other servers do not know of the request. So each
+        try has its own timeout. It grows from try to try, since a slow server is not helped by more requests.
+        """
+        clock = asyncio.get_running_loop().time
+        last: BaseException | None = None
+        limit_s = self.config.publish_timeout_s if limit_s is None else limit_s
+        ends, patience_s = (began or clock()) + limit_s, FIRST_PATIENCE_S
+        while True:
+            try:
+                if self.client.is_closed:
+                    async with asyncio.timeout_at(ends):
+                        await self.open_again()
+                async with asyncio.timeout_at(min(ends, clock() + patience_s)):
+                    return await attempt()
+            except (nats.js.errors.NoStreamResponseError, nats.js.errors.NotFoundError) as error:
+                last = error
+                with suppress(TimeoutError):
+                    async with asyncio.timeout_at(min(ends, clock() + patience_s)):
+                        await self.try_making_streams()
+            except TimeoutError:
+                patience_s *= 2
+            except Error as error:
+                last = error
+                if reason_of(error) not in PASSING:
+                    raise BusError(reason_of(error), describe(error)) from error
+            if clock() + RETRY_S >= ends:
+                detail = f"{mask(self.config.url)}: {describe(last) if last else 'no answer in time'}"
+                raise BusError(reason_of(last), detail) from last
+            await asyncio.sleep(RETRY_S)
+
+    async def open_again(self) -> None:
+        """Open a new connection if the client has given up."""
+        async with self._opening:
+            if self.client.is_closed:
+                try:
+                    self.client = await open_client(self.config, self.refusals)
+                except ConfigError as error:  # a file that was readable at the start
+                    raise BusError(Reason.BUS_DENIED, error.detail) from error
+                self.jetstream, self.publisher = self.client.jetstream(timeout=SILENCE_S), None
+
+    async def try_making_streams(self) -> None:
+        """Create streams that the server may have lost; a failure is logged, and the next call tries again."""
+        try:
+            await self.streams.make(self.jetstream)
+        except Error as error:
+            log.debug("streams cannot be created", error=describe(error))
