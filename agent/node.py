@@ -39,7 +39,7 @@ from hourglass.monitoring.alerts.watch import telling_alerts
 from hourglass.monitoring.metrics import Exposition
 from hourglass.monitoring.readiness import NodeDependencies, Readiness, ReadinessCheck
 from hourglass.monitoring.status_server import serving
-from hourglass.monitoring.tracing import tracing
+from hourglass.monitoring.tracing_setup import tracing
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address, OperatorSetId, Tick
 from hourglass.workflow.series import MAX_TICKS

@@ -67,7 +67,7 @@ from hourglass.extensions.schedules.jobs.starts import StartWork
 from hourglass.monitoring.alerts.watch import telling_alerts
 from hourglass.monitoring.metrics import Exposition
 from hourglass.monitoring.readiness import NodeDependencies, Readiness, ReadinessCheck
-from hourglass.monitoring.tracing import tracing
+from hourglass.monitoring.tracing_setup import tracing
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address, BlockNumber
 from messages.subjects import STREAMS

@@ -4,24 +4,21 @@ An execution is one trace, and the trace's id is the first half of the execution
 without agreeing on it, and users can find it. Messages carry W3C Trace Context's `traceparent`. A peer's value is only
 a hint: see `SpanContext.of_peer`.
 
-Spans are reported when they end. Only `otlp.py` knows the collector; it is imported if the settings name one.
+Spans are reported when they end. Only `otlp.py` knows the collector; `tracing_setup.py` imports it on demand.
 """
 
 import asyncio
 import random
 import re
-from collections.abc import AsyncIterator, Iterator, Mapping
-from contextlib import asynccontextmanager, contextmanager
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol
 
 from hourglass.certificate.slots import ObservationSlot, Slot
 from hourglass.errors import HourglassError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import ExecutionId
-
-if TYPE_CHECKING:
-    from hourglass.monitoring.config import TracingConfig
 
 TRACE_ID_BYTES = 16
 SPAN_ID_BYTES = 8
@@ -138,26 +135,3 @@ def about(slot: ObservationSlot | Slot) -> dict[str, str | int]:
         "hourglass.attempt": slot.attempt,
     }
     return found | {"hourglass.tick": slot.tick} if slot.tick else found
-
-
-@asynccontextmanager
-async def tracing(config: "TracingConfig | None", kind: str, name: str) -> AsyncIterator[Tracer]:
-    """A tracer while the context lasts; without settings it drops everything.
-
-    `kind`: agent or aggregator; `name`: which one. Raises ConfigError(KEY_UNUSABLE) for headers that can't be read.
-    """
-    if config is None:
-        yield NOBODY
-        return
-    from hourglass.monitoring.otlp import FAREWELL_S, OtlpTracer
-
-    tracer = OtlpTracer(config, kind, name)
-    # Not in a task group, which would wrap the error that ends the node.
-    work = asyncio.create_task(tracer.work(), name="traces")
-    try:
-        yield tracer
-    finally:
-        tracer.close()
-        await asyncio.wait([work], timeout=FAREWELL_S)
-        work.cancel()
-        await asyncio.wait([work])

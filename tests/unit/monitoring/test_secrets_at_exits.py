@@ -21,7 +21,8 @@ from hourglass.monitoring.config import ApiConfig, TracingConfig
 from hourglass.monitoring.event_loop import EventLoopLag
 from hourglass.monitoring.metrics import Exposition
 from hourglass.monitoring.status_server import Watched, serving
-from hourglass.monitoring.tracing import Span, SpanContext, tracing
+from hourglass.monitoring.tracing import Span, SpanContext
+from hourglass.monitoring.tracing_setup import tracing
 from hourglass.secrets.known import KNOWN, Secret
 from hourglass.secrets.redaction import redact
 from hourglass.workflow.identifiers import ExecutionId

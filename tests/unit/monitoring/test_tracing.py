@@ -12,7 +12,8 @@ from hourglass.errors import ConfigError
 from hourglass.monitoring import otlp
 from hourglass.monitoring.config import TracingConfig
 from hourglass.monitoring.otlp import OtlpTracer
-from hourglass.monitoring.tracing import Span, SpanContext, Tracer, tracing
+from hourglass.monitoring.tracing import Span, SpanContext, Tracer
+from hourglass.monitoring.tracing_setup import tracing
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import ExecutionId
 
