@@ -32,6 +32,7 @@ CODE = (
     "hourglass.bls.signatures",
     "hourglass.bus.nats",
     "hourglass.chain.client",
+    "hourglass.chain.endpoints.http",
     "hourglass.extensions.delivery.contracts.consumer_errors",
     "hourglass.extensions.delivery.contracts.client",
     "hourglass.chain.fees.vault",
