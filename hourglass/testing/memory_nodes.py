@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import Sequence
-from typing import TYPE_CHECKING
+from typing import Protocol
 
 from agent import node as agent_node
 from agent.handlers import Handlers
@@ -12,16 +12,15 @@ from aggregator import node as aggregator_node
 from hourglass.certificate.digests import definition_hash
 from hourglass.chain.calls import Account
 from hourglass.testing.direct_performer import DirectPerformer
-from hourglass.testing.fakes.bus import MemoryBus
+from hourglass.testing.fakes.bus import MemoryBus, MemoryHub
+from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.testing.fakes.chain.deliveries import MemoryDeliveries
 from hourglass.testing.fakes.chain.initiators import MemoryInitiators
+from hourglass.testing.fakes.chain.ledger import Ledger
 from hourglass.testing.fakes.chain.mailbox import MemoryMailbox
 from hourglass.testing.memory_settings import agent_settings, aggregator_settings, memory_chain
 from hourglass.workflow.authoring import Workflow
-from hourglass.workflow.identifiers import OperatorSetId
-
-if TYPE_CHECKING:
-    from hourglass.testing.network import MemoryNetwork
+from hourglass.workflow.identifiers import Address, OperatorSetId
 
 POLL_S = 0.01
 PACE = {
@@ -36,8 +35,22 @@ PACE = {
 }
 
 
+class NodeHost(Protocol):
+    """The parts of a `MemoryNetwork` that its nodes connect to and register with."""
+
+    ledger: Ledger
+    hub: MemoryHub
+    chain: MemoryChain
+    operators: tuple[Address, ...]
+    agents: list[asyncio.Task[None]]
+    aggregators: list[asyncio.Task[None]]
+    agent_nodes: dict[Address, agent_node.AgentNode]
+    aggregator_nodes: list[aggregator_node.AggregatorNode]
+    collector: str | None
+
+
 def start_agent(
-    network: "MemoryNetwork",
+    network: NodeHost,
     sets: Sequence[OperatorSetId],
     signer: Signer,
     workflow: Workflow,
@@ -60,7 +73,7 @@ def start_agent(
     return asyncio.create_task(agent_node.run(config, connections, came_up))
 
 
-def start_aggregator(network: "MemoryNetwork", account: Account, tasks: bool) -> asyncio.Task[None]:
+def start_aggregator(network: NodeHost, account: Account, tasks: bool) -> asyncio.Task[None]:
     """Start an aggregator that pays from this account."""
     names = {str(one): f"operator-{number}" for number, one in enumerate(network.operators, start=1)}
     config = aggregator_settings(
@@ -83,7 +96,7 @@ def start_aggregator(network: "MemoryNetwork", account: Account, tasks: bool) ->
     )
 
 
-async def end_nodes(network: "MemoryNetwork") -> None:
+async def end_nodes(network: NodeHost) -> None:
     """End all nodes. Raises what one of them has failed with."""
     tasks = [*network.aggregators, *network.agents]
     for task in tasks:
@@ -93,9 +106,9 @@ async def end_nodes(network: "MemoryNetwork") -> None:
             raise outcome
 
 
-def _chain(network: "MemoryNetwork") -> dict[str, object]:
+def _chain(network: NodeHost) -> dict[str, object]:
     return memory_chain(network.chain.chain_id, network.chain.state_machine, POLL_S)
 
 
-def _tracing(network: "MemoryNetwork") -> dict[str, object] | None:
+def _tracing(network: NodeHost) -> dict[str, object] | None:
     return None if network.collector is None else {"endpoint": network.collector}

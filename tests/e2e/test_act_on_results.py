@@ -18,8 +18,7 @@ from foundry import COMPILER, Author, forge
 from guides import ROOT, blocks
 
 from hourglass.chain.client import EvmChain
-from hourglass.cli.common.context import paying_account
-from hourglass.cli.common.network import load_network
+from hourglass.cli.common.network import load_network, paying_account
 
 GUIDE = ROOT / "docs" / "developers" / "act-on-results.md"
 NAMED = re.compile(r"(?:#|//) (\w+\.\w+)\n")

@@ -11,8 +11,7 @@ from fee_vaults import open_vault_of_network
 from hourglass.chain.calls import ExecuteWorkflow
 from hourglass.chain.client import EvmChain
 from hourglass.chain.create2 import address_of_creation, deploy_once
-from hourglass.cli.common.context import paying_account
-from hourglass.cli.common.network import load_network
+from hourglass.cli.common.network import load_network, paying_account
 from hourglass.cli.common.sending import sender_of
 from hourglass.extensions.insurance.contract import EvmCover, released_contract, started_in
 

@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, ClassVar, TypeVar
 
 from hourglass.cli.common.arguments import KeyOption, KeyPassword, address_of, registered_workflow
-from hourglass.cli.common.network import NetworkOption, find_network, load_network
+from hourglass.cli.common.network import NetworkOption, find_network, load_network, paying_account
 from hourglass.cli.common.refusals import invalid_config
 
 # Most commands only read, and shell completion loads this file: the chain's client waits until it is needed.
@@ -124,20 +124,6 @@ class AccountContext(Context):
         "password_file": KeyPassword,
         "network": NetworkOption,
     }
-
-
-def paying_account(
-    network: "NetworkConfig", key: Path | None = None, password_file: Path | None = None
-) -> "SigningAccount":
-    """The account of this key file, or the network's own. Raises ConfigError if there is neither."""
-    from hourglass.chain.transactions.account import load_account
-    from hourglass.chain.transactions.account_config import KeyConfig
-
-    if key is not None:
-        return load_account(KeyConfig(file=key, password_file=password_file))
-    if network.key is None:
-        raise invalid_config("The network's file has no `key`: set it, or give --key.")
-    return load_account(network.key)
 
 
 async def find_workflow(chain: "Chain", network: "NetworkConfig", text: str) -> "RegisteredWorkflow":

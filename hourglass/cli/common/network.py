@@ -12,6 +12,7 @@ from hourglass.project.contract_addresses import CHAIN
 from hourglass.project.trusted_files import is_own, is_trusted, require_own, untrusted
 
 if TYPE_CHECKING:
+    from hourglass.chain.calls import SigningAccount
     from hourglass.cli.common.network_config import NetworkConfig
     from hourglass.cli.config.given_settings import GivenSettings
 
@@ -126,3 +127,17 @@ def _local_network(pointer: Path) -> Path | None:
     is_private = is_own(folder) and not stat.S_IMODE(folder.stat().st_mode) & (stat.S_IRWXG | stat.S_IRWXO)
     is_apart = not pointer.parent.resolve().is_relative_to(folder)
     return folder if folder.name.startswith("hourglass-") and is_private and is_apart else None
+
+
+def paying_account(
+    network: "NetworkConfig", key: Path | None = None, password_file: Path | None = None
+) -> "SigningAccount":
+    """The account of this key file, or the network's own. Raises ConfigError if there is neither."""
+    from hourglass.chain.transactions.account import load_account
+    from hourglass.chain.transactions.account_config import KeyConfig
+
+    if key is not None:
+        return load_account(KeyConfig(file=key, password_file=password_file))
+    if network.key is None:
+        raise invalid_config("The network's file has no `key`: set it, or give --key.")
+    return load_account(network.key)

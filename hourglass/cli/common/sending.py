@@ -17,8 +17,8 @@ from hourglass.chain.endpoints.advice import Advise, advised
 from hourglass.chain.fees.tokens import ERC20, ETHER
 from hourglass.chain.transactions.pricing import Cause
 from hourglass.chain.transactions.sender import TransactionSender
-from hourglass.cli.common.context import paying_account
 from hourglass.cli.common.log_setup import log_only
+from hourglass.cli.common.network import paying_account
 from hourglass.cli.common.network_config import NetworkConfig
 from hourglass.cli.common.progress import during
 from hourglass.cli.common.screen import note

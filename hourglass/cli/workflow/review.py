@@ -12,7 +12,7 @@ from rich.text import Text
 from hourglass.chain.client import EvmChain
 from hourglass.chain.registration import require_hash_storage
 from hourglass.cli.common.arguments import address_of
-from hourglass.cli.common.context import paying_account
+from hourglass.cli.common.network import paying_account
 from hourglass.cli.common.network_config import NetworkConfig
 from hourglass.cli.common.screen import err, marked, out
 from hourglass.cli.project.changes import review_contracts

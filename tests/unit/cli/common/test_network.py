@@ -5,12 +5,12 @@ from pathlib import Path
 import pytest
 
 from hourglass.certificate.ecdsa import address_of
-from hourglass.cli.common.context import paying_account
 from hourglass.cli.common.network import (
     NEAR_BY,
     is_trusted_network,
     load_network,
     load_network_if_any,
+    paying_account,
 )
 from hourglass.cli.common.network_config import NetworkConfig
 from hourglass.cli.config.model_fields import part_at, required, section, settings_of
