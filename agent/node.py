@@ -17,6 +17,7 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 
 import structlog
+from typing_extensions import TypedDict
 
 from agent.checks import AggregatorMessage, Identity
 from agent.config import AgentConfig
@@ -28,7 +29,6 @@ from agent.node_io import Connections, NodeIO
 from agent.reports import ReportSigner
 from agent.self_check.membership import SetMembership
 from agent.self_check.other_agents import OtherAgents
-from agent.status_types import AgentStatus
 from hourglass.bus.connect_retries import until_streams
 from hourglass.bus.port import Delivery, Notes
 from hourglass.certificate.operator_table import CurveType
@@ -111,6 +111,26 @@ async def run(
         async with node.noting_time(READ_EVERY_POLLS * config.chain.poll_interval_s), group:
             await node.take_requests(config, ready)
             log.info("agent stops", operator=str(me.operator), under_way=node.under_way)
+
+
+class AgentStatus(TypedDict):
+    """An operator's agent, as of now."""
+
+    agent: str
+    """Its operator's address."""
+    chain_id: int
+    state_machine: str
+    """Its address."""
+    duties: int
+    """Phase attempts and tasks that it remembers."""
+    under_way: int
+    """What it has begun and not finished."""
+    refused: dict[str, int]
+    """How often it did not do what it was asked, by the reason's code."""
+    changed_files: list[str]
+    """Files of its handlers that have changed since it loaded the code that is at work."""
+    operator_sets: dict[str, str]
+    """Does it count in each newest table? `counts`, or the reason's code; those not looked at yet are left out."""
 
 
 @dataclass(slots=True)

@@ -8,7 +8,7 @@ from pydantic import TypeAdapter
 from pydantic.json_schema import GenerateJsonSchema, JsonSchemaValue
 from pydantic_core import core_schema
 
-from agent.status_types import AgentStatus
+from agent.node import AgentStatus
 from aggregator.status_types import AggregatorStatus
 from hourglass.cli.config.schema import attribute_words, one_line
 

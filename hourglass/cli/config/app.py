@@ -2,22 +2,83 @@
 
 import json
 import os
-from dataclasses import asdict
+from collections.abc import Iterator
+from dataclasses import asdict, dataclass
+from pathlib import Path
 from typing import Annotated
 
 import typer
+from pydantic import BaseModel
 from rich.table import Column, Table
 from rich.text import Text
 
+from hourglass.chain.endpoints.urls import masked, socket_path
 from hourglass.cli.common.arguments import ConfigFile
 from hourglass.cli.common.output import ANY_WIDTH, Format, Output
 from hourglass.cli.common.screen import Screen, note, out
+from hourglass.cli.config.given_settings import GivenSettings, Line
 from hourglass.cli.config.loading import check_settings, given_to_node
+from hourglass.cli.config.model_fields import SettingPath, name_of, spelled, values_in
 from hourglass.cli.config.models import NodeType, SettingsKind, model_of
-from hourglass.cli.config.origins import DEFAULT, explained
 from hourglass.cli.config.schema import schema_of
 
 WORDS = {"null": "none", "[]": "empty", "{}": "empty"}
+
+
+HIDDEN = "(not shown)"
+"""Shown instead of possible secrets: the environment of handlers and performers."""
+DEFAULT = "default"
+
+
+@dataclass(frozen=True, slots=True)
+class Explained:
+    """A setting in force."""
+
+    setting: str
+    value: object
+    """The value as JSON. URLs are cut after the host, since a key may follow."""
+    origin: str
+    """`FILE:LINE`, a variable's name, or DEFAULT."""
+
+
+def explained(settings: BaseModel, given: GivenSettings) -> Iterator[Explained]:
+    """All settings, in the order of the documentation."""
+    for path, value in values_in(settings):
+        if isinstance(value, dict) and value:
+            for name in value:
+                yield Explained(spelled((*path, name)), HIDDEN, _told(given, (*path, name)))
+        elif value == () or not isinstance(value, BaseModel | tuple):
+            # The name decides, since a URL without its scheme may hold a secret, too.
+            is_url = name_of(path).endswith(("url", "urls"))
+            yield Explained(spelled(path), _shown(value, is_url), _told(given, path))
+
+
+def _told(given: GivenSettings, path: SettingPath) -> str:
+    match given.origin(path):
+        case Line(file, place):
+            return f"{file}:{place.line}" if place else str(file)
+        case None:
+            return DEFAULT
+        case variable:
+            return variable
+
+
+def _shown(value: object, is_url: bool) -> object:
+    match value:
+        case str() if is_url or "://" in value:
+            return ",".join(map(_masked, value.split(",")))
+        case Path():
+            return str(value)
+        case _:
+            return value
+
+
+def _masked(url: str) -> str:
+    try:
+        return masked(url) if "://" in url or socket_path(url) else masked(f"//{url}").removeprefix("://")
+    except ValueError:  # a port that is none
+        return HIDDEN
+
 
 app = typer.Typer()
 

@@ -7,7 +7,6 @@ from typing import Any
 
 from hourglass.cli.config.models import NodeType
 from hourglass.cli.doctor.account import account_can_pay
-from hourglass.cli.doctor.bls_backend import bls_backend_is_native
 from hourglass.cli.doctor.bus import bus_answers, bus_certificate_lasts, bus_permits
 from hourglass.cli.doctor.chain import (
     aggregator_is_listed,
@@ -21,6 +20,7 @@ from hourglass.cli.doctor.feeds import feeds_take_values
 from hourglass.cli.doctor.handlers import workflows_fit
 from hourglass.cli.doctor.journal import journal_is_usable
 from hourglass.cli.doctor.keys import (
+    bls_backend_is_native,
     certificates_last,
     key_locks_have_a_folder,
     keys_open,

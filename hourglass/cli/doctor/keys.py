@@ -1,4 +1,4 @@
-"""Checks that keys open, secrets are protected, and certificates remain valid."""
+"""Checks that keys open, secrets are protected, certificates remain valid, and the BLS library is native."""
 
 import os
 import time
@@ -10,6 +10,7 @@ from cryptography import x509
 from agent.config import AgentConfig
 from aggregator.config import AggregatorConfig
 from aggregator.console.access import ConsoleAccess
+from hourglass.bls.signatures import SLOW_BACKEND_ADVICE, slow_backend_warning
 from hourglass.cli.config.loading import files_named
 from hourglass.cli.doctor.resources import NodeResources, OnNetwork
 from hourglass.cli.doctor.results import CheckResult, CheckStatus, passes, stops, warns
@@ -103,3 +104,9 @@ def _tokens(settings: OnNetwork) -> Iterator[tuple[str, Callable[[], object]]]:
     console = settings.console if isinstance(settings, AggregatorConfig) else None
     if console is not None and console.token_file is not None:
         yield "console.token_file", partial(ConsoleAccess.read, console.token_file)
+
+
+async def bls_backend_is_native(_: NodeResources) -> AsyncIterator[CheckResult]:
+    """Warn if the pure-Python fallback is in use."""
+    if (warning := slow_backend_warning()) is not None:
+        yield warns(warning, advice=SLOW_BACKEND_ADVICE)

@@ -3,6 +3,7 @@
 What a command does is imported when it runs: all of it takes as long to load as `--help` otherwise takes.
 """
 
+import json
 from contextlib import suppress
 from pathlib import Path
 from typing import Annotated
@@ -21,21 +22,61 @@ from hourglass.cli.common.arguments import (
 )
 from hourglass.cli.common.context import AccountContext, Context
 from hourglass.cli.common.duration_options import duration_option
+from hourglass.cli.common.exit_codes import Exit
+from hourglass.cli.common.network import NetworkOrNone, load_network_if_any
 from hourglass.cli.common.output import Format, Output, show_one
 from hourglass.cli.common.progress import during
 from hourglass.cli.common.refusals import invalid_config
 from hourglass.cli.common.screen import note
 from hourglass.cli.workflow.graph import graph
-from hourglass.cli.workflow.validate import validate
 from hourglass.errors import HourglassError
 
 app = typer.Typer()
-app.command()(validate)
-app.command()(graph)
 
 MaxFee = Annotated[
     str | None, typer.Option(help="The highest fee to pay, in ether or in the vault's whole tokens.")
 ]
+
+
+@app.command()
+async def validate(
+    spec: Spec,
+    trigger_source: Annotated[
+        list[str] | None,
+        typer.Option(
+            help="An address that may trigger conditional phases, as for `workflow register`. Repeat it for more."
+        ),
+    ] = None,
+    creator: Annotated[
+        str | None,
+        typer.Option(help="The account that would register the workflow. Default: the network's own."),
+    ] = None,
+    network: NetworkOrNone = None,
+    output: Output = Format.table,
+) -> None:
+    """Check a workflow before you pay for it: contract errors and likely mistakes.
+
+    Also checks the handlers' code for what keeps operators from agreeing: clocks, random numbers, network and files in
+    phases that must give equal results, and a missing `await`. `# hourglass: ignore` silences a line.
+
+    For each phase with a reducer it prints the share of all stake that can move the result, and warns if any stake can.
+
+    With a network it also checks operator sets, who serves the workflow, who may register it, and the costs. It sends
+    nothing. ✓ is fine, ! runs but may be a mistake, ✗ would be refused. Exits with 1 if there is any ✗.
+    """
+    # Only this command and `workflow register` review code, and load what that takes.
+    from hourglass.cli.workflow.review import as_json, print_review, review_workflow
+
+    triggers, found = tuple(map(address_of, trigger_source or ())), load_network_if_any(network)
+    report = await during("Checking", review_workflow(spec, triggers, creator, found))
+    if output is Format.json:
+        typer.echo(json.dumps(as_json(report), indent=2))
+    else:
+        print_review(report)
+    raise typer.Exit(Exit.FAILED if report.count("error") else Exit.FINE)
+
+
+app.command()(graph)
 
 
 @app.command()

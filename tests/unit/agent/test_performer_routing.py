@@ -11,9 +11,9 @@ from performer_work import phase, task, word
 
 from agent.config import AgentConfig
 from agent.performers import opening
+from agent.performers.opening import RoutingPerformer
 from agent.performers.port import Reduction, Work
 from agent.performers.python import PythonPerformer
-from agent.performers.routing import RoutingPerformer
 from hourglass.errors import ConfigError
 from hourglass.workflow.identifiers import PhaseIndex, StakeWeight
 
