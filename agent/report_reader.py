@@ -9,11 +9,11 @@ from dataclasses import dataclass
 from typing import Any
 
 from agent.checks import Objection, ReportEvidence
-from agent.report_finality import completed_by, last_final_block
 from hourglass.certificate.report_expiry import signable_reports
 from hourglass.chain.codec import load_contract
 from hourglass.chain.decoding import in_words
 from hourglass.chain.port import Chain, PhaseView
+from hourglass.chain.report_finality import completed_by, last_final_block
 from hourglass.errors import RevertedError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import BlockNumber, ReferenceTimestamp

@@ -5,8 +5,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from typing import Any
 
-from agent.report_finality import last_final_block
 from hourglass.chain.client import EvmChain
+from hourglass.chain.report_finality import last_final_block
 from hourglass.cli.common.network import token_of
 from hourglass.cli.common.network_config import NetworkConfig
 from hourglass.errors import ChainError
