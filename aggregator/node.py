@@ -15,7 +15,7 @@ import asyncio
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from functools import partial
-from typing import Any
+from typing import Any, Protocol
 
 import structlog
 
@@ -36,7 +36,7 @@ from aggregator.sending_order import SendingOrder
 from aggregator.session_driver import Edges
 from aggregator.sources.phases import PhaseSource
 from aggregator.sources.tasks import TaskResultSender, TaskSource
-from aggregator.sponsorship import Causes, Initiators
+from aggregator.sponsorship import Initiators
 from aggregator.status_report import NodeReport
 from aggregator.streams import Streams
 from aggregator.work.base import Work
@@ -61,9 +61,11 @@ from hourglass.extensions.delivery.jobs.manual_reports import ReportsByHand
 from hourglass.extensions.delivery.jobs.report_signatures import ReportSignatures
 from hourglass.extensions.delivery.jobs.reports import ReportedDeliveries, ReportWork
 from hourglass.extensions.delivery.jobs.stream_feeds import StreamFeedWork
+from hourglass.extensions.delivery.sponsorship import DeliveryPayers, cause_of_delivery
 from hourglass.extensions.schedules.contracts.port import Schedules
 from hourglass.extensions.schedules.jobs.payments import PaymentWork
 from hourglass.extensions.schedules.jobs.starts import StartWork
+from hourglass.extensions.schedules.sponsorship import cause_of_start
 from hourglass.monitoring.alerts.watch import telling_alerts
 from hourglass.monitoring.metrics import Exposition
 from hourglass.monitoring.readiness import NodeDependencies, Readiness, ReadinessCheck
@@ -91,6 +93,10 @@ class OtherChain:
     """Has an account and a budget of its own there."""
 
 
+class Sponsors(Initiators, DeliveryPayers, Protocol):
+    """Reads who pays for executions and deliveries."""
+
+
 @dataclass(frozen=True, slots=True)
 class Contracts:
     """What an aggregator may serve beside the state machine."""
@@ -98,7 +104,7 @@ class Contracts:
     mailbox: TaskMailbox | None = None
     deliveries: Deliveries | None = None
     schedules: Schedules | None = None
-    initiators: Initiators | None = None
+    initiators: Sponsors | None = None
     """Tells who answers for an execution."""
     reports: Reports | None = None
     """What other chains are told by; None: nothing."""
@@ -176,9 +182,9 @@ def _wired(
     """The kinds of work that the settings name, with all that they share."""
     account, pace, metrics = sender.account, config.pace.pace(), AggregatorMetrics()
     turns, accusations = Turns(account.address, pace), Accusations(config.evidence)
-    source = PhaseSource(chain, turns)
-    causes = Causes(source, contracts.initiators)
-    source.opened, source.is_own_start = causes.expect, causes.is_own_start
+    source = PhaseSource(chain, turns, initiators=contracts.initiators)
+    causes = source.causes
+    causes.register(partial(cause_of_delivery, causes, contracts.initiators))
     order = SendingOrder(metrics.counting(sender.send), causes.cause_of)
     ahead = AheadOfChain(source, order.at_once)
     streams = Streams(chain, None if contracts.deliveries is None else contracts.deliveries.number_of)
@@ -265,7 +271,7 @@ def _wired(
             **starting,
         )
         node.works += [payments, node.schedules]
-        causes.schedule = node.schedules.known
+        causes.register(partial(cause_of_start, causes.authorization, node.schedules.known))
     feed.followers = node.works
     return node
 

@@ -1,6 +1,6 @@
 """Workflow phases as an aggregator's work: `WorkflowStateMachine`'s events, folded into executions."""
 
-from collections.abc import Awaitable, Callable, Hashable, Iterable
+from collections.abc import Hashable, Iterable
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -8,6 +8,7 @@ from aggregator.attempt.terms import AttemptTerms
 from aggregator.leader_rotation import Turns
 from aggregator.sources.chain_cache import ChainCache
 from aggregator.sources.port import OpenWork
+from aggregator.sponsorship import Causes, Initiators
 from hourglass.certificate.digests import inputs_hash
 from hourglass.certificate.slots import ObservationSlot, phase_slot
 from hourglass.chain.block_time import REWIND
@@ -55,10 +56,9 @@ class PhaseSource:
     """The blocks' times: the console shows them, and a new phase needs no request for its start."""
     definitions: ChainCache[WorkflowId, WorkflowDefinition] = field(init=False)
     """The workflows' definitions, for console and approvals."""
-    opened: Callable[[ExecutionId], None] = lambda _: None
-    """Told of each execution of which a phase is about to be worked."""
-    is_own_start: Callable[[ExecutionId], Awaitable[bool]] | None = None
-    """Does the workflow's creator answer for an execution's start? Raises ChainError. None: nobody asks."""
+    initiators: Initiators | None = None
+    causes: Causes = field(init=False)
+    """Determines who sponsors each execution."""
     _workflows: dict[WorkflowId, RegisteredWorkflow] = field(default_factory=dict)
     _sequences: set[WorkflowId] = field(default_factory=set)
     """Workflows whose phases are open one after another."""
@@ -68,6 +68,7 @@ class PhaseSource:
     def __post_init__(self) -> None:
         self.times = ChainCache(self._time_of)
         self.definitions = ChainCache(self._definition_of)
+        self.causes = Causes(self, self.initiators)
 
     @property
     def name(self) -> str:
@@ -147,7 +148,7 @@ class PhaseSource:
             dependencies = workflow.definition.phases[started.phase_index].dependencies
             payload, results = execution.payload, execution.results(dependencies)
             trigger_data = execution.phase(started.phase_index).trigger_data
-        self.opened(started.execution_id)
+        self.causes.expect(started.execution_id)
         table = await self.chain.operator_table(started.operator_set, started.reference_timestamp)
         phase = workflow.definition.phases[started.phase_index]
         # The only request that is for this phase alone, and the last: where an endpoint answers few at once, whoever
@@ -155,9 +156,7 @@ class PhaseSource:
         started_at, aggregators = self._known_of(started, phase, workflow) or await self._view(
             started, workflow
         )
-        is_declined = False
-        if phase.is_stream and self.is_own_start is not None:
-            is_declined = not await self.is_own_start(started.execution_id)
+        is_declined = phase.is_stream and not await self.causes.is_own_start(started.execution_id)
         return AttemptTerms(
             is_declined=is_declined,
             me=self.turns.me,

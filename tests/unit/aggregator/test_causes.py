@@ -2,6 +2,7 @@
 
 import asyncio
 from dataclasses import dataclass, field
+from functools import partial
 from typing import Any
 
 import pytest
@@ -16,7 +17,9 @@ from hourglass.chain.port import ExecutionView
 from hourglass.chain.transactions.pricing import Cause
 from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.port import DeliverResult
+from hourglass.extensions.delivery.sponsorship import cause_of_delivery
 from hourglass.extensions.schedules.contracts.port import Overview, StartOccurrence
+from hourglass.extensions.schedules.sponsorship import cause_of_start
 from hourglass.reasons import Reason
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.definition import RegisteredWorkflow
@@ -106,7 +109,9 @@ class Scene:
 
 def cause_of(scene: Any, call: Call = CLOSING) -> Cause:
     async def main() -> Cause:
-        return await Causes(PhaseSource(scene, Turns(AGGREGATOR)), scene).cause_of(call)
+        causes = Causes(PhaseSource(scene, Turns(AGGREGATOR)), scene)
+        causes.register(partial(cause_of_delivery, causes, scene))
+        return await causes.cause_of(call)
 
     return run_simulated(main, 0)
 
@@ -155,7 +160,8 @@ def test_a_start_is_its_schedule_s() -> None:
 
     async def main() -> list[Cause]:
         scene: Any = Scene(STRANGER)
-        causes = Causes(PhaseSource(scene, Turns(AGGREGATOR)), scene, known)
+        causes = Causes(PhaseSource(scene, Turns(AGGREGATOR)), scene)
+        causes.register(partial(cause_of_start, causes.authorization, known))
         starts = [StartOccurrence(schedule, b"") for schedule in (*OWNERS, NAMES_ITS_OWNER, STRANGER)]
         unpaid = StartOccurrence(STRANGERS_SCHEDULE, b"", is_paid=False)
         return [await causes.cause_of(start) for start in (*starts, unpaid)]

@@ -1,0 +1,35 @@
+"""Determines who sponsors a delivery, which selects its send priority and spending limit."""
+
+from typing import Protocol
+
+from aggregator.sponsorship import Causes, confirmed_in_time
+from hourglass.chain.calls import Call
+from hourglass.chain.codec import SELECTOR_BYTES
+from hourglass.chain.transactions.pricing import Cause
+from hourglass.extensions.delivery.contracts.port import DeliverResult
+from hourglass.extensions.delivery.contracts.reports_port import DeliverReport
+from hourglass.workflow.identifiers import WORD_BYTES, Address, ExecutionId
+
+
+class DeliveryPayers(Protocol):
+    """Reads which workflow creators reimburse deliveries."""
+
+    async def pays_for_deliveries(self, creator: Address) -> bool:
+        """Return True if the creator currently reimburses the gas of deliveries. Raises ChainError."""
+        ...
+
+
+async def cause_of_delivery(causes: Causes, payers: DeliveryPayers | None, call: Call) -> Cause | None:
+    """Classify a delivery, or return None for any other call. An execution's fee does not cover its deliveries."""
+    if not isinstance(call, DeliverResult):
+        return None
+    execution_id = (
+        call.execution_id
+        if isinstance(call, DeliverReport)
+        else ExecutionId(call.data[SELECTOR_BYTES : SELECTOR_BYTES + WORD_BYTES])
+    )
+    started = await causes.started(execution_id)
+    if started is None or started.cause is Cause.CREATOR:
+        return Cause.STRANGER if started is None else started.cause
+    is_paid = payers is not None and await confirmed_in_time(payers.pays_for_deliveries(started.creator))
+    return Cause.PAYING_STRANGER if is_paid else Cause.STRANGER
