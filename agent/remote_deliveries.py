@@ -6,8 +6,6 @@ from typing import Protocol
 
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import ChainError
-from hourglass.extensions.delivery.contracts.port import Deliveries
-from hourglass.extensions.delivery.contracts.reports_port import RemoteDeliveries
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import ChainId, ExecutionId, PhaseIndex, WorkflowId
 
@@ -25,13 +23,33 @@ class OtherChains(Protocol):
         ...
 
 
+class ExecutionNumbers(Protocol):
+    """The part of the source chain's `Deliveries` contract that the agent reads."""
+
+    async def number_of(self, execution_id: ExecutionId) -> int:
+        """Return the execution's sequence number. Raises ChainError."""
+        ...
+
+
+class DestinationChain(Protocol):
+    """The part of a destination chain's `RemoteDeliveries` contract that the agent reads."""
+
+    async def terms(self) -> object:
+        """Raise ChainError unless the endpoint serves the configured chain and contract. The result is not used."""
+        ...
+
+    async def is_delivered(self, workflow_id: WorkflowId, phase_index: PhaseIndex, number: int) -> bool:
+        """Return True if the phase's result in the execution with this number was delivered. Raises ChainError."""
+        ...
+
+
 @dataclass(slots=True)
 class WatchedChains:
     """Those that the agent's settings name."""
 
-    home: Deliveries | None = None
+    home: ExecutionNumbers | None = None
     """On the workflow's own chain, which knows the executions' numbers."""
-    remotes: Mapping[ChainId, RemoteDeliveries] = field(default_factory=dict)
+    remotes: Mapping[ChainId, DestinationChain] = field(default_factory=dict)
     _numbers: BoundedCache[ExecutionId, int] = field(default_factory=lambda: BoundedCache(MAX_NUMBERS))
 
     async def is_delivered(

@@ -1,17 +1,37 @@
 """Accounts that start executions: who answers for them, and whether they have paid."""
 
 from dataclasses import dataclass
+from typing import Protocol
 
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.chain.starting_event import found_on
 from hourglass.errors import ChainError, RevertedError
-from hourglass.extensions.delivery.contracts.client import EvmDeliveries
-from hourglass.extensions.schedules.contracts.client import EvmSchedules
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, ExecutionId
 from hourglass.workflow.starting_event import StartingEvent
+
+
+class TrustedStarters(Protocol):
+    """A contract in which creators name the accounts that may start executions on their behalf."""
+
+    @property
+    def address(self) -> Address:
+        """The contract's address."""
+        ...
+
+    async def starts_for(self, creator: Address, starter: Address) -> bool:
+        """Return True if the creator has named the starter."""
+        ...
+
+
+class AccountOwners(Protocol):
+    """A factory of contract accounts that start executions for their owners."""
+
+    async def owner_of(self, account: Address) -> Address:
+        """Return the account's owner, or the account itself if this factory did not create it."""
+        ...
 
 
 @dataclass(frozen=True, slots=True)
@@ -19,16 +39,12 @@ class EvmInitiators:
     """What the contracts in a node's settings tell of such accounts. Every method may raise ChainError."""
 
     chain: EvmChain
-    deliveries: EvmDeliveries | None = None
-    schedules: EvmSchedules | None = None
+    deliveries: TrustedStarters | None = None
+    schedules: AccountOwners | None = None
 
     async def owner_of(self, account: Address) -> Address:
         """A schedule's owner; the account itself if it is no schedule."""
-        if self.schedules is None:
-            return account
-        where = load_contract("Schedules"), self.schedules.address
-        (owner,) = await self.chain.view(*where, "ownerOf", str(account))
-        return Address.parse(owner)
+        return account if self.schedules is None else await self.schedules.owner_of(account)
 
     async def is_trusted(self, creator: Address, account: Address) -> bool:
         """Has the creator said that the account's executions count as their own?"""

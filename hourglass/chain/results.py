@@ -1,18 +1,13 @@
 """Reads a phase's result, and checks it against the hash that the contract holds."""
 
 from dataclasses import replace
-from functools import partial
 
-from hourglass.chain.codec import load_contract
-from hourglass.chain.endpoints.block_ranges import in_ranges, wide_ranges
+from hourglass.chain.endpoints.block_ranges import in_ranges
 from hourglass.chain.port import Chain, ChainLog, PhaseView
 from hourglass.common.keccak import keccak
 from hourglass.workflow.events import PhaseCompleted
-from hourglass.workflow.identifiers import ADDRESS_BYTES, Address, ExecutionId, PhaseIndex
-from hourglass.workflow.starting_event import COMPLETED, LOGGED_TOPICS, is_result, origin_topics
-
-MOST_PAGES = 100
-"""Ranges of blocks that are searched for a name: at least the latest million blocks, and mostly all."""
+from hourglass.workflow.identifiers import ExecutionId, PhaseIndex
+from hourglass.workflow.starting_event import COMPLETED, LOGGED_TOPICS, origin_topics
 
 
 async def result_of(
@@ -49,41 +44,3 @@ async def with_origin(chain: Chain, log: ChainLog) -> ChainLog:
         log,
         topics=log.topics + origin_topics(workflow.creator, definition.name, definition.phases[index].name),
     )
-
-
-def in_words(emitter: Address, topics: tuple[bytes | None, ...], name: str = "") -> str:
-    """The event that a schedule waits for, in words. `name`: of the workflow and its phase, if known."""
-    if not is_result(topics):
-        return f"event of {emitter}"
-    return f"result of {name or f'a workflow of {_creator(topics)}'}"
-
-
-async def described(chain: Chain, emitter: Address, topics: tuple[bytes | None, ...]) -> str:
-    """The same with the names, looked up among all that the creator has registered, the latest first. Raises
-    ChainError."""
-    if not is_result(topics):
-        return in_words(emitter, topics)
-    creator = _creator(topics)
-    machine, contract = chain.beside(emitter), load_contract("WorkflowStateMachine")
-    registered = contract.topic("WorkflowRegistered"), None, topics[LOGGED_TOPICS]
-    read = partial(machine.logs_matching, emitter, registered)
-    first, last = await machine.start_block(), (await machine.head()).number
-    pages = 0
-    async for _, logs in in_ranges(read, first, last, newest_first=True, size=wide_ranges()):
-        events = [contract.event(list(log.topics), log.data) for log in logs]
-        for name in {event[1]["name"] for event in events if event is not None}:
-            if keccak(name.encode()) != topics[LOGGED_TOPICS + 1]:
-                continue
-            workflow = await machine.latest_workflow(creator, name)
-            for phase in () if workflow is None else workflow.definition.phases:
-                if origin_topics(creator, name, phase.name) == topics[LOGGED_TOPICS:]:
-                    return in_words(emitter, topics, f"{name}: {phase.name}")
-            return in_words(emitter, topics)
-        pages += 1
-        if pages == MOST_PAGES:
-            break
-    return in_words(emitter, topics)
-
-
-def _creator(topics: tuple[bytes | None, ...]) -> Address:
-    return Address((topics[LOGGED_TOPICS] or b"")[-ADDRESS_BYTES:])

@@ -5,7 +5,7 @@ from typing import NamedTuple
 
 from hourglass.errors import ConfigError
 from hourglass.extensions.delivery.contracts.port import DeliveryArguments
-from hourglass.monitoring.status_client import ask_report
+from hourglass.extensions.delivery.status_client import ask_report
 from hourglass.reasons import Reason
 
 

@@ -3,14 +3,11 @@
 import json
 from typing import Any
 
-from hourglass.extensions.delivery.contracts.port import DeliveryArguments
 from hourglass.runtime.http_fetch import Request, fetch
 from hourglass.workflow.identifiers import ExecutionId
 
 API_TIMEOUT_S = 2.0
 """How long a node may say nothing. A whole answer may take five times as long."""
-SIGNING_S = 70.0
-"""How long it may have operators sign."""
 
 
 def request(url: str, token: str) -> Request:
@@ -20,27 +17,12 @@ def request(url: str, token: str) -> Request:
 
 def ask_phases(url: str, execution_id: ExecutionId, token: str) -> list[dict[str, Any]] | None:
     """An aggregator's records of the execution's phases; None if it does not answer."""
-    return _records("phases", url, execution_id, token)
-
-
-def ask_deliveries(url: str, execution_id: ExecutionId, token: str) -> list[dict[str, Any]]:
-    """An aggregator's records of the execution's deliveries; empty if it does not answer."""
-    return _records("deliveries", url, execution_id, token) or []
-
-
-def ask_remote_deliveries(url: str, execution_id: ExecutionId, token: str) -> list[dict[str, Any]]:
-    """The same on other chains."""
-    return _records("remote_deliveries", url, execution_id, token) or []
-
-
-def ask_feeds(url: str, execution_id: ExecutionId, token: str) -> list[dict[str, Any]]:
-    """An aggregator's records of the feeds of the execution's streams; empty if it does not answer."""
-    return _records("feeds", url, execution_id, token) or []
+    return ask_records("phases", url, execution_id, token)
 
 
 def ask_approvals(url: str, execution_id: ExecutionId, token: str) -> list[dict[str, Any]]:
     """The approvals that were handed in to an aggregator for the execution; empty if it does not answer."""
-    return _records("approvals", url, execution_id, token) or []
+    return ask_records("approvals", url, execution_id, token) or []
 
 
 def send_approval(url: str, execution_id: ExecutionId, phase: int, approval: bytes, token: str) -> str:
@@ -60,23 +42,6 @@ def send_approval(url: str, execution_id: ExecutionId, phase: int, approval: byt
             return "it does not take approvals"
 
 
-def ask_report(url: str, chain_id: int, result: DeliveryArguments, token: str) -> tuple[bytes, bytes] | str:
-    """What operators sign of a result for another chain, and their certificate; or why there is none."""
-    told = {"phase": result.phase_index, "number": result.number, "result": "0x" + result.result.hex()}
-    asked = request(f"{url}/executions/0x{result.execution_id.hex()}/reports", token)
-    asked.data = json.dumps(told | {"chain_id": chain_id}).encode("ascii")
-    try:
-        match json.loads(fetch(asked, SIGNING_S, 2 * SIGNING_S, any_status=True)):
-            case {"report": str(report), "certificate": str(certificate)}:
-                return bytes.fromhex(report[2:]), bytes.fromhex(certificate[2:])
-            case {"reason": str(code), "detail": str(detail)}:
-                return f"{code}: {detail}"
-            case _:
-                return "it serves no other chain"
-    except (OSError, ValueError, RecursionError) as error:
-        return f"no answer that can be read: {type(error).__name__}"
-
-
 def ask_status(url: str, token: str = "") -> dict[str, Any] | None:
     """A node's status; None if it does not answer."""
     return _get(f"{url}/status", token) or None
@@ -88,7 +53,8 @@ def ask_readiness(url: str, token: str = "") -> dict[str, dict[str, Any]]:
     return checks if isinstance(checks, dict) else {}
 
 
-def _records(kind: str, url: str, execution_id: ExecutionId, token: str) -> list[dict[str, Any]] | None:
+def ask_records(kind: str, url: str, execution_id: ExecutionId, token: str) -> list[dict[str, Any]] | None:
+    """Return one section of an aggregator's records of the execution, or None if it does not respond."""
     known = _get(f"{url}/executions/0x{execution_id.hex()}", token).get(kind)
     return known if isinstance(known, list) else None
 

@@ -29,7 +29,7 @@ from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.extensions.delivery.contracts.port import DeliveryArguments
 from hourglass.extensions.delivery.contracts.remote_deliveries import EvmRemoteDeliveries, open_remote
 from hourglass.extensions.delivery.contracts.reports import open_reports
-from hourglass.monitoring.status_client import ask_remote_deliveries, ask_report
+from hourglass.extensions.delivery.status_client import ask_remote_deliveries, ask_report
 from hourglass.project.workflow_files import load_workflow
 from hourglass.reasons import Reason
 from hourglass.runtime.http_fetch import Request, fetch

@@ -6,7 +6,7 @@ import aiohttp
 
 from hourglass import Context, Workflow
 from hourglass.extensions.delivery.contracts.port import DeliveryArguments
-from hourglass.monitoring.status_client import ask_report
+from hourglass.extensions.delivery.status_client import ask_report
 from hourglass.testing.network import memory_network
 from hourglass.workflow.identifiers import ExecutionId, PhaseIndex
 

@@ -43,13 +43,8 @@ ECDSA_SIGNER = 37_500
 """Each of them. Not from contracts/snapshots/gas.json: EigenLayer's verifier takes more than a local network's."""
 ECDSA_SEARCH = 470
 """Each of them, times all members: EigenLayer's verifier looks for every signer among all members."""
-DELIVER = Cost(116_633, 0)
-"""A delivery, beside what its consumer takes: "deliver, to a bare consumer" of `hourglass bench gas`. The first of 256
-executions takes a slot."""
-SET_CONSUMER = Cost(76_854, 1)
-"""Naming a phase's consumer: "setConsumer" of `hourglass bench gas`."""
 STORE_HASHES = Cost(40_338, 0)
-""""storeHashesOnly" there."""
+""""storeHashesOnly" of `hourglass bench gas`."""
 SETTLE = Cost(66_200, 1)
 """The fee vault's part: "submitPhaseResult, a hash, with fees" of `hourglass bench gas`, less the same without fees."""
 

@@ -14,7 +14,7 @@ from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote
 from hourglass.extensions.delivery.contracts.reports import open_reports
 from hourglass.extensions.delivery.contracts.reports_port import is_settled
-from hourglass.monitoring.status_client import ask_deliveries, ask_feeds, ask_remote_deliveries
+from hourglass.extensions.delivery.status_client import ask_deliveries, ask_feeds, ask_remote_deliveries
 from hourglass.reasons import Reason
 from hourglass.records.event_log import EventLog
 from hourglass.workflow.definition import UNTIL_FINALIZED

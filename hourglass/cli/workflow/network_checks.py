@@ -11,18 +11,13 @@ from hourglass.chain.fees.tokens import Currency, approvals, balance_of, currenc
 from hourglass.chain.fees.vault import FeeVault
 from hourglass.chain.registration import NO_WORKFLOW
 from hourglass.chain.tables.operator_sets import operator_set_state
-from hourglass.chain.transactions.measured_gas import (
-    DELIVER,
-    SET_CONSUMER,
-    STORE_HASHES,
-    execution_gas,
-    submission_gas,
-)
+from hourglass.chain.transactions.measured_gas import STORE_HASHES, execution_gas, submission_gas
 from hourglass.chain.transactions.simulation import simulate
 from hourglass.chain.transactions.storage_costs import StoragePrices, guess_storage_prices
 from hourglass.cli.workflow.approver_checks import check_approvers
 from hourglass.errors import RevertedError
 from hourglass.extensions.delivery.contracts.consumers import naming
+from hourglass.extensions.delivery.contracts.measured_gas import DELIVER, SET_CONSUMER
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.definition_warnings import Finding, Severity

@@ -177,5 +177,5 @@ def creation(chain: EvmChain) -> bytes:
 @cache
 def released_contract() -> Contract:
     """The contract's first version: contracts on a chain can't be upgraded."""
-    folder = resources.files("hourglass.chain").joinpath("released")
+    folder = resources.files("hourglass.extensions.insurance")
     return read_contract(folder.joinpath("ExecutionCover-first.json").read_text("utf-8"))

@@ -4,7 +4,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 
 from aggregator.console.formats import EXECUTIONS, ShownState
-from hourglass.chain.results import in_words
+from hourglass.extensions.schedules.contracts.event_names import in_words
 from hourglass.extensions.schedules.contracts.port import Overview
 from hourglass.extensions.schedules.contracts.status import LeftOut, ScheduleStatus, is_active, standing
 from hourglass.extensions.schedules.jobs.starts import Scheduled

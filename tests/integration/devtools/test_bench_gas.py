@@ -5,11 +5,12 @@ from pathlib import Path
 
 import pytest
 
-from hourglass.chain.transactions.measured_gas import DELIVER, SET_CONSUMER, STORE_HASHES
+from hourglass.chain.transactions.measured_gas import STORE_HASHES
 from hourglass.chain.transactions.storage_costs import USUAL_SLOT
 from hourglass.devtools.bench.gas import measure
 from hourglass.devtools.bench.gas_meter import new_slots
 from hourglass.errors import ConfigError
+from hourglass.extensions.delivery.contracts.measured_gas import DELIVER, SET_CONSUMER
 
 
 async def test_each_transaction_is_measured_on_the_given_contracts() -> None:

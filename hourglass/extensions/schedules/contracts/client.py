@@ -16,7 +16,6 @@ from hourglass.chain.endpoints.rpc import RpcRefusedError
 from hourglass.chain.endpoints.shared_reads import all_of
 from hourglass.chain.endpoints.urls import masked
 from hourglass.chain.port import ChainLog
-from hourglass.chain.results import described
 from hourglass.chain.tables.operator_sets import require_valid_tables
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.common.logger import Logger
@@ -24,6 +23,7 @@ from hourglass.errors import ChainError, ConfigError, RevertedError
 from hourglass.extensions.schedules.contracts.calls import creation, creation_for_events, schedule_of
 from hourglass.extensions.schedules.contracts.creations import ScheduleCreations
 from hourglass.extensions.schedules.contracts.errors import not_started, too_dear
+from hourglass.extensions.schedules.contracts.event_names import described
 from hourglass.extensions.schedules.contracts.events import LoggedSchedules, runs_in
 from hourglass.extensions.schedules.contracts.listing import (
     MOST_KEPT,
@@ -247,10 +247,14 @@ class EvmSchedules(LoggedSchedules):
             return one
         return replace(one, starts=await described(self.chain, one.awaits.emitter, one.awaits.topics))
 
+    async def owner_of(self, account: Address) -> Address:
+        """Return a schedule's owner, or the account itself if it is not a schedule."""
+        (owner,) = await self._read("ownerOf", str(account))
+        return Address.parse(owner)
+
     async def one(self, which: Address) -> Overview:
         """The state of this schedule. Raises ConfigError(UNKNOWN_NAME) if there is none at the address."""
-        (owner,) = await self._read("ownerOf", str(which))
-        if owner == which:
+        if await self.owner_of(which) == which:
             raise ConfigError(
                 Reason.UNKNOWN_NAME, f"{which} is not a schedule of {self.chain.state_machine}."
             )

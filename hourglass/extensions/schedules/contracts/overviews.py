@@ -2,8 +2,8 @@
 
 from typing import Any
 
-from hourglass.chain.results import in_words
 from hourglass.extensions.schedules.contracts.calls import schedule_of
+from hourglass.extensions.schedules.contracts.event_names import in_words
 from hourglass.extensions.schedules.contracts.port import EventSchedule, Limits, Overview
 from hourglass.workflow.schedules import Spent, due_per_day, lasts_until
 

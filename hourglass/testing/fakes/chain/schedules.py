@@ -3,9 +3,9 @@
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from hourglass.chain.results import in_words
 from hourglass.errors import ChainError, RevertedError
 from hourglass.extensions.schedules.contracts.errors import OVER, too_dear
+from hourglass.extensions.schedules.contracts.event_names import in_words
 from hourglass.extensions.schedules.contracts.events import LoggedSchedules
 from hourglass.extensions.schedules.contracts.port import (
     EventSchedule,

@@ -1,0 +1,44 @@
+"""Client for the delivery routes and records of an aggregator's status API."""
+
+import json
+from typing import Any
+
+from hourglass.extensions.delivery.contracts.port import DeliveryArguments
+from hourglass.monitoring.status_client import ask_records, request
+from hourglass.runtime.http_fetch import fetch
+from hourglass.workflow.identifiers import ExecutionId
+
+SIGNING_S = 70.0
+"""How long an aggregator may take to collect the operators' signatures of a report."""
+
+
+def ask_deliveries(url: str, execution_id: ExecutionId, token: str) -> list[dict[str, Any]]:
+    """An aggregator's records of the execution's deliveries; empty if it does not answer."""
+    return ask_records("deliveries", url, execution_id, token) or []
+
+
+def ask_remote_deliveries(url: str, execution_id: ExecutionId, token: str) -> list[dict[str, Any]]:
+    """The same on other chains."""
+    return ask_records("remote_deliveries", url, execution_id, token) or []
+
+
+def ask_feeds(url: str, execution_id: ExecutionId, token: str) -> list[dict[str, Any]]:
+    """An aggregator's records of the feeds of the execution's streams; empty if it does not answer."""
+    return ask_records("feeds", url, execution_id, token) or []
+
+
+def ask_report(url: str, chain_id: int, result: DeliveryArguments, token: str) -> tuple[bytes, bytes] | str:
+    """What operators sign of a result for another chain, and their certificate; or why there is none."""
+    told = {"phase": result.phase_index, "number": result.number, "result": "0x" + result.result.hex()}
+    asked = request(f"{url}/executions/0x{result.execution_id.hex()}/reports", token)
+    asked.data = json.dumps(told | {"chain_id": chain_id}).encode("ascii")
+    try:
+        match json.loads(fetch(asked, SIGNING_S, 2 * SIGNING_S, any_status=True)):
+            case {"report": str(report), "certificate": str(certificate)}:
+                return bytes.fromhex(report[2:]), bytes.fromhex(certificate[2:])
+            case {"reason": str(code), "detail": str(detail)}:
+                return f"{code}: {detail}"
+            case _:
+                return "it serves no other chain"
+    except (OSError, ValueError, RecursionError) as error:
+        return f"no answer that can be read: {type(error).__name__}"
