@@ -198,7 +198,7 @@ class StateReader:
     async def _read_from(self, verifier: Address, is_ecdsa: bool, which: TableId) -> "AnyTable":
         from hourglass.chain.tables.bn254 import read_table
         from hourglass.chain.tables.ecdsa import read_ecdsa_table
-        from hourglass.chain.tables.operator_sets import root_is_disabled
+        from hourglass.chain.tables.roots import root_is_disabled
 
         ask = partial(self.calls.call, verifier)
         if is_ecdsa:

@@ -9,7 +9,7 @@ from hourglass.chain.endpoints.advice import AdvisedRequests
 from hourglass.chain.endpoints.opening import chain_id_of, open_endpoint, open_endpoints
 from hourglass.chain.endpoints.rpc import Requests
 from hourglass.chain.tables.eigenlayer import CORE_CONTRACTS, EigenLayerTables, open_tables
-from hourglass.chain.tables.operator_sets import root_validity
+from hourglass.chain.tables.roots import root_validity
 from hourglass.chain.view_calls import ContractCalls
 from hourglass.errors import ChainError, ConfigError, RevertedError
 from hourglass.reasons import Reason

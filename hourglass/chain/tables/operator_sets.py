@@ -4,6 +4,7 @@ from typing import TYPE_CHECKING
 
 from hourglass.chain.codec import load_contract
 from hourglass.chain.quorum_limits import DAY_S
+from hourglass.chain.tables.roots import root_is_disabled
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address, ChainTime, OperatorSetId, ReferenceTimestamp
@@ -12,7 +13,6 @@ if TYPE_CHECKING:
     from hourglass.certificate.certification import AnyTable
     from hourglass.certificate.operator_set_checks import OperatorSetState
     from hourglass.chain.client import EvmChain
-    from hourglass.chain.view_calls import ContractCalls
     from hourglass.workflow.definition import RegisteredWorkflow
 
 TABLES_EVERY_S = {1: 7 * DAY_S, 8_453: 7 * DAY_S, 11_155_111: DAY_S, 84_532: DAY_S}
@@ -53,26 +53,6 @@ async def require_valid_tables(chain: "EvmChain", workflow: "RegisteredWorkflow"
         timestamp = ReferenceTimestamp(newest)
         if newest and await root_is_disabled(chain, verifier, timestamp):
             raise ChainError(Reason.TABLE_DISABLED, f"{which} at {newest}, which is its newest.")
-
-
-async def root_is_disabled(
-    chain: "EvmChain | ContractCalls", verifier: Address, timestamp: ReferenceTimestamp
-) -> bool:
-    """Has EigenLayer disabled the root against which the table was proven? Local tables have no roots."""
-    return await root_validity(chain, verifier, timestamp) is False
-
-
-async def root_validity(
-    chain: "EvmChain | ContractCalls", verifier: Address, timestamp: ReferenceTimestamp
-) -> bool | None:
-    """Return the table updater's verdict on a root, or None for a local verifier, which has no roots."""
-    tables = load_contract("TransportedTables")
-    (updater,) = await chain.view(tables, verifier, "operatorTableUpdater")
-    try:
-        (is_valid,) = await chain.view(tables, updater, "isRootValidByTimestamp", timestamp)
-    except RevertedError:
-        return None
-    return bool(is_valid)
 
 
 async def bn254_end(chain: "EvmChain") -> ChainTime | None:

@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from hourglass.certificate.operator_set_checks import OperatorSetState
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
-from hourglass.chain.tables.operator_sets import root_is_disabled
+from hourglass.chain.tables.roots import root_is_disabled
 from hourglass.cli.doctor.operator_sets import freshness
 from hourglass.cli.doctor.results import CheckResult, fails, passes
 from hourglass.extensions.delivery.contracts.reports_port import RemoteLimits

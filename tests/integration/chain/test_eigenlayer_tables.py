@@ -1,7 +1,6 @@
 """Operator tables rebuilt from EigenLayer's contracts, on a real chain: believed if they hash to the root."""
 
 from collections.abc import AsyncIterator
-from typing import Any, cast
 
 import pytest
 from faulty_endpoint import faulty_endpoint
@@ -15,7 +14,8 @@ from hourglass.certificate.operator_set_checks import check_operator_sets
 from hourglass.certificate.operator_table import OperatorTable
 from hourglass.chain.codec import load_contract
 from hourglass.chain.tables.eigenlayer import CORE_CONTRACTS, MAINNET, SEPOLIA
-from hourglass.chain.tables.operator_sets import operator_set_state, require_valid_tables, root_is_disabled
+from hourglass.chain.tables.operator_sets import operator_set_state, require_valid_tables
+from hourglass.chain.tables.roots import root_is_disabled
 from hourglass.errors import ChainError, ConfigError, RevertedError
 from hourglass.reasons import Reason
 from hourglass.testing.anvil import Anvil
@@ -127,7 +127,7 @@ async def test_the_root_of_an_ecdsa_set_is_asked_about_at_its_own_verifier(is_va
             }
             return answers[(to, function, *arguments)]
 
-    assert await root_is_disabled(cast(Any, Views()), ecdsa_verifier, ReferenceTimestamp(77)) is not is_valid
+    assert await root_is_disabled(Views(), ecdsa_verifier, ReferenceTimestamp(77)) is not is_valid
 
 
 async def test_a_table_that_does_not_hash_to_the_verifier_s_root_is_believed_by_nobody(
