@@ -14,11 +14,11 @@ from hourglass.certificate.slots import ObservationSlot, phase_slot
 from hourglass.chain.block_time import REWIND
 from hourglass.chain.past_events import Earlier
 from hourglass.chain.phase_inputs import dependency_results, open_attempt
-from hourglass.chain.port import Block, Chain, LoggedEvent
+from hourglass.chain.port import Block, Chain
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import PhaseDefinition, RegisteredWorkflow, WorkflowDefinition
-from hourglass.workflow.events import PhaseStarted
+from hourglass.workflow.events import LoggedEvent, PhaseStarted
 from hourglass.workflow.execution import PhaseStatus
 from hourglass.workflow.history import History
 from hourglass.workflow.identifiers import (

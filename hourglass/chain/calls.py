@@ -10,9 +10,9 @@ from typing import TYPE_CHECKING, ClassVar, Protocol
 
 from hourglass.certificate.ecdsa import EcdsaSigner, sign_digest
 from hourglass.chain.codec import load_contract
-from hourglass.chain.port import LoggedEvent
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import WorkflowDefinition
+from hourglass.workflow.events import LoggedEvent
 from hourglass.workflow.identifiers import (
     Address,
     BlockNumber,

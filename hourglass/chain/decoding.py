@@ -7,7 +7,7 @@ from typing import Any, get_args
 
 from hourglass.chain.codec import Contract
 from hourglass.chain.log_bloom import read_bloom
-from hourglass.chain.port import Block, ChainLog, ExecutionView, LoggedEvent, PhaseView
+from hourglass.chain.port import Block, ChainLog, ExecutionView, PhaseView
 from hourglass.workflow.definition import (
     MAX_PHASES,
     FailurePolicy,
@@ -18,6 +18,7 @@ from hourglass.workflow.definition import (
     WorkflowDefinition,
 )
 from hourglass.workflow.events import (
+    LoggedEvent,
     WorkflowEvent,
 )
 from hourglass.workflow.execution import ExecutionStatus, PhaseStatus

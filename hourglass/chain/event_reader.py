@@ -11,9 +11,9 @@ from hourglass.chain import decoding
 from hourglass.chain.endpoints.lag import LateBlocks
 from hourglass.chain.endpoints.shared_reads import JointReads
 from hourglass.chain.log_bloom import may_have_events
-from hourglass.chain.port import Block, ChainLog, LoggedEvent
+from hourglass.chain.port import Block, ChainLog
 from hourglass.chain.view_calls import ContractCalls
-from hourglass.workflow.events import MAX_REWIND_BLOCKS
+from hourglass.workflow.events import MAX_REWIND_BLOCKS, LoggedEvent
 from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId, TxHash
 
 T = TypeVar("T")

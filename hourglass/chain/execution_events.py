@@ -3,10 +3,10 @@
 from hourglass.chain.endpoints.block_ranges import RangeSize, in_ranges
 from hourglass.chain.endpoints.shared_reads import all_of
 from hourglass.chain.missing_events import ReadBlocks, missing_since, starts
-from hourglass.chain.port import Chain, ExecutionView, LoggedEvent, PhaseView
+from hourglass.chain.port import Chain, ExecutionView, PhaseView
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
-from hourglass.workflow.events import WorkflowExecutionStarted
+from hourglass.workflow.events import LoggedEvent, WorkflowExecutionStarted
 from hourglass.workflow.identifiers import BlockNumber, ChainTime, ExecutionId, PhaseIndex
 
 FIRST_RANGE = 100

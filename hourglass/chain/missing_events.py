@@ -7,10 +7,11 @@ soon after. So the events of an execution of any age and length can be found wit
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 
-from hourglass.chain.port import ExecutionView, LoggedEvent, PhaseView
+from hourglass.chain.port import ExecutionView, PhaseView
 from hourglass.workflow.definition import TriggerMode, WorkflowDefinition
 from hourglass.workflow.events import (
     ConditionalTriggerActivated,
+    LoggedEvent,
     PhaseCompleted,
     PhaseFailed,
     PhaseSkipped,

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Protocol
 
 from hourglass.certificate.phase_certificates import PhaseCertificate
 from hourglass.workflow.definition import RegisteredWorkflow
-from hourglass.workflow.events import WorkflowEvent
+from hourglass.workflow.events import LoggedEvent
 from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
 from hourglass.workflow.identifiers import (
     WORD_BYTES,
@@ -49,17 +49,6 @@ class Block:
     timestamp: ChainTime
     log_bloom: int = field(default=0, compare=False, repr=False)
     """The filter of the block's events; 0 if it is not known."""
-
-
-@dataclass(frozen=True, slots=True)
-class LoggedEvent:
-    """An event with its position; (block, log_index) orders all events of one chain."""
-
-    block: BlockNumber
-    block_hash: bytes
-    log_index: int
-    tx_hash: TxHash
-    event: WorkflowEvent
 
 
 @dataclass(frozen=True, slots=True)

@@ -23,10 +23,11 @@ from hourglass.chain.followed_blocks import (
 )
 from hourglass.chain.loop_time import loop_time
 from hourglass.chain.poll_schedule import PollSchedule
-from hourglass.chain.port import Block, LoggedEvent
+from hourglass.chain.port import Block
 from hourglass.common.logger import Logger
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
+from hourglass.workflow.events import LoggedEvent
 from hourglass.workflow.identifiers import BlockNumber, ChainTime
 
 RETRY_CEILING_S = 5.0

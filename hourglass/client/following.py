@@ -9,7 +9,7 @@ from typing import Any, Generic, TypeVar
 
 from hourglass.chain.block_time import SETTLED, measure_block_s
 from hourglass.chain.endpoints.block_ranges import in_ranges
-from hourglass.chain.port import Block, ExecutionView, LoggedEvent
+from hourglass.chain.port import Block, ExecutionView
 from hourglass.chain.watcher import HeadAdvanced, Reorged, watch
 from hourglass.client.connection import Connection
 from hourglass.client.cursor import Cursor
@@ -21,7 +21,7 @@ from hourglass.reasons import Reason
 from hourglass.workflow.authored_phase import Phase
 from hourglass.workflow.authoring import Workflow
 from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
-from hourglass.workflow.events import PhaseCompleted
+from hourglass.workflow.events import LoggedEvent, PhaseCompleted
 from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId, PhaseIndex
 
 T = TypeVar("T")

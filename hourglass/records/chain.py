@@ -12,7 +12,7 @@ from hourglass.certificate.certification import AnyCertificate, signers_of
 from hourglass.certificate.slots import phase_slot, task_slot
 from hourglass.chain.client import EvmChain
 from hourglass.chain.endpoints.block_ranges import in_ranges
-from hourglass.chain.port import Chain, LoggedEvent
+from hourglass.chain.port import Chain
 from hourglass.chain.submitted_certificate import certificate_in, checked
 from hourglass.chain.tasks.as_phase import definition_of, started_by, task_phase, view_of
 from hourglass.chain.tasks.mailbox import EvmTaskMailbox
@@ -23,7 +23,7 @@ from hourglass.reasons import Reason
 from hourglass.records.attempt import CertifiedResult, PhaseAttempt
 from hourglass.records.attempt_events import AttemptEvents, Inputs
 from hourglass.records.event_log import EventLog
-from hourglass.workflow.events import PhaseTimedOut
+from hourglass.workflow.events import LoggedEvent, PhaseTimedOut
 from hourglass.workflow.execution import PhaseStatus, status_at
 from hourglass.workflow.identifiers import (
     BlockNumber,

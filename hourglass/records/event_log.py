@@ -7,11 +7,11 @@ from typing import TYPE_CHECKING
 
 from hourglass.chain.endpoints.block_ranges import in_ranges, wide_ranges
 from hourglass.chain.execution_events import events_of_execution
-from hourglass.chain.port import Block, Chain, LoggedEvent
+from hourglass.chain.port import Block, Chain
 from hourglass.errors import ChainError, ConfigError
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import RegisteredWorkflow
-from hourglass.workflow.events import WorkflowExecutionStarted, WorkflowRegistered
+from hourglass.workflow.events import LoggedEvent, WorkflowExecutionStarted, WorkflowRegistered
 from hourglass.workflow.execution import ExecutionState, IllegalTransitionError, apply
 from hourglass.workflow.identifiers import BlockNumber, ChainTime, ExecutionId, WorkflowId
 

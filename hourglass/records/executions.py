@@ -5,11 +5,10 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Any
 
-from hourglass.chain.port import LoggedEvent
 from hourglass.records.event_log import EventLog
 from hourglass.records.read_position import ReadPosition, key_of
 from hourglass.workflow.definition import RegisteredWorkflow
-from hourglass.workflow.events import PhaseCompleted, PhaseStarted, WorkflowRegistered
+from hourglass.workflow.events import LoggedEvent, PhaseCompleted, PhaseStarted, WorkflowRegistered
 from hourglass.workflow.execution import ExecutionState, ExecutionStatus
 from hourglass.workflow.identifiers import Address, BlockNumber, ChainTime, ExecutionId, WorkflowId
 

@@ -4,11 +4,11 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
 from hourglass.certificate.stake_tally import FULL
-from hourglass.chain.port import LoggedEvent
 from hourglass.chain.tasks.values import TaskStatus, TaskView
 from hourglass.reasons import reason_by_code
 from hourglass.records.status_answers import Snapshot, by_phase, counted, progress
 from hourglass.workflow.definition import PhaseDefinition, WorkflowDefinition
+from hourglass.workflow.events import LoggedEvent
 from hourglass.workflow.execution import OPEN, ExecutionState, PhaseStatus, status_at
 from hourglass.workflow.identifiers import ChainTime, PhaseIndex
 

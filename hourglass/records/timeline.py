@@ -12,7 +12,6 @@ from datetime import UTC, datetime
 from typing import Any
 
 from hourglass.certificate.slots import tick_of
-from hourglass.chain.port import LoggedEvent
 from hourglass.reasons import reason_by_code
 from hourglass.records.answers import Source
 from hourglass.records.node_logs import LogLine
@@ -21,6 +20,7 @@ from hourglass.records.read_position import ReadPosition, key_of
 from hourglass.records.result_text import hexadecimal, read
 from hourglass.records.status_answers import Snapshot, answers_in
 from hourglass.workflow.events import (
+    LoggedEvent,
     PhaseCompleted,
     PhaseFailed,
     PhaseSkipped,

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from hourglass.workflow.identifiers import (
     Address,
     Attempt,
+    BlockNumber,
     ChainTime,
     ExecutionId,
     InputsHash,
@@ -15,6 +16,7 @@ from hourglass.workflow.identifiers import (
     PhaseIndex,
     ReferenceTimestamp,
     Round,
+    TxHash,
     WorkflowId,
 )
 
@@ -177,3 +179,14 @@ ExecutionEvent = (
 """The events that change an execution's state."""
 
 WorkflowEvent = WorkflowRegistered | ExecutionEvent
+
+
+@dataclass(frozen=True, slots=True)
+class LoggedEvent:
+    """An event with its position; (block, log_index) orders all events of one chain."""
+
+    block: BlockNumber
+    block_hash: bytes
+    log_index: int
+    tx_hash: TxHash
+    event: WorkflowEvent

@@ -15,7 +15,7 @@ from hourglass import Context, Reducer, Weighed, Workflow, stake_weighted_median
 from hourglass.certificate.certification import AnyTable
 from hourglass.chain import watcher
 from hourglass.chain.calls import Call, CheckPhaseTimeout
-from hourglass.chain.port import Block, LoggedEvent, PhaseView
+from hourglass.chain.port import Block, PhaseView
 from hourglass.chain.transactions.nonces import NonceTracker
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
@@ -24,7 +24,7 @@ from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.testing.memory_nodes import PACE
 from hourglass.testing.network import memory_network
 from hourglass.workflow.authored_phase import Phase
-from hourglass.workflow.events import PhaseStarted
+from hourglass.workflow.events import LoggedEvent, PhaseStarted
 from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
 from hourglass.workflow.identifiers import Address, ChainTime, PhaseIndex
 

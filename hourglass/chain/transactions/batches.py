@@ -10,9 +10,8 @@ from itertools import accumulate
 from hourglass.certificate.certificates import UNSAID, Certificate
 from hourglass.chain.calls import Batch, Call, Receipt, SubmitPhaseResult
 from hourglass.chain.gas_limits import GAS_CAP, GAS_MARGIN_PERCENT
-from hourglass.chain.port import LoggedEvent
 from hourglass.chain.transactions.measured_gas import NON_SIGNER_LIMIT
-from hourglass.workflow.events import PhaseCompleted
+from hourglass.workflow.events import LoggedEvent, PhaseCompleted
 
 MOST_CALLS = 16
 """The calls of one transaction: so each has room for a million gas."""

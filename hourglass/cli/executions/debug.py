@@ -10,7 +10,7 @@ import typer
 from hourglass.certificate.stake_tally import FULL
 from hourglass.chain.block_time import Span, span_start
 from hourglass.chain.execution_events import block_at
-from hourglass.chain.port import Chain, LoggedEvent
+from hourglass.chain.port import Chain
 from hourglass.cli.common.arguments import (
     ExecutionOption,
     LogFiles,
@@ -32,6 +32,7 @@ from hourglass.records.event_log import EventLog
 from hourglass.records.node_logs import log_files, read_logs
 from hourglass.records.verdict import Verdict
 from hourglass.records.verdict_text import VerdictText
+from hourglass.workflow.events import LoggedEvent
 from hourglass.workflow.execution import PhaseStatus
 from hourglass.workflow.identifiers import Address, BlockNumber, ChainTime, ExecutionId
 

@@ -3,14 +3,13 @@
 from collections.abc import Iterable
 
 from hourglass.bus.port import StreamReader
-from hourglass.chain.port import LoggedEvent
 from hourglass.records.bus import about_execution
 from hourglass.records.bus_answers import SECOND_MS
 from hourglass.records.chain import Archive, attempt_of, certificate_of
 from hourglass.records.event_log import EventLog
 from hourglass.records.participation_record import earliest
 from hourglass.replay.recording import RecordedEvent, RecordedMessage, Recording, recordable
-from hourglass.workflow.events import WorkflowRegistered
+from hourglass.workflow.events import LoggedEvent, WorkflowRegistered
 from hourglass.workflow.identifiers import ExecutionId, OperatorSetId
 
 

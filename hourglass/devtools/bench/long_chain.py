@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 
 from aggregator.node import AggregatorNode, run
 from hourglass.chain.calls import Account
-from hourglass.chain.port import Block, LoggedEvent
+from hourglass.chain.port import Block
 from hourglass.common.keccak import keccak
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
@@ -17,6 +17,7 @@ from hourglass.testing.fakes.bus import MemoryBus, MemoryHub
 from hourglass.testing.fakes.chain.chain import MemoryChain
 from hourglass.testing.fakes.chain.ledger import Ledger, Mined
 from hourglass.testing.memory_settings import aggregator_settings, memory_chain
+from hourglass.workflow.events import LoggedEvent
 from hourglass.workflow.identifiers import WORD_BYTES, BlockNumber, ChainTime, ExecutionId, PhaseIndex
 from messages.subjects import PHASES
 from messages.types import PhaseRequest

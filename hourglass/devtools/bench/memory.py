@@ -29,7 +29,6 @@ from aggregator import node as aggregator_node
 from hourglass.bls.signatures import default_backend
 from hourglass.certificate.digests import definition_hash
 from hourglass.chain.calls import Account, Call, ExecuteWorkflow, RegisterWorkflow, RevertedCall
-from hourglass.chain.port import LoggedEvent
 from hourglass.cli.common.log_setup import set_up_logs
 from hourglass.devtools.bench.console import steps
 from hourglass.devtools.bench.long_chain import LongLedger
@@ -44,7 +43,7 @@ from hourglass.testing.memory_settings import agent_settings, aggregator_setting
 from hourglass.testing.node_files import new_account, operator_keys
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.authoring import Workflow
-from hourglass.workflow.events import WorkflowCompleted
+from hourglass.workflow.events import LoggedEvent, WorkflowCompleted
 from hourglass.workflow.execution import ExecutionStatus
 from hourglass.workflow.identifiers import Address, ChainId, ExecutionId, OperatorSetId, WorkflowId
 

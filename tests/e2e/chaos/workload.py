@@ -11,12 +11,12 @@ from e2e.chaos.story import story
 
 from hourglass.chain.calls import ExecuteWorkflow, RegisterWorkflow
 from hourglass.chain.client import EvmChain
-from hourglass.chain.port import LoggedEvent
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.chain.watcher import Reorged, watch
 from hourglass.cli.common.network import load_network
 from hourglass.errors import ChainError
 from hourglass.workflow.events import (
+    LoggedEvent,
     WorkflowCompleted,
     WorkflowExecutionStarted,
     WorkflowFailed,

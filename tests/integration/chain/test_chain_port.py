@@ -10,7 +10,7 @@ from hourglass.certificate.digests import (
     inputs_hash,
 )
 from hourglass.chain.calls import ExecuteWorkflow
-from hourglass.chain.port import Block, LoggedEvent
+from hourglass.chain.port import Block
 from hourglass.chain.transactions.plan import TransactionPlan
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
@@ -30,7 +30,7 @@ from hourglass.testing.chain_under_test import (
     phase,
 )
 from hourglass.workflow.definition import WorkflowDefinition
-from hourglass.workflow.events import PhaseStarted, WorkflowExecutionStarted
+from hourglass.workflow.events import LoggedEvent, PhaseStarted, WorkflowExecutionStarted
 from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
 from hourglass.workflow.history import History
 from hourglass.workflow.identifiers import (

@@ -18,12 +18,12 @@ from hourglass.chain.config import ChainConfig
 from hourglass.chain.endpoints.block_ranges import in_ranges
 from hourglass.chain.endpoints.pool import Endpoints
 from hourglass.chain.endpoints.urls import masked
-from hourglass.chain.port import LoggedEvent
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.chain.watcher import HeadAdvanced, watch
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.testing.chain_under_test import FIRST, ONE_PHASE, SET, ChainUnderTest
+from hourglass.workflow.events import LoggedEvent
 from hourglass.workflow.identifiers import BlockNumber, OperatorSetId
 
 KEY = "v3/4f2c-very-secret"

@@ -15,14 +15,13 @@ from aggregator.sources.phases import PhaseSource
 from hourglass.chain.calls import ExecuteWorkflow, Receipt, RegisterWorkflow
 from hourglass.chain.client import EvmChain
 from hourglass.chain.config import ChainConfig
-from hourglass.chain.port import LoggedEvent
 from hourglass.chain.transactions.nonces import NonceTracker
 from hourglass.chain.transactions.sender import TransactionSender
 from hourglass.chain.watcher import HeadAdvanced, Reorged, watch
 from hourglass.testing.chain_under_test import FIRST, ONE_PHASE, STRANGER, certified, phase
 from hourglass.testing.development_chain import DevelopmentChain
 from hourglass.workflow.definition import WorkflowDefinition
-from hourglass.workflow.events import WorkflowExecutionStarted, WorkflowRegistered
+from hourglass.workflow.events import LoggedEvent, WorkflowExecutionStarted, WorkflowRegistered
 from hourglass.workflow.execution import PhaseStatus
 from hourglass.workflow.history import History
 from hourglass.workflow.identifiers import BlockNumber, ChainTime, ExecutionId, WorkflowId

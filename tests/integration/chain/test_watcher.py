@@ -9,10 +9,14 @@ from hourglass.chain.calldata import calldata
 from hourglass.chain.calls import CallContract, ExecuteWorkflow, RegisterWorkflow
 from hourglass.chain.codec import load_contract
 from hourglass.chain.log_bloom import may_have_events
-from hourglass.chain.port import LoggedEvent
 from hourglass.chain.watcher import HeadAdvanced, Reorged, WatchEvent, watch
 from hourglass.testing.chain_under_test import FIRST, ONE_PHASE, STRANGER, ChainUnderTest
-from hourglass.workflow.events import PhaseCompleted, WorkflowExecutionStarted, WorkflowRegistered
+from hourglass.workflow.events import (
+    LoggedEvent,
+    PhaseCompleted,
+    WorkflowExecutionStarted,
+    WorkflowRegistered,
+)
 from hourglass.workflow.history import History
 from hourglass.workflow.identifiers import BlockNumber
 

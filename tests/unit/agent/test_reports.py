@@ -24,13 +24,13 @@ from hourglass.certificate.report_expiry import (
     valid_expiries,
 )
 from hourglass.chain.codec import load_contract
-from hourglass.chain.port import LoggedEvent, PhaseView
+from hourglass.chain.port import PhaseView
 from hourglass.errors import ChainError, RevertedError
 from hourglass.reasons import Reason
 from hourglass.testing.fakes.journal import MemoryJournal
 from hourglass.testing.node_files import new_account, operator_keys
 from hourglass.workflow.definition import UNTIL_FINALIZED
-from hourglass.workflow.events import PhaseCompleted
+from hourglass.workflow.events import LoggedEvent, PhaseCompleted
 from hourglass.workflow.identifiers import Address, ExecutionId, OperatorSetId
 from messages.types import Attestation, Refusal, ReportRequest
 

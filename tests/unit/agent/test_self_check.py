@@ -9,11 +9,10 @@ import samples
 from agent.checks import Objection
 from agent.self_check.membership import SetMembership
 from agent.self_check.missed_phases import MissedPhases
-from hourglass.chain.port import LoggedEvent
 from hourglass.errors import HourglassError
 from hourglass.reasons import Reason
 from hourglass.testing.fakes.chain.logs import raw_log
-from hourglass.workflow.events import PhaseCompleted, PhaseStarted
+from hourglass.workflow.events import LoggedEvent, PhaseCompleted, PhaseStarted
 from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId, OperatorSetId, TxHash
 from messages.types import Refusal
 

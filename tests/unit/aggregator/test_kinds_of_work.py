@@ -13,14 +13,13 @@ from aggregator.event_dispatcher import Feed
 from aggregator.leader_rotation import DELIVERY, START, Pace, Progress, Turns, WorkState
 from aggregator.work.base import Work
 from hourglass.chain.past_events import AllEvents
-from hourglass.chain.port import LoggedEvent
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.testing.network import memory_network
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.authoring import Workflow
 from hourglass.workflow.context import Context
-from hourglass.workflow.events import WorkflowCompleted
+from hourglass.workflow.events import LoggedEvent, WorkflowCompleted
 from hourglass.workflow.identifiers import Address, ExecutionId
 
 ME, OTHER = Address(b"\1" * 20), Address(b"\2" * 20)

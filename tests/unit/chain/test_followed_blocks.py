@@ -24,7 +24,7 @@ from hourglass.chain.followed_blocks import (
     TakeBlocks,
     TakeRange,
 )
-from hourglass.chain.port import Block, LoggedEvent
+from hourglass.chain.port import Block
 from hourglass.chain.transactions.plan import TransactionPlan
 from hourglass.chain.watcher import HeadAdvanced, Reorged, WatchEvent, watch
 from hourglass.errors import ChainError
@@ -34,6 +34,7 @@ from hourglass.testing.fakes.chain.ledger import Ledger
 from hourglass.testing.fakes.chain.rules import MachineSettings
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.definition import PhaseDefinition, WorkflowDefinition
+from hourglass.workflow.events import LoggedEvent
 from hourglass.workflow.identifiers import (
     SETTLED_DEPTH,
     Address,

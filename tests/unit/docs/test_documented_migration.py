@@ -50,11 +50,7 @@ def test_every_event_and_error_of_the_mailbox_has_its_row() -> None:
 
 
 def test_every_event_of_ours_is_named() -> None:
-    ours = {
-        name
-        for name, one in vars(events).items()
-        if isinstance(one, type) and one.__module__ == events.__name__
-    }
+    ours = {event.__name__ for event in get_args(events.WorkflowEvent)}
     assert len(ours) > 10
     assert ours - named(section("Events")) == set()
 

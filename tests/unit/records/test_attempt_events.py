@@ -5,10 +5,10 @@ from typing import Any
 
 from samples import DEADLINE, EXECUTION, INPUTS, PAYLOAD, STARTED, phase
 
-from hourglass.chain.port import LoggedEvent
 from hourglass.records.attempt_events import AttemptEvents, Inputs, attempts_in
 from hourglass.workflow.events import (
     ConditionalTriggerActivated,
+    LoggedEvent,
     PhaseCompleted,
     PhaseSkipped,
     PhaseTimedOut,

@@ -9,14 +9,14 @@ import pytest
 import samples
 
 from hourglass.certificate.certification import AnyTable
-from hourglass.chain.port import Block, LoggedEvent
+from hourglass.chain.port import Block
 from hourglass.chain.tasks.port import LoggedTaskEvent
 from hourglass.chain.tasks.values import TaskCreated, TaskHash
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.records.chain import EndedAttempts
 from hourglass.records.event_log import EventLog
-from hourglass.workflow.events import WorkflowExecutionStarted
+from hourglass.workflow.events import LoggedEvent, WorkflowExecutionStarted
 from hourglass.workflow.identifiers import (
     BlockNumber,
     ChainTime,

@@ -7,14 +7,14 @@ from typing import Any, cast
 import pytest
 from samples import DEADLINE, EXECUTION
 
-from hourglass.chain.port import Block, Chain, LoggedEvent
+from hourglass.chain.port import Block, Chain
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.records.event_log import MAY_BE_REPLACED, EventLog
 from hourglass.records.sources import Sources
 from hourglass.records.timeline_reader import read_timeline
 from hourglass.testing.chain_under_test import ONE_PHASE, chain_in_memory
-from hourglass.workflow.events import PhaseTimedOut
+from hourglass.workflow.events import LoggedEvent, PhaseTimedOut
 from hourglass.workflow.identifiers import Attempt, BlockNumber, ChainTime, PhaseIndex, TxHash
 
 

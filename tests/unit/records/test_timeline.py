@@ -24,7 +24,6 @@ from samples import (
 )
 
 from hourglass.certificate.slots import OBSERVED_AHEAD
-from hourglass.chain.port import LoggedEvent
 from hourglass.reasons import Reason
 from hourglass.records.answers import Source
 from hourglass.records.node_logs import parse_line
@@ -38,7 +37,7 @@ from hourglass.records.timeline import (
     merged,
     once,
 )
-from hourglass.workflow.events import PhaseCompleted, PhaseTimedOut, WorkflowRegistered
+from hourglass.workflow.events import LoggedEvent, PhaseCompleted, PhaseTimedOut, WorkflowRegistered
 from hourglass.workflow.identifiers import (
     Attempt,
     BlockNumber,

@@ -20,7 +20,6 @@ from aggregator.work.base import Work
 from hourglass.chain.block_time import REWIND, Span
 from hourglass.chain.calls import SubmitPhaseResult
 from hourglass.chain.past_events import Earlier
-from hourglass.chain.port import LoggedEvent
 from hourglass.chain.watcher import HeadAdvanced
 from hourglass.errors import ChainError, RevertedError
 from hourglass.extensions.delivery.contracts.port import (
@@ -34,6 +33,7 @@ from hourglass.extensions.delivery.contracts.port import (
 from hourglass.extensions.delivery.contracts.receivers import REMEDY
 from hourglass.extensions.delivery.jobs.pending_results import OwedResult, OwedResults, Place
 from hourglass.reasons import Reason
+from hourglass.workflow.events import LoggedEvent
 from hourglass.workflow.identifiers import BlockNumber, ExecutionId, PhaseIndex, WorkflowId
 
 OWNERS_AGAIN_S = 60.0

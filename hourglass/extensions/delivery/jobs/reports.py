@@ -22,7 +22,7 @@ from hourglass.certificate.digests import expiring_report_id, report_id
 from hourglass.certificate.report_expiry import MAX_RESULT_AGE_S, next_expiry
 from hourglass.certificate.slots import report_slot
 from hourglass.chain.past_events import Earlier
-from hourglass.chain.port import Block, Chain, LoggedEvent
+from hourglass.chain.port import Block, Chain
 from hourglass.chain.watcher import HeadAdvanced
 from hourglass.errors import ChainError, RevertedError
 from hourglass.extensions.delivery.contracts.port import (
@@ -44,6 +44,7 @@ from hourglass.extensions.delivery.jobs.pending_results import OwedResult
 from hourglass.extensions.delivery.jobs.report_signatures import CertifiedReport, ReportSignatures
 from hourglass.reasons import Reason
 from hourglass.workflow.definition import UNTIL_FINALIZED, Consumer
+from hourglass.workflow.events import LoggedEvent
 from hourglass.workflow.identifiers import Address, BlockNumber, ChainId, ExecutionId, PhaseIndex, WorkflowId
 from messages.types import ReportRequest
 

@@ -13,7 +13,7 @@ from hourglass.certificate.phase_certificates import PhaseCertificate
 from hourglass.chain.calldata import calldata
 from hourglass.chain.calls import Batch, Call, FeeQuote, Receipt, SigningAccount, SubmitPhaseResult
 from hourglass.chain.codec import load_contract
-from hourglass.chain.port import Block, ChainLog, ExecutionView, LoggedEvent, PhaseView
+from hourglass.chain.port import Block, ChainLog, ExecutionView, PhaseView
 from hourglass.chain.transactions.plan import TransactionPlan
 from hourglass.chain.transactions.storage_costs import USUAL_SLOT
 from hourglass.common.keccak import keccak
@@ -29,6 +29,7 @@ from hourglass.testing.fakes.chain.schedule_state import Events
 from hourglass.workflow.abi_signatures import matches
 from hourglass.workflow.chain_reads import ContractError
 from hourglass.workflow.definition import MAX_STORED_RESULT_BYTES, RegisteredWorkflow
+from hourglass.workflow.events import LoggedEvent
 from hourglass.workflow.execution import ExecutionState, PhaseStatus, status_at
 from hourglass.workflow.identifiers import (
     WORD_BYTES,

@@ -21,7 +21,7 @@ from hourglass.chain.calls import (
     SigningAccount,
     SubmitPhaseResult,
 )
-from hourglass.chain.port import Block, ChainLog, LoggedEvent
+from hourglass.chain.port import Block, ChainLog
 from hourglass.chain.tasks.values import TaskHash
 from hourglass.chain.transactions.plan import TransactionPlan
 from hourglass.chain.transactions.pricing import refunded_tip
@@ -34,6 +34,7 @@ from hourglass.testing.fakes.chain.consumers import MemoryConsumer, MemoryContra
 from hourglass.testing.fakes.chain.report_rules import RemoteConsumers
 from hourglass.testing.fakes.chain.rules import ContractState, MachineSettings
 from hourglass.testing.fakes.chain.task_rules import TaskTerms, created
+from hourglass.workflow.events import LoggedEvent
 from hourglass.workflow.identifiers import (
     WORD_BYTES,
     Address,

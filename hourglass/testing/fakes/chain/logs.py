@@ -5,10 +5,10 @@ from functools import lru_cache
 
 from hourglass.chain.codec import Contract, load_contract
 from hourglass.chain.decoding import in_camel_case
-from hourglass.chain.port import ChainLog, LoggedEvent
+from hourglass.chain.port import ChainLog
 from hourglass.extensions.delivery.contracts.port import Delivered, LoggedDeliveryEvent
 from hourglass.workflow.definition import Consumer
-from hourglass.workflow.events import PhaseFailed, PhaseStarted, WorkflowEvent
+from hourglass.workflow.events import LoggedEvent, PhaseFailed, PhaseStarted, WorkflowEvent
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address
 
 

@@ -12,7 +12,7 @@ from aggregator.event_dispatcher import Feed
 from aggregator.leader_rotation import MOST_PAID_FOR_STRANGERS, Pace, Turns, WorkState
 from hourglass.chain.calls import Call, Receipt
 from hourglass.chain.past_events import AllEvents
-from hourglass.chain.port import Block, LoggedEvent
+from hourglass.chain.port import Block
 from hourglass.errors import ChainError, RevertedError
 from hourglass.extensions.delivery.contracts.port import (
     ConsumerSet,
@@ -28,7 +28,7 @@ from hourglass.reasons import Reason
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.aggregator_order import submission_order
 from hourglass.workflow.definition import Consumer
-from hourglass.workflow.events import PhaseCompleted, WorkflowExecutionStarted
+from hourglass.workflow.events import LoggedEvent, PhaseCompleted, WorkflowExecutionStarted
 from hourglass.workflow.identifiers import (
     Address,
     Attempt,

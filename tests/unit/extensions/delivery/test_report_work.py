@@ -15,7 +15,7 @@ from hourglass.certificate.ecdsa_table import EcdsaCertificate
 from hourglass.certificate.report_expiry import MAX_RESULT_AGE_S
 from hourglass.chain.calls import Call, Receipt
 from hourglass.chain.past_events import AllEvents
-from hourglass.chain.port import Block, LoggedEvent
+from hourglass.chain.port import Block
 from hourglass.errors import ChainError
 from hourglass.extensions.delivery.contracts.port import ConsumerSet, DeliveryArguments, DeliveryRefusal
 from hourglass.extensions.delivery.contracts.reports_port import (
@@ -34,7 +34,7 @@ from hourglass.extensions.delivery.jobs.reports import (
 from hourglass.reasons import Reason
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.definition import UNTIL_FINALIZED, Consumer
-from hourglass.workflow.events import PhaseCompleted, WorkflowExecutionStarted
+from hourglass.workflow.events import LoggedEvent, PhaseCompleted, WorkflowExecutionStarted
 from hourglass.workflow.identifiers import (
     Address,
     Attempt,

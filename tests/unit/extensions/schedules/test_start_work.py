@@ -12,7 +12,7 @@ import structlog
 from aggregator.leader_rotation import Pace, Turns
 from hourglass.chain.authorization import Authorization
 from hourglass.chain.calls import Call, Receipt
-from hourglass.chain.port import NO_TRANSACTION, Block, LoggedEvent
+from hourglass.chain.port import NO_TRANSACTION, Block
 from hourglass.chain.watcher import HeadAdvanced
 from hourglass.errors import ChainError, RevertedError
 from hourglass.extensions.schedules.contracts.port import (
@@ -30,7 +30,7 @@ from hourglass.extensions.schedules.jobs.starts import Scheduled, StartWork, dra
 from hourglass.reasons import Reason
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.aggregator_order import submission_order
-from hourglass.workflow.events import WorkflowExecutionStarted
+from hourglass.workflow.events import LoggedEvent, WorkflowExecutionStarted
 from hourglass.workflow.identifiers import (
     Address,
     BlockNumber,
