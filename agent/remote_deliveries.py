@@ -1,12 +1,10 @@
 """Whether results have taken effect on other chains, for phases that wait for it."""
 
-from collections import OrderedDict
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from typing import Protocol
 
-from hourglass.chain.deliveries.port import Deliveries
-from hourglass.chain.reports.port import RemoteDeliveries
+from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import ChainId, ExecutionId, PhaseIndex, WorkflowId
@@ -25,14 +23,34 @@ class OtherChains(Protocol):
         ...
 
 
+class ExecutionNumbers(Protocol):
+    """The part of the source chain's `Deliveries` contract that the agent reads."""
+
+    async def number_of(self, execution_id: ExecutionId) -> int:
+        """Return the execution's sequence number. Raises ChainError."""
+        ...
+
+
+class DestinationChain(Protocol):
+    """The part of a destination chain's `RemoteDeliveries` contract that the agent reads."""
+
+    async def terms(self) -> object:
+        """Raise ChainError unless the endpoint serves the configured chain and contract. The result is not used."""
+        ...
+
+    async def is_delivered(self, workflow_id: WorkflowId, phase_index: PhaseIndex, number: int) -> bool:
+        """Return True if the phase's result in the execution with this number was delivered. Raises ChainError."""
+        ...
+
+
 @dataclass(slots=True)
 class WatchedChains:
     """Those that the agent's settings name."""
 
-    home: Deliveries | None = None
+    home: ExecutionNumbers | None = None
     """On the workflow's own chain, which knows the executions' numbers."""
-    remotes: Mapping[ChainId, RemoteDeliveries] = field(default_factory=dict)
-    _numbers: OrderedDict[ExecutionId, int] = field(default_factory=OrderedDict)
+    remotes: Mapping[ChainId, DestinationChain] = field(default_factory=dict)
+    _numbers: BoundedCache[ExecutionId, int] = field(default_factory=lambda: BoundedCache(MAX_NUMBERS))
 
     async def is_delivered(
         self, chain_id: ChainId, workflow_id: WorkflowId, execution_id: ExecutionId, phase_index: PhaseIndex
@@ -45,8 +63,6 @@ class WatchedChains:
         await remote.terms()
         if execution_id not in self._numbers:
             self._numbers[execution_id] = await self.home.number_of(execution_id)
-            if len(self._numbers) > MAX_NUMBERS:
-                self._numbers.popitem(last=False)
         return await remote.is_delivered(workflow_id, phase_index, self._numbers[execution_id])
 
 

@@ -15,40 +15,33 @@ import asyncio
 from collections.abc import Callable
 from dataclasses import dataclass, field, replace
 from functools import partial
-from typing import Any
+from typing import Any, Protocol
 
 import structlog
 
 from aggregator.account_balance import AccountBalance
-from aggregator.answers import Answers
 from aggregator.api import serve_status
 from aggregator.approvals import Approvals
 from aggregator.config import AggregatorConfig
 from aggregator.console.node_data import ConsoleData
 from aggregator.console.routes import Console
 from aggregator.equivocations import Accusations
-from aggregator.feed import Feed
+from aggregator.event_dispatcher import Feed
+from aggregator.leader_rotation import DELIVERY, Turns
 from aggregator.metrics import COMMON, AggregatorMetrics
 from aggregator.non_signer_proofs import GasCosts, NonSignerProofs
-from aggregator.report_signatures import ReportSignatures
-from aggregator.reports_by_hand import ReportsByHand
+from aggregator.responses import Answers
 from aggregator.round_conflicts import CommittedAt, RoundConflicts
 from aggregator.sending_order import SendingOrder
 from aggregator.session_driver import Edges
 from aggregator.sources.phases import PhaseSource
 from aggregator.sources.tasks import TaskResultSender, TaskSource
+from aggregator.sponsorship import Initiators
 from aggregator.status_report import NodeReport
-from aggregator.strangers import Causes, Initiators
 from aggregator.streams import Streams
-from aggregator.turns import DELIVERY, Turns
-from aggregator.work.ahead import AheadOfChain
-from aggregator.work.deliveries import DeliveryWork
-from aggregator.work.kind import Work
+from aggregator.work.base import Work
 from aggregator.work.phases import PhaseWork
-from aggregator.work.reports import ReportedDeliveries, ReportWork
-from aggregator.work.schedule_payments import PaymentWork
-from aggregator.work.schedules import StartWork
-from aggregator.work.stream_feeds import StreamFeedWork
+from aggregator.work.speculation import AheadOfChain
 from aggregator.work.timeouts import TimeoutWork
 from hourglass.bls.signatures import default_backend
 from hourglass.bus.connect_retries import until_streams
@@ -56,18 +49,27 @@ from hourglass.bus.port import Bus
 from hourglass.certificate.slots import ContractKind
 from hourglass.chain.authorization import Authorization
 from hourglass.chain.calls import SigningAccount
-from hourglass.chain.deliveries.port import Deliveries
 from hourglass.chain.endpoints.shared_reads import RecentRead
 from hourglass.chain.past_events import AllEvents, EventContract
 from hourglass.chain.port import Block, Chain
-from hourglass.chain.reports.port import RemoteDeliveries, Reports
-from hourglass.chain.schedules.port import Schedules
 from hourglass.chain.tasks.port import TaskMailbox
 from hourglass.chain.transactions.sender import TransactionSender
+from hourglass.extensions.delivery.contracts.port import Deliveries
+from hourglass.extensions.delivery.contracts.reports_port import RemoteDeliveries, Reports
+from hourglass.extensions.delivery.jobs.deliveries import DeliveryWork
+from hourglass.extensions.delivery.jobs.manual_reports import ReportsByHand
+from hourglass.extensions.delivery.jobs.report_signatures import ReportSignatures
+from hourglass.extensions.delivery.jobs.reports import ReportedDeliveries, ReportWork
+from hourglass.extensions.delivery.jobs.stream_feeds import StreamFeedWork
+from hourglass.extensions.delivery.sponsorship import DeliveryPayers, cause_of_delivery
+from hourglass.extensions.schedules.contracts.port import Schedules
+from hourglass.extensions.schedules.jobs.payments import PaymentWork
+from hourglass.extensions.schedules.jobs.starts import StartWork
+from hourglass.extensions.schedules.sponsorship import cause_of_start
 from hourglass.monitoring.alerts.watch import telling_alerts
 from hourglass.monitoring.metrics import Exposition
 from hourglass.monitoring.readiness import NodeDependencies, Readiness, ReadinessCheck
-from hourglass.monitoring.tracing import tracing
+from hourglass.monitoring.tracing_setup import tracing
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address, BlockNumber
 from messages.subjects import STREAMS
@@ -91,6 +93,10 @@ class OtherChain:
     """Has an account and a budget of its own there."""
 
 
+class Sponsors(Initiators, DeliveryPayers, Protocol):
+    """Reads who pays for executions and deliveries."""
+
+
 @dataclass(frozen=True, slots=True)
 class Contracts:
     """What an aggregator may serve beside the state machine."""
@@ -98,7 +104,7 @@ class Contracts:
     mailbox: TaskMailbox | None = None
     deliveries: Deliveries | None = None
     schedules: Schedules | None = None
-    initiators: Initiators | None = None
+    initiators: Sponsors | None = None
     """Tells who answers for an execution."""
     reports: Reports | None = None
     """What other chains are told by; None: nothing."""
@@ -176,9 +182,9 @@ def _wired(
     """The kinds of work that the settings name, with all that they share."""
     account, pace, metrics = sender.account, config.pace.pace(), AggregatorMetrics()
     turns, accusations = Turns(account.address, pace), Accusations(config.evidence)
-    source = PhaseSource(chain, turns)
-    causes = Causes(source, contracts.initiators)
-    source.opened, source.is_own_start = causes.expect, causes.is_own_start
+    source = PhaseSource(chain, turns, initiators=contracts.initiators)
+    causes = source.causes
+    causes.register(partial(cause_of_delivery, causes, contracts.initiators))
     order = SendingOrder(metrics.counting(sender.send), causes.cause_of)
     ahead = AheadOfChain(source, order.at_once)
     streams = Streams(chain, None if contracts.deliveries is None else contracts.deliveries.number_of)
@@ -265,7 +271,7 @@ def _wired(
             **starting,
         )
         node.works += [payments, node.schedules]
-        causes.schedule = node.schedules.known
+        causes.register(partial(cause_of_start, causes.authorization, node.schedules.known))
     feed.followers = node.works
     return node
 

@@ -12,7 +12,6 @@ from datetime import UTC, datetime
 from typing import Any
 
 from hourglass.certificate.slots import tick_of
-from hourglass.chain.port import LoggedEvent
 from hourglass.reasons import reason_by_code
 from hourglass.records.answers import Source
 from hourglass.records.node_logs import LogLine
@@ -20,8 +19,8 @@ from hourglass.records.participation_record import is_ahead, slot_of
 from hourglass.records.read_position import ReadPosition, key_of
 from hourglass.records.result_text import hexadecimal, read
 from hourglass.records.status_answers import Snapshot, answers_in
-from hourglass.workflow.ahead import AHEAD_OF_START, round_name
 from hourglass.workflow.events import (
+    LoggedEvent,
     PhaseCompleted,
     PhaseFailed,
     PhaseSkipped,
@@ -30,6 +29,7 @@ from hourglass.workflow.events import (
     WorkflowRegistered,
 )
 from hourglass.workflow.identifiers import SETTLED_DEPTH, Address, BlockNumber, ExecutionId, PhaseIndex
+from hourglass.workflow.speculation import AHEAD_OF_START, round_name
 from messages.types import (
     Attestation,
     Observation,

@@ -5,7 +5,6 @@ from dataclasses import dataclass, replace
 
 from hourglass.chain.calls import Batch, Call, CallContract, FeeQuote, SigningAccount
 from hourglass.chain.contract_errors import DECIDED
-from hourglass.chain.deliveries.port import DeliverResult
 from hourglass.chain.endpoints.provider_errors import least_tip_wei
 from hourglass.chain.loop_time import loop_time
 from hourglass.chain.port import Chain
@@ -18,9 +17,9 @@ from hourglass.chain.transactions.nonces import (
 )
 from hourglass.chain.transactions.plan import TransactionPlan
 from hourglass.chain.transactions.pricing import Cause, as_refunded, bumped, outbidding, plan, worst_cost
-from hourglass.chain.transactions.spending import WEI_PER_GWEI, Spending, is_refunded
+from hourglass.chain.transactions.spending import WEI_PER_GWEI, Spending
+from hourglass.common.logger import Logger
 from hourglass.errors import ChainError, RevertedError
-from hourglass.logger import Logger
 from hourglass.reasons import UNANSWERED, Reason
 from hourglass.workflow.identifiers import TxHash
 
@@ -50,11 +49,11 @@ class Broadcaster:
             await self.estimate(call.calls[-1], after_pool)
             return call.gas
         used = await self.chain.estimate_gas(call, self.account.address, after_pool=after_pool)
-        return max(used, call.least_gas) if isinstance(call, DeliverResult) else used
+        return max(used, call.min_gas)
 
     async def send_new(self, call: Call, gas: int, quote: FeeQuote, cause: Cause) -> TrackedNonce:
         """Send a call with the next nonce. Raises ChainError if it may not cost so much, or no endpoint takes it."""
-        if is_refunded(call):
+        if call.is_reimbursable:
             quote = as_refunded(quote)
         for _ in range(MAX_SKIPPED):
             offer = plan(self.nonces.next, gas, quote, self.spending.max_fee_wei)

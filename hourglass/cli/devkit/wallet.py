@@ -12,15 +12,14 @@ from hourglass.chain.calls import Account, CallContract, Receipt
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
 from hourglass.chain.create2 import address_of_creation, deploy_once
-from hourglass.chain.endpoints.http import open_rpc
 from hourglass.chain.endpoints.lag import is_for_development
 from hourglass.chain.endpoints.monotonic_reads import MonotonicReads
 from hourglass.chain.endpoints.rpc import Requests
 from hourglass.chain.transactions.sender import TransactionSender
-from hourglass.cli.arguments import hexadecimal
+from hourglass.cli.common.arguments import hexadecimal
+from hourglass.cli.common.refusals import invalid_config, unusable_key
+from hourglass.cli.common.screen import note
 from hourglass.cli.devkit.context import DevkitChain
-from hourglass.cli.refusals import invalid_config, unusable_key
-from hourglass.cli.screen import note
 from hourglass.workflow.identifiers import WORD_BYTES, ZERO_ADDRESS, Address, ChainId
 
 
@@ -39,6 +38,8 @@ class Wallet:
 
         Raises ConfigError(KEY_UNUSABLE), ConfigError(INVALID_CONFIG) for another chain, ChainError.
         """
+        from hourglass.chain.endpoints.http import open_rpc
+
         secret = secret_of(key, what)
         async with open_rpc(where.rpc_url) as opened:
             rpc = MonotonicReads(opened, bridges_outages=True)

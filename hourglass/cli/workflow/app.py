@@ -3,13 +3,14 @@
 What a command does is imported when it runs: all of it takes as long to load as `--help` otherwise takes.
 """
 
+import json
 from contextlib import suppress
 from pathlib import Path
 from typing import Annotated
 
 import typer
 
-from hourglass.cli.arguments import (
+from hourglass.cli.common.arguments import (
     CreatorOption,
     ExecutionArgument,
     PhaseName,
@@ -19,23 +20,63 @@ from hourglass.cli.arguments import (
     execution_of,
     payload_of,
 )
-from hourglass.cli.context import AccountContext, Context
-from hourglass.cli.duration_options import duration_option
-from hourglass.cli.output import Format, Output, show_one
-from hourglass.cli.progress import during
-from hourglass.cli.refusals import invalid_config
-from hourglass.cli.screen import note
+from hourglass.cli.common.context import AccountContext, Context
+from hourglass.cli.common.duration_options import duration_option
+from hourglass.cli.common.exit_codes import Exit
+from hourglass.cli.common.network import NetworkOrNone, load_network_if_any
+from hourglass.cli.common.output import Format, Output, show_one
+from hourglass.cli.common.progress import during
+from hourglass.cli.common.refusals import invalid_config
+from hourglass.cli.common.screen import note
 from hourglass.cli.workflow.graph import graph
-from hourglass.cli.workflow.validate import validate
 from hourglass.errors import HourglassError
 
 app = typer.Typer()
-app.command()(validate)
-app.command()(graph)
 
 MaxFee = Annotated[
     str | None, typer.Option(help="The highest fee to pay, in ether or in the vault's whole tokens.")
 ]
+
+
+@app.command()
+async def validate(
+    spec: Spec,
+    trigger_source: Annotated[
+        list[str] | None,
+        typer.Option(
+            help="An address that may trigger conditional phases, as for `workflow register`. Repeat it for more."
+        ),
+    ] = None,
+    creator: Annotated[
+        str | None,
+        typer.Option(help="The account that would register the workflow. Default: the network's own."),
+    ] = None,
+    network: NetworkOrNone = None,
+    output: Output = Format.table,
+) -> None:
+    """Check a workflow before you pay for it: contract errors and likely mistakes.
+
+    Also checks the handlers' code for what keeps operators from agreeing: clocks, random numbers, network and files in
+    phases that must give equal results, and a missing `await`. `# hourglass: ignore` silences a line.
+
+    For each phase with a reducer it prints the share of all stake that can move the result, and warns if any stake can.
+
+    With a network it also checks operator sets, who serves the workflow, who may register it, and the costs. It sends
+    nothing. ✓ is fine, ! runs but may be a mistake, ✗ would be refused. Exits with 1 if there is any ✗.
+    """
+    # Only this command and `workflow register` review code, and load what that takes.
+    from hourglass.cli.workflow.review import as_json, print_review, review_workflow
+
+    triggers, found = tuple(map(address_of, trigger_source or ())), load_network_if_any(network)
+    report = await during("Checking", review_workflow(spec, triggers, creator, found))
+    if output is Format.json:
+        typer.echo(json.dumps(as_json(report), indent=2))
+    else:
+        print_review(report)
+    raise typer.Exit(Exit.FAILED if report.count("error") else Exit.FINE)
+
+
+app.command()(graph)
 
 
 @app.command()
@@ -57,14 +98,14 @@ async def register(
     First warns of likely mistakes; `workflow validate` does so without registering, and also checks operator sets.
     Afterwards warns if too few operators serve it. Pays the fee vault's price, if there is a vault.
     """
-    from hourglass.chain.deliveries.consumers import deliveries_for
-    from hourglass.chain.reports.naming import reports_for
-    from hourglass.cli.covered_start import print_fee
+    from hourglass.cli.insurance.executions import print_fee
     from hourglass.cli.project.changes import review_contracts
     from hourglass.cli.workflow.review import offline_findings, tell
     from hourglass.cli.workflow.serving_operators import served
     from hourglass.client.registering import register
-    from hourglass.workflow_files import load_workflow
+    from hourglass.extensions.delivery.contracts.consumers import deliveries_for
+    from hourglass.extensions.delivery.contracts.remote_consumers import reports_for
+    from hourglass.project.workflow_files import load_workflow
 
     # Before the workflow, whose contracts are on this network's chain.
     network = context.network
@@ -123,8 +164,8 @@ async def execute(
     Shows and pays the fee vault's price, if there is a vault. Exits with 1 if the execution fails or is cancelled, and
     with 4 if it does not end in time.
     """
-    from hourglass.cli.covered_start import start_covered
-    from hourglass.cli.fees import wei_of
+    from hourglass.cli.fees.app import wei_of
+    from hourglass.cli.insurance.executions import start_covered
     from hourglass.cli.workflow.executing import newest, start_execution, wait_for_end
 
     payload, cover_wei = payload_of(input), 0 if cover is None else wei_of(cover)

@@ -1,0 +1,168 @@
+"""Schedules of released versions stay where they are deployed, and go on working."""
+
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+from event_schedules import event_schedules
+from released_schedules import FIRST as FIRST_VERSION
+from released_schedules import SECOND as SECOND_VERSION
+from released_schedules import deployed_beside
+from shared_chain import SharedChain
+
+from agent.starting_event_checks import StartingEvents
+from hourglass.chain.calls import CallContract
+from hourglass.chain.client import EvmChain
+from hourglass.extensions.schedules.contracts import lists
+from hourglass.extensions.schedules.contracts.calls import restart, start
+from hourglass.extensions.schedules.contracts.client import EvmSchedules, Limits
+from hourglass.extensions.schedules.contracts.port import (
+    Begun,
+    EventSchedule,
+    NotStarted,
+    Occurrence,
+    StartOccurrence,
+)
+from hourglass.reasons import Reason
+from hourglass.testing.chain_under_test import (
+    FIRST,
+    ONE_PHASE,
+    TIMEOUT_S,
+    ChainUnderTest,
+    chain_with_contracts,
+)
+from hourglass.testing.development_chain import DevelopmentChain
+from hourglass.workflow.events import WorkflowExecutionStarted
+from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId
+from hourglass.workflow.schedules import schedule
+from hourglass.workflow.starting_event import COMPLETED, MAX_EVENT_AGE_S, StartingEvent, origin_topics
+from hourglass.workflow.trigger_conditions import ChainEvent
+
+ETHER, GWEI = 10**18, 10**9
+LIMITS = Limits(ETHER, 100 * GWEI)
+EMITTER, MOVED = Address(b"\x07" * 20), b"\x4d" * 32
+
+
+@asynccontextmanager
+async def released(
+    shared: SharedChain, version: Path = FIRST_VERSION
+) -> AsyncIterator[tuple[DevelopmentChain, ChainUnderTest, EvmSchedules]]:
+    async with shared.as_deployed() as (anvil, deployed), chain_with_contracts(anvil, deployed) as world:
+        assert isinstance(world.chain, EvmChain)
+        address = await deployed_beside(anvil, deployed.state_machine, version)
+        await world.registered(ONE_PHASE)
+        yield anvil, world, EvmSchedules(world.chain, address)
+
+
+async def waiting(world: ChainUnderTest, schedules: EvmSchedules) -> EventSchedule:
+    me, event = world.admin.address, ChainEvent(EMITTER, (MOVED,))
+    await world.send(schedules.create_for_events(me, ONE_PHASE.name, event, LIMITS, ETHER))
+    (made,) = await event_schedules(schedules)
+    return made
+
+
+async def test_it_pays_for_a_start_after_its_first_result_and_is_never_asked_for_another(
+    shared_chain: SharedChain,
+) -> None:
+    async with released(shared_chain) as (anvil, world, schedules):
+        made, me = await waiting(world, schedules), world.admin.address
+        assert made.at_least is None
+        event = Occurrence(made.address, made.since, StartingEvent(EMITTER, b"\x05" * 32, 0, (MOVED,), b""))
+        await anvil.request("anvil_setNextBlockBaseFeePerGas", hex(GWEI))
+        await anvil.mine()
+        ready = await schedules.prepare(event, me)
+        assert isinstance(ready, StartOccurrence)
+        assert not ready.is_paid
+        receipt = await world.send(ready)
+        (started,) = (one.event for one in receipt.events if isinstance(one.event, WorkflowExecutionStarted))
+        again = await schedules.prepare(event, me)
+        assert isinstance(again, NotStarted)
+        assert (again.is_over, again.may_restart) == (True, False)
+
+        begun = Begun(made.address, started.execution_id)
+        await world.send(await world.submission(started.execution_id, FIRST, b"done"))
+        for is_paid in (False, True):
+            (found,) = await schedules.begun((made,), me)
+            assert (found, found.is_paid) == (begun, is_paid)
+            payment = await schedules.prepare_payment(begun, me)
+            assert isinstance(payment, NotStarted) == is_paid
+            if isinstance(payment, StartOccurrence):
+                await world.send(payment)
+
+
+async def test_schedules_are_found_where_the_whole_list_is_too_much_for_the_endpoint(
+    shared_chain: SharedChain, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(lists, "SHORT", 0)
+    async with released(shared_chain) as (anvil, world, schedules):
+        me, now = world.admin.address, (await world.chain.head()).timestamp
+        made = await waiting(world, schedules)
+        every = schedule("1h", overlap="start")
+        await world.send(schedules.create(me, ONE_PHASE.name, every, LIMITS, now, ETHER))
+        timed = await schedules.newest_of(me)
+        assert await schedules.newest_of(me, for_events=True) == made.address
+        # The lengths of both lists. The missing entries are zero.
+        for slot in (0, 1):
+            where = str(schedules.address), f"0x{slot:064x}"
+            await anvil.request("anvil_setStorageAt", *where, f"0x{100_000:064x}")
+        fresh = EvmSchedules(schedules.chain, schedules.address)
+        for _ in range(2):
+            assert await event_schedules(fresh) == (made,)
+        assert [one.schedule for one in await fresh.event_overview()] == [made.address]
+        found: set[Address] = set()
+        for _ in range(100):
+            found |= {one.schedule for one in await fresh.served(for_events=False)}
+        assert found == {timed}
+
+
+async def test_a_result_that_it_takes_in_two_forms_is_worked_for_in_one(shared_chain: SharedChain) -> None:
+    async with released(shared_chain) as (_, world, schedules):
+        me, machine = world.admin.address, world.chain.state_machine
+        done = await world.started(ONE_PHASE)
+        awaited = ChainEvent(machine, (COMPLETED,))
+        await world.send(schedules.create_for_events(me, ONE_PHASE.name, awaited, LIMITS, ETHER))
+        (made,) = await event_schedules(schedules)
+        await world.send(await world.submission(done, FIRST, b"done"))
+        (logged,) = (await schedules.happened((made,), None)).occurrences
+        assert logged.event is not None
+        named = replace(logged.event, topics=logged.event.topics + origin_topics(me, ONE_PHASE.name, "first"))
+        judge = StartingEvents(world.chain)
+        for event, is_refused in ((logged.event, False), (named, True)):
+            ready = await schedules.prepare(replace(logged, event=event), me)
+            assert isinstance(ready, StartOccurrence), "the contract takes both"
+            started = (await world.send(ready)).events[0].event
+            assert isinstance(started, WorkflowExecutionStarted)
+            seen = (await world.chain.head()).number
+            found = await judge.check(started.execution_id, event, BlockNumber(logged.at), seen)
+            assert (found is not None) == is_refused
+
+
+async def test_second_version_restarts_an_early_start_once_it_has_failed_and_operators_check_its_age(
+    shared_chain: SharedChain,
+) -> None:
+    async with released(shared_chain, SECOND_VERSION) as (_, world, schedules):
+        made, me = await waiting(world, schedules), world.admin.address
+        event = StartingEvent(EMITTER, b"\x05" * 32, 0, (MOVED,), b"")
+        await world.send(CallContract(made.address, start(Occurrence(made.address, 0, event))))
+        await world.advance(1)
+        happened = Occurrence(made.address, (await world.chain.head()).number, event)
+        running = await schedules.prepare(happened, me)
+        assert isinstance(running, NotStarted)
+        assert (running.is_over, running.may_restart) == (True, True)
+
+        async def verdict(call: CallContract) -> tuple[ExecutionId, Reason | None]:
+            events = (logged.event for logged in (await world.send(call)).events)
+            (started,) = (e.execution_id for e in events if isinstance(e, WorkflowExecutionStarted))
+            seen = (await world.chain.head()).number
+            found = await StartingEvents(world.chain).check(started, event, BlockNumber(happened.at), seen)
+            return started, None if found is None else found.reason
+
+        await world.advance(TIMEOUT_S + 1)
+        ready = await schedules.prepare(happened, me)
+        assert isinstance(ready, StartOccurrence)
+        timely, reason = await verdict(ready)
+        assert reason is None
+        await world.advance(MAX_EVENT_AGE_S)
+        assert (await verdict(CallContract(made.address, restart(timely))))[1] is Reason.EVENT_TOO_OLD

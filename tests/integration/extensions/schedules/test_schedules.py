@@ -1,0 +1,296 @@
+"""Schedules on the real contract: when they are due, and what becomes of that."""
+
+import random
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from dataclasses import dataclass, field
+from datetime import UTC, datetime
+from itertools import islice
+from typing import Any, cast
+
+import pytest
+from cronsim import CronSim
+from event_schedules import due_occurrences
+from shared_chain import SharedChain
+
+from hourglass import Context, Workflow
+from hourglass.chain.client import EvmChain
+from hourglass.chain.config import ChainConfig
+from hourglass.chain.endpoints.block_ranges import RangeSize
+from hourglass.chain.registration import register
+from hourglass.chain.transactions.sender import TransactionSender
+from hourglass.extensions.schedules.contracts import client
+from hourglass.extensions.schedules.contracts.client import EvmSchedules, Limits, open_schedules
+from hourglass.extensions.schedules.contracts.port import NotStarted, Occurrence, StartOccurrence
+from hourglass.extensions.schedules.contracts.status_reader import inquire
+from hourglass.reasons import Reason
+from hourglass.testing.chain_under_test import STRANGER
+from hourglass.testing.deployment import Deployment
+from hourglass.testing.development_chain import DevelopmentChain
+from hourglass.workflow.identifiers import Address, BlockNumber
+from hourglass.workflow.schedules import schedule
+from hourglass.workflow.starting_event import StartingEvent
+from hourglass.workflow.trigger_conditions import ChainEvent
+from hourglass.workflow.triggers import chain_event
+
+ETHER = 10**18
+LIMITS = Limits(ETHER, 100 * 10**9)
+COMING = 12
+EXPRESSIONS = 40
+KNOWN = (
+    "0 8 * * 1-5",
+    "*/5 * * * *",
+    "59 23 31 12 *",
+    "0 0 29 2 *",
+    "0 8 L * *",
+    "0 12 1-7 * 1",
+    "30 4 */2 * 0",
+    "0 0 31 * 7",
+)
+
+
+@asynccontextmanager
+async def schedules_on(
+    shared: SharedChain,
+) -> AsyncIterator[tuple[DevelopmentChain, Deployment, EvmSchedules, TransactionSender]]:
+    async with shared.as_deployed() as (anvil, deployed):
+        config = ChainConfig(
+            rpc_url=anvil.rpc_url,
+            chain_id=anvil.chain_id,
+            state_machine=str(deployed.state_machine),
+            schedules=str(deployed.schedules),
+        )
+        async with EvmChain.connect(config) as chain:
+            found = await open_schedules(chain, config)
+            assert found is not None
+            yield anvil, deployed, found, TransactionSender(chain, deployed.admin)
+
+
+def service(timeout: int = 60) -> Workflow:
+    workflow = Workflow("service")
+
+    async def work(ctx: Context) -> int:
+        return 5
+
+    workflow.immediate(operator_set=1, timeout=timeout, threshold="66.67%")(work)
+    return workflow
+
+
+def drawn(draw: random.Random) -> str:
+    """A cron expression that some day matches."""
+
+    def field(first: int, last: int) -> str:
+        low, high = sorted(draw.choices(range(first, last + 1), k=2))
+        return draw.choice(["*", f"*/{draw.randint(1, 9)}", f"{low}", f"{low}-{high}", f"{low},{high}"])
+
+    return " ".join([field(0, 59), field(0, 23), field(1, 28), field(1, 12), field(0, 7)])
+
+
+async def test_the_contract_reads_cron_expressions_as_cron_does(shared_chain: SharedChain) -> None:
+    draw = random.Random(5)
+    async with schedules_on(shared_chain) as (_, deployed, schedules, sender):
+        for expression in (*KNOWN, *(drawn(draw) for _ in range(EXPRESSIONS))):
+            now = (await schedules.chain.head()).timestamp
+            call = schedules.create(deployed.admin.address, "any", schedule(expression), LIMITS, now, 0)
+            await sender.send(call)
+            made = await schedules.newest_of(deployed.admin.address)
+            since = datetime.fromtimestamp((await schedules.chain.head()).timestamp, UTC)
+            expected = [int(one.timestamp()) for one in islice(CronSim(expression, since), COMING)]
+            view = await schedules.view(made, COMING)
+            assert list(view.upcoming) == expected, expression
+            if "both" not in view.schedule.when:
+                assert schedule(view.schedule.when).cron == view.schedule.cron, "what is shown means the same"
+
+
+async def test_an_occurrence_is_started_once_and_seen_afterwards(shared_chain: SharedChain) -> None:
+    async with schedules_on(shared_chain) as (anvil, deployed, schedules, sender):
+        workflow, me = service(), deployed.admin.address
+        await register(sender, workflow.compile())
+        now = (await schedules.chain.head()).timestamp
+        hourly = workflow.every("1h", payload=b"ETH/USD", overlap="start")
+        await sender.send(schedules.create(me, "service", hourly, LIMITS, now, ETHER))
+        made = await schedules.newest_of(me)
+        first = now + 3_600
+        assert (await schedules.view(made)).upcoming == (first,)
+        assert isinstance(await schedules.prepare(Occurrence(made, 0), me), NotStarted)
+        await anvil.increase_time(3 * 3_600)
+
+        assert await due_occurrences(schedules) == (Occurrence(made, first + 2 * 3_600),)
+        ready = await schedules.prepare(Occurrence(made, 0), me)
+        assert isinstance(ready, StartOccurrence)
+        await sender.send(ready)
+        refused = await schedules.prepare(Occurrence(made, 0), me)
+        assert isinstance(refused, NotStarted)
+        assert (refused.reason, refused.is_over) == (Reason.NOT_DUE, True)
+        missed, started = await schedules.runs(made)
+        assert await schedules.latest_runs(made, 1) == (started,)
+        assert (missed.outcome, missed.at, missed.until) == ("missed", first, first + 2 * 3_600)
+        assert started.execution_id is not None
+        execution = await schedules.chain.execution(started.execution_id)
+        assert execution is not None
+        assert (execution.payload, execution.initiator) == (b"ETH/USD", made)
+        view = await schedules.view(made)
+        assert view.balance_wei + view.spent_today_wei == ETHER
+
+
+async def test_followed_lists_are_read_again_only_after_a_creation(shared_chain: SharedChain) -> None:
+    async with schedules_on(shared_chain) as (_, deployed, schedules, sender):
+        workflow, me, chain = service(), deployed.admin.address, schedules.chain
+        await register(sender, workflow.compile())
+        head = await chain.head()
+        await schedules.creations.events_of(head)
+        assert await schedules.served(for_events=False) == ()
+        for count in (1, 2):
+            await sender.send(
+                schedules.create(me, "service", schedule("0 8 * * *"), LIMITS, head.timestamp, ETHER)
+            )
+            if count == 1:
+                assert await schedules.served(for_events=False) == (), "the list is cached"
+                await schedules.creations.events_of(await chain.head())
+            assert len(await schedules.served(for_events=False)) == count
+
+
+@dataclass
+class WatchedChain:
+    """Notes from which blocks on it is asked for events."""
+
+    chain: EvmChain
+    asked: list[int] = field(default_factory=list)
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self.chain, name)
+
+    async def logs_matching(
+        self, emitter: Address, topics: Any, first: BlockNumber, last: BlockNumber
+    ) -> Any:
+        self.asked.append(first)
+        return await self.chain.logs_matching(emitter, topics, first, last)
+
+
+async def test_its_latest_runs_need_no_block_from_before_its_creation(
+    shared_chain: SharedChain, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(client, "wide_ranges", lambda: RangeSize(10))
+    async with schedules_on(shared_chain) as (anvil, deployed, schedules, sender):
+        await anvil.request("anvil_mine", hex(100))
+        before, me = await schedules.chain.head(), deployed.admin.address
+        await register(sender, service().compile())
+        await sender.send(schedules.create(me, "service", schedule("1h"), LIMITS, before.timestamp, ETHER))
+        made, watched = await schedules.newest_of(me), WatchedChain(schedules.chain)
+        await sender.send(schedules.owners_call(made, "startNow"))
+        await sender.send(schedules.owners_call(made, "setLimits", LIMITS.as_tuple()))
+        runs = await EvmSchedules(cast(EvmChain, watched), schedules.address).latest_runs(made, 10)
+        assert [one.outcome for one in runs] == ["started"]
+        assert min(watched.asked) > before.number - 10
+
+
+@pytest.mark.parametrize(
+    ("deposit", "per_day"), [(0, ETHER), (ETHER, 1)], ids=["no deposit", "a limit that is too low"]
+)
+async def test_what_cannot_be_paid_is_not_started_and_says_so(
+    shared_chain: SharedChain, deposit: int, per_day: int
+) -> None:
+    async with schedules_on(shared_chain) as (anvil, deployed, schedules, sender):
+        me = deployed.admin.address
+        await register(sender, service().compile())
+        now = (await schedules.chain.head()).timestamp
+        limits = Limits(per_day, LIMITS.max_gas_price_wei)
+        await sender.send(schedules.create(me, "service", schedule("1m"), limits, now, deposit))
+        # On an idle chain gas may be free, and then there is nothing to pay.
+        await anvil.request("anvil_setNextBlockBaseFeePerGas", hex(10**9))
+        await anvil.increase_time(60)
+        refused = await schedules.prepare(Occurrence(await schedules.newest_of(me), 0), me)
+        assert isinstance(refused, NotStarted)
+        assert refused.reason is Reason.SCHEDULE_UNPAID
+
+
+async def test_it_says_why_nothing_has_started_and_until_when_the_deposit_lasts(
+    shared_chain: SharedChain,
+) -> None:
+    async with schedules_on(shared_chain) as (anvil, deployed, schedules, sender):
+        workflow, me = service(timeout=2 * 3_600), deployed.admin.address
+        wanted = workflow.every("1h", payload=b"ETH/USD", overlap="wait")
+        now = (await schedules.chain.head()).timestamp
+        await sender.send(schedules.create(me, "service", wanted, LIMITS, now, ETHER))
+        made = await schedules.newest_of(me)
+
+        async def said() -> str:
+            return (await inquire(schedules, made)).standing.sentence
+
+        assert "has not registered a workflow 'service'" in await said()
+        await register(sender, workflow.compile())
+        assert "waits for its next occurrence" in await said()
+        await anvil.increase_time(3_600)
+        assert "about to start" in await said()
+        await anvil.increase_time(600)
+        assert "no aggregator does" in await said()
+        ready = await schedules.prepare(Occurrence(made, 0), me)
+        assert isinstance(ready, StartOccurrence)
+        await sender.send(ready)
+        await anvil.increase_time(3_600)
+        assert "waits for execution 0x" in await said()
+
+        await sender.send(
+            schedules.owners_call(made, "cancel", (await schedules.runs(made))[-1].execution_id)
+        )
+        await sender.send(schedules.owners_call(made, "setLimits", (1, LIMITS.max_gas_price_wei, 5)))
+        await anvil.increase_time(2 * 86_400)
+        assert "it may spend" in await said()
+        await sender.send(schedules.owners_call(made, "setLimits", LIMITS.as_tuple()))
+        ready = await schedules.prepare(Occurrence(made, 0), me)
+        assert isinstance(ready, StartOccurrence)
+        await sender.send(ready)
+        assert "was missed: it may spend" in await said(), "as the contract would have answered then"
+
+        left = await schedules.chain.balance(made)
+        await sender.send(schedules.owners_call(made, "withdraw", left - 10**15))
+        stands = await schedules.one(made)
+        assert stands.lasts_until is not None
+        assert stands.starts == "3600s"
+        await sender.send(schedules.owners_call(made, "setLimits", (ETHER, 1, 5)))
+        await anvil.increase_time(3_600)
+        assert "gas costs" in await said()
+        await sender.send(schedules.owners_call(made, "setPaused", True))
+        assert "is paused" in await said()
+
+
+async def test_a_start_costs_an_aggregator_nothing_and_the_owner_no_more_than_its_gas(
+    shared_chain: SharedChain,
+) -> None:
+    async with schedules_on(shared_chain) as (anvil, deployed, schedules, sender):
+        me, emitter, moved = deployed.admin.address, Address(b"\x07" * 20), b"\x4d" * 32
+        await register(sender, service().compile())
+        now = (await schedules.chain.head()).timestamp
+        await sender.send(schedules.create(me, "service", schedule("1h"), LIMITS, now, ETHER))
+        event = ChainEvent(emitter, (moved,))
+        await sender.send(schedules.create_for_events(me, "service", event, LIMITS, ETHER))
+        await anvil.request("anvil_setNextBlockBaseFeePerGas", hex(10**9))
+        await anvil.increase_time(3_600)
+        due = [Occurrence(await schedules.newest_of(me), 0)]
+        for length in (32, 5_000):
+            log = StartingEvent(emitter, b"\x05" * 32, 0, (moved, bytes(31) + b"\x01"), b"\x06" * length)
+            due.append(Occurrence(await schedules.newest_of(me, for_events=True), 0, log))
+        for occurrence in due:
+            ready = await schedules.prepare(occurrence, STRANGER.address)
+            assert isinstance(ready, StartOccurrence)
+            before = await schedules.chain.balance(occurrence.schedule)
+            receipt = await TransactionSender(schedules.chain, STRANGER).send(ready)
+            paid = before - await schedules.chain.balance(occurrence.schedule)
+            block = await anvil.request("eth_getBlockByNumber", hex(receipt.block), False)
+            # The tip of local transactions exceeds what is refunded where the base fee is low.
+            price = min(receipt.effective_gas_price_wei, 2 * int(block["baseFeePerGas"], 16))
+            assert receipt.gas_used * 0.998 < paid / price <= receipt.gas_used
+
+
+async def test_schedules_for_events_are_told_like_the_others(shared_chain: SharedChain) -> None:
+    async with schedules_on(shared_chain) as (_, deployed, schedules, sender):
+        me, machine = deployed.admin.address, deployed.state_machine
+        await register(sender, service().compile())
+        event = chain_event(machine, "Unpaused(address)")
+        assert isinstance(event, ChainEvent)
+        await sender.send(schedules.create_for_events(me, "service", event, LIMITS, 0))
+        (stands,) = await schedules.event_overview()
+        assert (stands.starts, stands.owner, stands.next_at) == (f"event of {machine}", me, None)
+        assert await schedules.one(stands.schedule) == stands
+        assert (await schedules.limits(stands.schedule)) == LIMITS
+        assert "no deposit" in (await inquire(schedules, stands.schedule)).standing.sentence

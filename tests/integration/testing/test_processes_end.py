@@ -1,0 +1,64 @@
+"""Processes of a local network: none outlives whoever started it."""
+
+import asyncio
+import os
+import signal
+from pathlib import Path
+
+import pytest
+from leftover_processes import is_there
+
+from hourglass.errors import ConfigError
+from hourglass.testing import forked_nodes
+from hourglass.testing.node_processes import NodeProcess
+
+WORKFLOW = f"{Path(__file__).parents[3]}/examples/price_agreement/workflow.py:oracle"
+FOR_EVER = ("performer", "serve", "examples/price_agreement/workflow.py:oracle", "--listen", "127.0.0.1:0")
+
+
+async def test_a_node_is_killed_if_nobody_can_wait_for_it(tmp_path: Path) -> None:
+    node = NodeProcess("deaf", FOR_EVER, tmp_path / "log")
+    await node.start()
+    assert node.pid is not None
+    assert is_there(node.pid)
+    os.kill(node.pid, signal.SIGSTOP)
+    stopping = asyncio.create_task(node.stop())
+    await asyncio.sleep(0)
+    stopping.cancel()
+    await asyncio.wait([stopping])
+    assert not node.running
+    assert not is_there(node.pid)
+
+
+async def test_whoever_gives_up_on_a_node_that_starts_can_still_end_it(tmp_path: Path) -> None:
+    node = NodeProcess("unwanted", FOR_EVER, tmp_path / "log")
+    starting = asyncio.create_task(node.start())
+    await asyncio.sleep(0)
+    starting.cancel()
+    await asyncio.wait([starting])
+    assert node.running
+    await node.kill()
+    assert not node.running
+
+
+async def test_a_node_that_dies_at_its_start_has_the_last_word(tmp_path: Path) -> None:
+    node = NodeProcess("hopeless", ("agent", "run", "--config", "nowhere.yaml"), tmp_path / "log")
+    with pytest.raises(ConfigError, match=r"nowhere\.yaml"):
+        await node.start()
+    assert not node.running
+
+
+async def test_files_of_the_folder_that_it_is_started_in_take_no_module_s_place(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """An author has his own `messages.py`, and starts `hourglass dev` beside it."""
+    (tmp_path / "messages.py").write_text("WHOSE = 'the author'")
+    (tmp_path / "queue.py").write_text("WHOSE = 'the author'")
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.setattr(forked_nodes, "_TEMPLATES", [])
+    node = NodeProcess(
+        "version", ("performer", "serve", WORKFLOW, "--listen", "127.0.0.1:0"), tmp_path / "log"
+    )
+    await node.start()
+    await node.stop()
+    forked_nodes._template().end()

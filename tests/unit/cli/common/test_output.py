@@ -1,0 +1,127 @@
+"""What commands print for people, whatever the terminal's width."""
+
+import io
+import os
+import subprocess
+import sys
+
+import pytest
+from rich.console import Console
+from rich.table import Table
+from rich.text import Text
+
+from hourglass.cli.common.output import MOST_OF_A_RESULT, Format, readable, say, show, show_one, styled
+from hourglass.cli.common.screen import out, screen
+from hourglass.cli.executions.phase_tree import tree_of
+
+HASH = "0x" + "5a" * 32
+ROWS = [
+    {"operator": "operator-1", "late": "", "set": 1, "hash": HASH},
+    {"operator": "operator-2", "late": "", "set": 2, "hash": ""},
+]
+
+
+def test_a_table_that_fits_is_one_and_has_no_empty_columns(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.setenv("COLUMNS", "120")
+    show(Format.table, "2 operators", ROWS)
+    title, _, head, _, first, *_ = capsys.readouterr().out.splitlines()
+    assert title == "2 operators"
+    assert [cell.strip() for cell in head.strip("┃").split("┃")] == ["operator", "set", "hash"]
+    assert HASH in first
+
+
+def test_rows_that_are_too_wide_for_a_table_are_told_whole(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.setenv("COLUMNS", "80")
+    show(Format.table, "2 operators", ROWS)
+    assert capsys.readouterr().out.splitlines() == [
+        "2 operators",
+        "operator operator-1 · set 1 · hash",
+        f"    {HASH}",
+        "operator operator-2 · set 2",
+    ]
+
+
+def test_of_no_rows_the_title_is_told(capsys: pytest.CaptureFixture[str]) -> None:
+    show(Format.table, "0 of 6 answers were late", [])
+    assert capsys.readouterr().out == "0 of 6 answers were late\n"
+
+
+def test_prose_is_wrapped_and_an_id_stays_whole(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.setenv("COLUMNS", "40")
+    show_one(Format.table, {"definition hash": HASH, "why": "it was late, and the quorum did not wait"})
+    assert capsys.readouterr().out.splitlines() == [
+        f"definition hash  {HASH}",
+        "why              it was late, and the",
+        "                 quorum did not wait",
+    ]
+
+
+def test_on_a_narrow_terminal_an_execution_says_how_it_stands(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.setattr(out, "width", 60)
+    with screen(live=False) as draw:
+        draw(tree_of(f"Execution {HASH}: COMPLETED", []))
+    assert "COMPLETED" in capsys.readouterr().out
+
+
+def test_a_table_looks_as_rich_draws_it(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.setenv("COLUMNS", "120")
+    rows = [{"a": "wide 日本 and é", "b": 1}, {"a": "two\nlines", "b": ""}, {"a": "", "b": "b"}]
+    show(Format.table, "", rows)
+    table = Table("a", "b")
+    for row in rows:
+        table.add_row(*(Text(str(cell)) for cell in row.values()))
+    drawn = io.StringIO()
+    Console(file=drawn, width=120).print(table)
+    assert capsys.readouterr().out == drawn.getvalue()
+
+
+def test_who_wants_no_colours_gets_none(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("TERM", "xterm")
+    assert styled("Error:", fg="red", bold=True) == "\x1b[31m\x1b[1mError:\x1b[0m"
+    monkeypatch.setenv("NO_COLOR", "1")
+    assert styled("Error:", fg="red", bold=True) == "\x1b[1mError:\x1b[0m"
+
+
+def test_no_text_of_others_is_an_order_to_the_terminal(capsys: pytest.CaptureFixture[str]) -> None:
+    order = "a\x1b[2Jb"
+    show(Format.table, order, [{"operator": order}])
+    show_one(Format.table, {"operator": order})
+    say(order)
+    assert capsys.readouterr().out.count("a\N{REPLACEMENT CHARACTER}[2Jb") == 4
+
+
+def test_what_another_program_reads_is_not_cut_to_the_width_of_a_terminal() -> None:
+    script = (
+        "from hourglass.cli.common.output import *\n"
+        f"rows = [{{'execution': '{HASH}', 'result': '{HASH}', 'why': 'it was late ' * 20}}]\n"
+        "show(Format.table, '', rows)\n"
+        "show_one(Format.table, rows[0])\n"
+    )
+    environment = {name: value for name, value in os.environ.items() if name != "COLUMNS"}
+    told = subprocess.check_output([sys.executable, "-c", script], text=True, env=environment)
+    lines = [line for line in told.splitlines() if "it was late" in line]
+    assert [line.count("it was late") for line in lines] == [20, 20]
+    assert lines[0].count(HASH) == 2
+
+
+@pytest.mark.parametrize(
+    ("result", "told"),
+    [
+        ("0x" + b"ETH/USD=5008".hex(), "ETH/USD=5008"),
+        ("0x" + (500_100).to_bytes(32, "big").hex(), "500,100"),
+        ("0x" + "ff" * 100, "0x" + "ff" * (MOST_OF_A_RESULT // 2 - 1) + "…"),
+        ("", ""),
+    ],
+)
+def test_a_result_is_told_as_what_it_most_likely_says(result: str, told: str) -> None:
+    assert readable(result) == told

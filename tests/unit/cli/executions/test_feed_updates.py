@@ -1,0 +1,65 @@
+"""When a feed for streams gets a new price, and what happens if that fails."""
+
+from types import SimpleNamespace
+from typing import Any, cast
+
+import pytest
+from stream_feeds import FeedChain
+
+from hourglass.cli.executions.feed_updates import FeedUpdates
+from hourglass.errors import ChainError, ConfigError
+from hourglass.reasons import Reason
+from hourglass.workflow.feed_updates import Answer, UpdateRule
+from hourglass.workflow.identifiers import Address, BasisPoints
+
+RULE = UpdateRule(BasisPoints(50), 3_600)
+FEED = Address(b"\x01" * 20)
+
+
+@pytest.mark.parametrize(
+    ("price", "time", "is_due"),
+    [
+        (100_499, 1_001, False),
+        (100_500, 1_001, True),
+        (99_500, 1_001, True),
+        (100_000, 4_599, False),
+        (100_000, 4_600, True),
+        (200_000, 1_000, False),
+    ],
+)
+def test_a_price_is_brought_if_it_has_moved_or_the_feed_s_is_old(price: int, time: int, is_due: bool) -> None:
+    assert RULE.is_due(Answer(price, time), Answer(100_000, 1_000)) is is_due
+
+
+def test_the_first_price_is_always_due_and_an_equal_one_never_has_moved() -> None:
+    assert RULE.is_due(Answer(0, 1), Answer(0, 0))
+    every_move = UpdateRule(BasisPoints(0), 3_600)
+    assert not every_move.is_due(Answer(7, 2), Answer(7, 1))
+    assert every_move.is_due(Answer(8, 2), Answer(7, 1))
+
+
+def proof(price: int, time: int) -> Any:
+    return SimpleNamespace(
+        signed=SimpleNamespace(value=price.to_bytes(32, "big", signed=True), time=time), encode=lambda: b""
+    )
+
+
+async def test_nobody_pays_for_what_somebody_else_has_brought(capsys: pytest.CaptureFixture[str]) -> None:
+    chain = FeedChain()
+    updates = FeedUpdates(cast("Any", SimpleNamespace(chain=chain, send=chain.send)), FEED, RULE)
+    chain.latest = Answer(-100_000, 999)
+    assert not await updates.bring(proof(-100_001, 1_000))
+    chain.failure = ChainError(Reason.INSUFFICIENT_FUNDS, "It has no ether.")
+    for time in (1_001, 1_002):
+        assert not await updates.bring(proof(-200_000, time))
+    assert capsys.readouterr().err.count("no ether") == 1
+    chain.failure = None
+    assert await updates.bring(proof(-200_000, 1_003))
+    assert not await updates.bring(proof(-200_000, 1_004))
+    assert len(chain.sent) == 1
+
+
+async def test_an_address_without_a_feed_is_named_with_its_chain() -> None:
+    payer = cast("Any", SimpleNamespace(chain=FeedChain(chain_id=7, has_feed=False)))
+    with pytest.raises(ConfigError, match="Chain 7 has no StreamFeed at 0x0101"):
+        await FeedUpdates(payer, FEED, RULE).check()

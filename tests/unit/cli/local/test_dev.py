@@ -1,0 +1,66 @@
+"""What `hourglass dev` gives its operators."""
+
+import re
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from hourglass.cli.local.dev import _moments, network_plan, require_known_sets, stakes_in
+from hourglass.errors import ConfigError
+
+WORKFLOW = f"{Path(__file__).parents[4]}/examples/price_agreement/workflow.py:oracle"
+
+
+def test_handlers_see_what_the_author_gives_them_each_with_its_operator_s_name() -> None:
+    given = {"API_KEY": '{"key": 1}', "SOURCE": "http://127.0.0.1/{name}"}
+    first, second = network_plan("http://feed", (WORKFLOW,), 2, given).operators
+    assert first.environment == {
+        "PRICE_FEED_URL": "http://feed/operator-1",
+        "API_KEY": '{"key": 1}',
+        "SOURCE": "http://127.0.0.1/operator-1",
+    }
+    assert second.environment["SOURCE"] == "http://127.0.0.1/operator-2"
+
+
+def test_a_set_that_an_option_names_is_one_that_a_workflow_uses() -> None:
+    plan = network_plan("http://feed", (WORKFLOW,), 1, {})
+    require_known_sets(plan, (1,), {1: (5,)})
+    with pytest.raises(ConfigError, match="--ecdsa-set 99"):
+        require_known_sets(plan, (99,), {})
+    with pytest.raises(ConfigError, match="--stake 99"):
+        require_known_sets(plan, (), {99: (5,)})
+
+
+@pytest.mark.parametrize("command", ["dev", "demo"])
+def test_nodes_code_is_being_read_before_the_command_loads_much_itself(command: str) -> None:
+    code = f"import sys, hourglass.cli.local.{command}; print({{'aiohttp', 'eth_abi', 'pydantic'}} & {{*sys.modules}})"
+    loaded = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
+    assert loaded.stdout == "set()\n"
+
+
+@pytest.mark.parametrize(
+    ("every", "read"),
+    [
+        ("120s", "every 2 min"),
+        ("604800s", "every 7 days"),
+        ("0 8 * * 1-5", "at '0 8 * * 1-5' (UTC)"),
+        ("event of 0x12", "with each event of 0x12"),
+        ("result of prices: agree", "with each result of prices: agree"),
+    ],
+)
+def test_when_a_schedule_starts_is_part_of_a_sentence(every: str, read: str) -> None:
+    assert _moments(every) == read
+
+
+def test_an_operator_set_may_have_members_of_its_own() -> None:
+    stakes = stakes_in(["1=0,100"], operators=2)
+    first, second = network_plan("http://feed", (WORKFLOW,), 2, {}, stakes).operators
+    assert (first.stakes([1]), second.stakes([1])) == ({}, {1: 100})
+
+
+@pytest.mark.parametrize("wrong", ["2", "2=", "two=1,2", "2=1,-2", "2=1", "2=1,2,3", "2=0,0", "2=1.5,2"])
+def test_stakes_that_fit_no_operators_are_refused(wrong: str) -> None:
+    with pytest.raises(ConfigError, match=re.escape(f"--stake {wrong}")):
+        stakes_in([wrong], operators=2)

@@ -1,0 +1,105 @@
+"""What `hourglass operator score` understands, and how it shows a score."""
+
+import json
+from pathlib import Path
+from unittest.mock import AsyncMock
+
+import pytest
+from commands import refusal, run
+from participation_cases import IN_TIME, REQUEST, answer, attempt, judged, ms, refused
+from samples import MACHINE, OPERATORS
+from typer.testing import CliRunner
+
+from hourglass.cli.app import app
+from hourglass.cli.common.arguments import operator_of, since_of
+from hourglass.cli.operators.score_rows import as_attempt, as_row, for_people
+from hourglass.errors import ConfigError
+from hourglass.reasons import Reason
+from hourglass.records.scores import scores_of
+from hourglass.records.standings import Standing
+from hourglass.workflow.identifiers import ChainTime
+
+NOW = ChainTime(1_700_000_000)
+NAMES = {str(OPERATORS[0]): "first", str(OPERATORS[3]): "fourth"}
+
+
+@pytest.mark.parametrize(
+    ("text", "expected"),
+    [
+        ("90m", NOW - 5_400),
+        ("24h", NOW - 86_400),
+        ("7d", NOW - 604_800),
+        ("2023-11-01", 1_698_796_800),
+        ("2023-11-01T02:00:00+02:00", 1_698_796_800),
+    ],
+)
+def test_a_time_is_a_span_or_a_day(text: str, expected: int) -> None:
+    assert since_of(text, NOW) == expected
+
+
+@pytest.mark.parametrize("text", ["", "7", "d", "-7d", "yesterday", "1.5s"])
+def test_what_is_no_time_is_refused(text: str) -> None:
+    with pytest.raises(ConfigError) as caught:
+        since_of(text, NOW)
+    assert caught.value.reason is Reason.INVALID_CONFIG
+
+
+def test_an_operator_is_named_as_the_network_s_file_has_it_or_by_address() -> None:
+    assert operator_of("first", NAMES) == operator_of(str(OPERATORS[0]), {}) == OPERATORS[0]
+
+
+def test_people_see_columns_for_what_there_is_and_programs_everything() -> None:
+    said = {REQUEST: ms(0), answer(0): IN_TIME, refused(3): IN_TIME}
+    parts = judged(attempt((0, 1)), said).participations
+    scores = {one.operator: one for one in scores_of(parts)}
+    first, second, fourth = (for_people([scores[OPERATORS[number]]], NAMES)[0] for number in (0, 1, 3))
+    assert (first["operator"], first["share"], first["p50, p95, p99"]) == (
+        "first",
+        "100.00 %",
+        "1.00, 1.00, 1.00 s",
+    )
+    assert second["p50, p95, p99"].startswith("≤ 6.00"), "the bus has no answer of it"
+    assert (fourth["refused"], fourth["share"], fourth["p50, p95, p99"]) == (
+        "1 (handler_failed)",
+        "0.00 %",
+        "–",
+    )
+    assert "silent" not in first
+    assert "ticks" not in first
+    row = as_row(scores[OPERATORS[3]], NAMES)
+    assert json.loads(json.dumps(row)) == row
+    assert (row["name"], row["refused"], row["silent"], row["refusals"]) == (
+        "fourth",
+        1,
+        0,
+        {"handler_failed": 1},
+    )
+    assert as_attempt(parts[3], NAMES)["reason"] == "handler_failed"
+
+
+def test_one_by_one_only_what_lowers_a_score_is_listed(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    said = {REQUEST: ms(0), answer(0): IN_TIME, refused(3): IN_TIME}
+    ended = [judged(attempt(signers), said) for signers in ((0, 1, 2), None)]
+    unjudged = {one.standing for one in ended[1].participations if not one.standing.counts}
+    assert unjudged == {Standing.UNDECIDED}
+    monkeypatch.setattr("hourglass.cli.operators.score._judged", AsyncMock(return_value=ended))
+    # The runner's streams are closed behind it, and other tests log, too.
+    monkeypatch.setattr("hourglass.cli.operators.score.log_only", lambda _: None)
+    chain = {"rpc_url": "http://127.0.0.1:1", "chain_id": 1, "state_machine": str(MACHINE)}
+    (tmp_path / "network.yaml").write_text(json.dumps({"chain": chain}))
+    arguments = ["operator", "score", "--each", "--network", str(tmp_path / "network.yaml"), "-o", "json"]
+    listed = json.loads(CliRunner().invoke(app, arguments).stdout)
+    assert {one["standing"] for one in listed} == {"refused", "silent"}
+
+
+def test_of_several_records_the_one_that_is_none_is_named(tmp_path: Path) -> None:
+    chain = {"rpc_url": "http://127.0.0.1:1", "chain_id": 1, "state_machine": str(MACHINE)}
+    (tmp_path / "network.yaml").write_text(json.dumps({"chain": chain}))
+    (tmp_path / "mine.jsonl").write_text("")
+    (tmp_path / "theirs.jsonl").write_text("not a record\n")
+    records = ("--from", "mine.jsonl", "--from", "theirs.jsonl")
+    said = refusal(run("operator", "score", *records, "--network", "network.yaml", cwd=tmp_path))
+    assert "theirs.jsonl is not a record" in said
+    assert "Line 1" in said

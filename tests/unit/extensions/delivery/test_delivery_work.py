@@ -1,0 +1,326 @@
+"""Aggregators that bring results to consumers, on virtual time and a chain that does as it is told."""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Coroutine
+from functools import partial
+from typing import Any
+
+import pytest
+from structlog.testing import capture_logs
+
+from aggregator.event_dispatcher import Feed
+from aggregator.leader_rotation import MOST_PAID_FOR_STRANGERS, Pace, Turns, WorkState
+from hourglass.chain.calls import Call, Receipt
+from hourglass.chain.past_events import AllEvents
+from hourglass.chain.port import Block
+from hourglass.errors import ChainError, RevertedError
+from hourglass.extensions.delivery.contracts.port import (
+    ConsumerSet,
+    Delivered,
+    DeliverResult,
+    DeliveryArguments,
+    DeliveryRefusal,
+    LoggedDeliveryEvent,
+    Refused,
+)
+from hourglass.extensions.delivery.jobs.deliveries import DeliveryWork
+from hourglass.reasons import Reason
+from hourglass.testing.virtual_time import run_simulated
+from hourglass.workflow.aggregator_order import submission_order
+from hourglass.workflow.definition import Consumer
+from hourglass.workflow.events import LoggedEvent, PhaseCompleted, WorkflowExecutionStarted
+from hourglass.workflow.identifiers import (
+    Address,
+    Attempt,
+    BlockNumber,
+    ChainTime,
+    ExecutionId,
+    PhaseIndex,
+    Round,
+    TxHash,
+    WorkflowId,
+)
+
+AGGREGATORS = tuple(Address(bytes([number]) * 20) for number in (1, 2))
+FEED, STRANGER = Address(b"\xfe" * 20), Address(b"\x05" * 20)
+WORKFLOW, PHASE = WorkflowId(b"\x01" * 32), PhaseIndex(0)
+BLOCK_S, TURN_S = 2.0, 5.0
+TX = TxHash(b"\x07" * 32)
+
+
+class Chain:
+    """`Deliveries` and its state machine. A block comes every other second."""
+
+    address = Address(b"\xde" * 20)
+    heads = None
+
+    def __init__(self) -> None:
+        self.told: list[tuple[Address, ExecutionId]] = []
+        """Who was told of which delivery."""
+        self.blocks: list[list[Any]] = [[]]
+        self.forks = 0
+        self.pool: list[Any] = [ConsumerSet(WORKFLOW, PHASE, Consumer(FEED, 100_000))]
+        self.sent: list[tuple[float, Address, int]] = []
+        """When, by whom, and the execution's number."""
+        self.is_judged = True
+        self.works: list[DeliveryWork] = []
+        self.trouble: Callable[[DeliveryArguments], DeliveryRefusal | None] = lambda _: None
+
+    def tell(self, who: Address, execution: ExecutionId) -> None:
+        self.told.append((who, execution))
+
+    def complete(self, number: int, by: Address = FEED) -> None:
+        which = ExecutionId(number.to_bytes(32, "big"))
+        self.pool.append(WorkflowExecutionStarted(which, WORKFLOW, by, b""))
+        self.pool.append(PhaseCompleted(which, PHASE, Attempt(1), Round(0), b"", 1, 1, FEED))
+
+    async def make_blocks(self) -> None:
+        while True:
+            await asyncio.sleep(BLOCK_S)
+            self.blocks.append(self.pool)
+            self.pool = []
+
+    def reorg(self, depth: int) -> None:
+        """Replace the newest blocks by empty ones."""
+        self.forks += 1
+        self.blocks[-depth:] = [[] for _ in range(depth)]
+        self.fork_at = len(self.blocks) - depth
+
+    fork_at = 10**9
+
+    def _hash(self, number: int) -> bytes:
+        fork = self.forks if number >= self.fork_at else 0
+        return number.to_bytes(16, "big") + fork.to_bytes(16, "big")
+
+    async def start_block(self) -> BlockNumber:
+        return BlockNumber(0)
+
+    async def head(self) -> Block:
+        found = await self.block(BlockNumber(len(self.blocks) - 1))
+        assert found is not None
+        return found
+
+    async def block(self, number: BlockNumber) -> Block | None:
+        if number >= len(self.blocks):
+            return None
+        return Block(
+            number, self._hash(number), self._hash(number - 1 if number else 0), ChainTime(2 * number)
+        )
+
+    async def events(self, first: BlockNumber, last: BlockNumber) -> tuple[Any, ...]:
+        return tuple(
+            (LoggedDeliveryEvent if isinstance(event, ConsumerSet | Delivered) else LoggedEvent)(
+                BlockNumber(number), self._hash(number), index, TX, event
+            )
+            for number in range(first, last + 1)
+            for index, event in enumerate(self.blocks[number])
+        )
+
+    async def events_of(self, block: Block) -> tuple[Any, ...]:
+        return await self.events(block.number, block.number)
+
+    async def aggregators(self) -> tuple[Address, ...]:
+        return AGGREGATORS
+
+    async def executions_before(self, block: BlockNumber) -> int:
+        return sum(isinstance(one, WorkflowExecutionStarted) for told in self.blocks[:block] for one in told)
+
+    async def workflow_of(self, execution: ExecutionId) -> WorkflowId | None:
+        return WORKFLOW
+
+    async def number_of(self, execution: ExecutionId) -> int:
+        return int.from_bytes(execution, "big")
+
+    async def consumer_of(self, workflow: WorkflowId, phase: PhaseIndex) -> Consumer | None:
+        return Consumer(FEED, 100_000)
+
+    def delivered(self, where: list[list[Any]] | None = None) -> list[int]:
+        """Numbers of executions whose results have arrived, as the chain has it now."""
+        return [
+            int.from_bytes(event.execution_id, "big")
+            for block in where or self.blocks
+            for event in block
+            if isinstance(event, Delivered)
+        ]
+
+    async def prepare(self, arguments: DeliveryArguments, sender: Address) -> DeliverResult | DeliveryRefusal:
+        await asyncio.sleep(0.05)
+        if arguments.number in self.delivered():
+            return DeliveryRefusal(Refused.DELIVERED, "")
+        ready = DeliverResult(self.address, arguments.execution_id, is_judged=self.is_judged)
+        return self.trouble(arguments) or ready
+
+    async def is_own_start(self, workflow: WorkflowId, initiator: Address) -> bool:
+        return initiator != STRANGER
+
+    def sender(self, who: Address) -> Callable[[Call], Awaitable[Receipt]]:
+        async def send(call: Call) -> Receipt:
+            assert isinstance(call, DeliverResult)
+            number = int.from_bytes(call.data, "big")
+            self.sent.append((asyncio.get_running_loop().time(), who, number))
+            self.pool.append(Delivered(ExecutionId(call.data), PHASE, FEED))
+            while number not in self.delivered():
+                await asyncio.sleep(0.1)
+            return Receipt(TX, BlockNumber(0), True, 1, 1, ())
+
+        return send
+
+
+def play(
+    story: Callable[[Chain], Coroutine[Any, Any, None]], workers: tuple[Address, ...] = AGGREGATORS
+) -> Chain:
+    """Tell a story while these aggregators work."""
+
+    async def main() -> Chain:
+        chain = Chain()
+        async with asyncio.TaskGroup() as group:
+            tasks = [group.create_task(chain.make_blocks())]
+            for who in workers:
+                turns = Turns(who, Pace(turn_s=TURN_S))
+                work = DeliveryWork(
+                    turns=turns,
+                    deliveries=chain,
+                    send=chain.sender(who),
+                    delivered=partial(chain.tell, who),
+                )
+                chain.works.append(work)
+                told: Any = chain
+                feed = Feed(AllEvents(told), chain.start_block, 1.0, followers=[work])
+                work.read_again = feed.read_again
+                following = turns.follow_list(chain.aggregators, lambda: None)
+                tasks += map(group.create_task, (work.run(group), feed.run(), following))
+            await story(chain)
+            for task in tasks:
+                task.cancel()
+        return chain
+
+    return run_simulated(main, 1)
+
+
+def test_of_two_aggregators_one_delivers_and_the_next_one_if_it_is_gone() -> None:
+    async def story(chain: Chain) -> None:
+        for number in range(1, 9):
+            chain.complete(number)
+        await asyncio.sleep(60)
+
+    together = play(story)
+    first = submission_order(AGGREGATORS, ExecutionId(WORKFLOW), PHASE)[0]
+    assert [(who, number) for _, who, number in together.sent] == [(first, one) for one in range(1, 9)]
+    for alone in AGGREGATORS:
+        assert play(story, (alone,)).delivered() == list(range(1, 9)), "in order"
+
+
+def test_every_aggregator_hears_of_each_delivery_as_it_happens_and_not_of_those_before_its_start() -> None:
+    async def story(chain: Chain) -> None:
+        chain.blocks[0] = [Delivered(ExecutionId(bytes(32)), PHASE, FEED)]
+        chain.complete(1)
+        await asyncio.sleep(30)
+
+    assert sorted(play(story).told) == [(who, (1).to_bytes(32, "big")) for who in AGGREGATORS]
+
+
+def test_a_delivery_that_a_reorg_takes_back_is_made_again() -> None:
+    async def story(chain: Chain) -> None:
+        chain.complete(1)
+        await asyncio.sleep(30)
+        assert chain.delivered() == [1]
+        (block,) = [number for number, one in enumerate(chain.blocks) if chain.delivered([one])]
+        chain.reorg(len(chain.blocks) - block)
+        assert chain.delivered() == []
+        await asyncio.sleep(60)
+        assert chain.delivered() == [1]
+
+    assert len(play(story).sent) == 2
+
+
+def test_a_failing_consumer_delays_no_other_result_and_is_served_once_mended() -> None:
+    async def story(chain: Chain) -> None:
+        chain.trouble = lambda arguments: (
+            DeliveryRefusal(Refused.TRY_AGAIN, "busy") if arguments.number == 1 else None
+        )
+        chain.complete(1)
+        chain.complete(2)
+        await asyncio.sleep(60)
+        assert chain.delivered() == [2]
+        chain.trouble = lambda _: None
+        await asyncio.sleep(120)
+        assert chain.delivered() == [2, 1]
+
+    assert len(play(story).sent) == 2
+
+
+def test_where_nobody_else_keeps_the_order_an_aggregator_does_and_says_so_once() -> None:
+    async def story(chain: Chain) -> None:
+        chain.is_judged = False
+        chain.trouble = lambda arguments: (
+            DeliveryRefusal(Refused.TRY_AGAIN, "busy") if arguments.number == 1 else None
+        )
+        for number in (1, 2, 3):
+            chain.complete(number)
+        await asyncio.sleep(60)
+        chain.trouble = lambda _: None
+        await asyncio.sleep(120)
+        assert chain.delivered() == [2, 3]
+
+    with capture_logs() as logs:
+        play(story, AGGREGATORS[:1])
+    assert [one["consumer"] for one in logs if one["event"] == "a consumer obeys strangers"] == [str(FEED)]
+
+
+@pytest.mark.parametrize(
+    "error", [ChainError(Reason.CHAIN_UNREACHABLE, "gone"), RuntimeError("a mistake")], ids=["chain", "bug"]
+)
+def test_an_endpoint_that_fails_and_a_mistake_of_ours_cost_time_only(error: Exception) -> None:
+    async def story(chain: Chain) -> None:
+        def fail(_: DeliveryArguments) -> DeliveryRefusal | None:
+            raise error
+
+        chain.trouble = fail
+        chain.complete(1)
+        await asyncio.sleep(100)
+        chain.trouble = lambda _: None
+        await asyncio.sleep(60)
+        assert chain.delivered() == [1]
+
+    # Printed with all local values, a traceback takes seconds.
+    with capture_logs() as logs:
+        play(story)
+    assert logs
+
+
+def test_strangers_results_wait_for_the_creator_s_and_are_given_up_without_an_alert() -> None:
+    async def story(chain: Chain) -> None:
+        chain.complete(1)
+        await asyncio.sleep(30)
+        chain.trouble = lambda arguments: (
+            DeliveryRefusal(Refused.HOPELESS, "NotAPrice()") if arguments.number == 2 else None
+        )
+        for number in range(2, 100):
+            chain.complete(number, by=STRANGER)
+        chain.complete(100)
+        await asyncio.sleep(200)
+
+    chain = play(story, AGGREGATORS[:1])
+    numbers = [number for _, _, number in chain.sent]
+    assert numbers.index(100) < 10, "a few at once, and the creator's first"
+    (work,) = chain.works
+    assert work.given_up == 0
+    refused = [one for one in work.owed.owed.values() if one.arguments.number == 2]
+    assert [one.progress.state for one in refused] == [WorkState.DECLINED]
+
+
+def test_a_consumer_that_spends_gas_on_strangers_results_gets_no_more_of_them() -> None:
+    async def story(chain: Chain) -> None:
+        async def revert(call: Call) -> Receipt:
+            assert isinstance(call, DeliverResult)
+            number = int.from_bytes(call.data, "big")
+            chain.sent.append((0.0, FEED, number))
+            raise RevertedError(Reason.CALL_REFUSED, "ConsumerFailed")
+
+        (work,) = chain.works
+        work.send = revert
+        for number in range(1, 20):
+            chain.complete(number, by=STRANGER)
+        await asyncio.sleep(3_000)
+
+    assert len(play(story, AGGREGATORS[:1]).sent) <= 2 * MOST_PAID_FOR_STRANGERS + 4

@@ -1,0 +1,348 @@
+"""Aggregators take turns in starting what is due, and no schedule of a stranger delays another."""
+
+import asyncio
+from collections import Counter
+from collections.abc import Sequence
+from dataclasses import dataclass, field, replace
+from typing import Any, cast
+
+import pytest
+import structlog
+
+from aggregator.leader_rotation import Pace, Turns
+from hourglass.chain.authorization import Authorization
+from hourglass.chain.calls import Call, Receipt
+from hourglass.chain.port import NO_TRANSACTION, Block
+from hourglass.chain.watcher import HeadAdvanced
+from hourglass.errors import ChainError, RevertedError
+from hourglass.extensions.schedules.contracts.port import (
+    MAX_WATCHED,
+    Begun,
+    EventSchedule,
+    Happened,
+    NotStarted,
+    Occurrence,
+    Overview,
+    StartOccurrence,
+)
+from hourglass.extensions.schedules.jobs.payments import MOST_UNPAID, PaymentWork
+from hourglass.extensions.schedules.jobs.starts import Scheduled, StartWork, drawn_by
+from hourglass.reasons import Reason
+from hourglass.testing.virtual_time import run_simulated
+from hourglass.workflow.aggregator_order import submission_order
+from hourglass.workflow.events import LoggedEvent, WorkflowExecutionStarted
+from hourglass.workflow.identifiers import (
+    Address,
+    BlockNumber,
+    ChainTime,
+    ExecutionId,
+    PhaseIndex,
+    TxHash,
+    WorkflowId,
+)
+from hourglass.workflow.starting_event import StartingEvent
+
+ME, OTHER, SCHEDULE, STRANGER = (Address(bytes([digit]) * 20) for digit in (1, 2, 3, 4))
+NEVER_S = 600.0
+ETHER = 10**18
+OVER = NotStarted(Reason.CALL_REFUSED, "AlreadyStarted()", is_over=True)
+
+
+def numbered(number: int) -> Address:
+    return Address(number.to_bytes(20, "big"))
+
+
+def timed(schedule: Address = SCHEDULE, owner: Address = OTHER, **changes: Any) -> Overview:
+    """It has something due. The workflow is OTHER's."""
+    usual = Overview(schedule, owner, OTHER, "service", 1_000, False, 5, due_at=1_000)
+    return replace(usual, **changes)
+
+
+def for_events(schedule: Address, owner: Address = OTHER, at_least: int | None = 0, wei: int = 5) -> Overview:
+    awaits = EventSchedule(schedule, "service", numbered(99), (), BlockNumber(0), at_least)
+    return Overview(schedule, owner, OTHER, "service", None, False, wei, awaits=awaits)
+
+
+def events(schedule: Address, count: int) -> tuple[Occurrence, ...]:
+    """In blocks from 1 on."""
+    told = [StartingEvent(numbered(99), number.to_bytes(32, "big"), 0, (), b"") for number in range(count)]
+    return tuple(Occurrence(schedule, number + 1, event) for number, event in enumerate(told))
+
+
+@dataclass
+class Contract:
+    """What the contract knows, and who has called it."""
+
+    schedules: list[Overview] = field(default_factory=lambda: [timed()])
+    happen: dict[Address, tuple[Occurrence, ...]] = field(default_factory=dict)
+    refusals: dict[Address, NotStarted] = field(default_factory=dict)
+    fails: frozenset[object] = frozenset()
+    """Reads that never succeed: of a kind of schedules, or of the events for one."""
+    starts_take_s: float = 0.0
+    pays: bool = True
+    address: Address = SCHEDULE
+    calls: list[tuple[Address, Occurrence]] = field(default_factory=list)
+    started: list[Occurrence] = field(default_factory=list)
+    asked: Counter[Address] = field(default_factory=Counter)
+    shown: tuple[Scheduled, ...] = ()
+    """What people see in the end."""
+
+    async def served(self, for_events: bool) -> tuple[Overview, ...]:
+        self._answer(for_events)
+        return tuple(one for one in self.schedules if one.is_for_events == for_events)
+
+    async def stand(self, which: Sequence[Address], for_events: bool = False) -> tuple[Overview, ...]:
+        self.asked.update(which)
+        return tuple(one for one in self.schedules if one.schedule in which)
+
+    async def happened(self, waiting: Sequence[EventSchedule], since: BlockNumber | None) -> Happened:
+        (one,) = waiting
+        self._answer(one.address)
+        self.asked[one.address] += 1
+        return Happened(BlockNumber(2_000), self.happen.get(one.address, ()))
+
+    def _answer(self, question: object) -> None:
+        if question in self.fails:
+            raise ChainError(Reason.ENDPOINT_REFUSED, "out of gas")
+
+    async def begun(self, waiting: Sequence[EventSchedule], starter: Address) -> tuple[Begun, ...]:
+        return ()
+
+    async def prepare_payment(self, begun: Begun, sender: Address) -> StartOccurrence | NotStarted:
+        return (
+            StartOccurrence(begun.schedule, b"pay")
+            if self.pays
+            else NotStarted(Reason.NOT_DUE, "NothingOwed()")
+        )
+
+    async def prepare(self, occurrence: Occurrence, sender: Address) -> StartOccurrence | NotStarted:
+        self.calls.append((sender, occurrence))
+        if occurrence in self.started:
+            return OVER
+        return self.refusals.get(occurrence.schedule) or StartOccurrence(occurrence.schedule, b"")
+
+    async def send(self, call: Call) -> Receipt:
+        await asyncio.sleep(self.starts_take_s)
+        assert isinstance(call, StartOccurrence)
+        if call.data != b"pay":
+            waiting = [one for _, one in self.calls if one.schedule == call.to and one not in self.started]
+            self.started.append(waiting[0])
+            self.schedules = [
+                replace(one, due_at=None, next_at=9_000) if one.schedule == call.to and one.next_at else one
+                for one in self.schedules
+            ]
+        which = ExecutionId(len(self.started).to_bytes(32, "big"))
+        event = WorkflowExecutionStarted(which, WorkflowId(bytes(32)), call.to, b"")
+        logged = LoggedEvent(BlockNumber(1), bytes(32), 0, NO_TRANSACTION, event)
+        return Receipt(TxHash(bytes(32)), BlockNumber(1), True, 100_000, 1, (logged,))
+
+
+def aggregator(contract: Contract, me: Address, turn_s: float = NEVER_S, poll_s: float = 1.0) -> StartWork:
+    turns = Turns(me, Pace(turn_s=turn_s), (ME, OTHER))
+    payments = PaymentWork(turns=turns, schedules=contract, send=contract.send)
+    # None of these events is a result, so the rules read no chain.
+    authorization = Authorization(cast("Any", None))
+    return StartWork(
+        authorization=authorization,
+        turns=turns,
+        schedules=contract,
+        send=contract.send,
+        payments=payments,
+        poll_interval_s=poll_s,
+    )
+
+
+def work(contract: Contract, *who: Address, turn_s: float = NEVER_S, for_s: float = 20.0) -> list[StartWork]:
+    """Be these aggregators for a while."""
+
+    async def working() -> list[StartWork]:
+        workers = [aggregator(contract, one, turn_s) for one in who]
+        async with asyncio.TaskGroup() as group:
+            kinds = [kind for worker in workers for kind in (worker, worker.payments)]
+            tasks = [group.create_task(kind.run(group)) for kind in kinds]
+            await asyncio.sleep(for_s)
+            contract.shown = workers[0].scheduled()
+            for task in tasks:
+                task.cancel()
+        return workers
+
+    return run_simulated(working, 1)
+
+
+def first_and_second(occurrence: Occurrence) -> list[Address]:
+    return list(submission_order((ME, OTHER), drawn_by(occurrence), PhaseIndex(0)))
+
+
+AT = Occurrence(SCHEDULE, 1_000)
+
+
+def test_only_the_one_whose_turn_it_is_starts_an_occurrence() -> None:
+    contract = Contract()
+    workers = work(contract, ME, OTHER)
+    assert contract.calls == [(first_and_second(AT)[0], AT)]
+    assert sum(worker.started for worker in workers) == 1
+
+
+def test_the_next_one_steps_in_for_one_that_is_gone() -> None:
+    second = first_and_second(AT)[1]
+    assert work(Contract(), second)[0].started == 0
+    assert work(Contract(), second, turn_s=5.0)[0].started == 1
+
+
+def test_what_cannot_be_started_is_tried_again_ever_later_and_seen() -> None:
+    contract = Contract(refusals={SCHEDULE: NotStarted(Reason.SCHEDULE_UNPAID, "DepositTooSmall(5, 0)")})
+    work(contract, first_and_second(AT)[0])
+    assert len(contract.calls) == 3, "at once, after 5 s, and 10 s later"
+    (shown,) = contract.shown
+    assert (shown.stands.workflow, shown.error) == ("service", "DepositTooSmall(5, 0)")
+
+
+async def test_a_schedule_with_something_due_is_asked_once_for_each_block() -> None:
+    contract, number = Contract([timed(due_at=None)]), 0
+
+    def next_block() -> None:
+        block = Block(BlockNumber(number), bytes([number]), b"", ChainTime(1_000))
+        worker.on_block(HeadAdvanced(block, block.timestamp, 0.0))
+
+    async with asyncio.TaskGroup() as group:
+        worker = aggregator(contract, ME, poll_s=0.001)
+        next_block()
+        working = group.create_task(worker.run(group))
+        for _ in range(3):
+            await asyncio.sleep(0.1)
+            before = contract.asked[SCHEDULE]
+            number += 1
+            next_block()
+            await asyncio.sleep(0.1)
+            assert contract.asked[SCHEDULE] == before + 1
+        working.cancel()
+
+
+def test_what_is_due_later_or_cannot_be_paid_costs_no_request() -> None:
+    due = timed(numbered(1), STRANGER)
+    idle = [
+        timed(numbered(2), next_at=None),
+        timed(numbered(3), is_paused=True),
+        timed(numbered(4), STRANGER, can_pay=False),
+        timed(numbered(5), STRANGER, is_registered=False),
+    ]
+    contract = Contract([due, *idle])
+    work(contract, ME)
+    assert set(contract.asked) == {due.schedule}
+
+
+# ── Strangers ─────────────────────────────────────────────────────────────────────────────────────────
+
+
+@pytest.mark.parametrize("for_events_fails", [True, False])
+def test_a_list_that_cannot_be_read_stops_no_schedule_of_the_other_kind(for_events_fails: bool) -> None:
+    waits = for_events(numbered(1))
+    contract = Contract(
+        [timed(), waits], {waits.schedule: events(waits.schedule, 1)}, fails=frozenset({for_events_fails})
+    )
+    work(contract, ME, turn_s=0.0)
+    assert [one.event is None for one in contract.started] == [for_events_fails]
+
+
+def test_events_that_cannot_be_read_stop_no_other_schedule() -> None:
+    """Somebody waits for more topics than any event has, say."""
+    ill = [for_events(numbered(1 + number), STRANGER, wei=9) for number in range(MAX_WATCHED - 1)]
+    well = for_events(numbered(1_000), STRANGER)
+    happen = {one.schedule: events(one.schedule, 1) for one in (*ill, well)}
+    contract = Contract([*ill, well], happen, fails=frozenset(one.schedule for one in ill))
+    work(contract, ME, turn_s=0.0)
+    assert contract.started == list(happen[well.schedule])
+
+
+@pytest.mark.parametrize("owner", [OTHER, STRANGER])
+def test_a_flood_of_events_for_one_schedule_delays_no_other(owner: Address) -> None:
+    flooded, quiet = for_events(numbered(1), STRANGER, wei=ETHER), for_events(numbered(2), owner)
+    happen = {flooded.schedule: events(flooded.schedule, 1_000), quiet.schedule: events(quiet.schedule, 1)}
+    contract = Contract([flooded, quiet], happen, starts_take_s=12.0)
+    work(contract, ME, turn_s=0.0, for_s=13.0)
+    assert happen[quiet.schedule][0] in contract.started
+
+
+def test_a_stranger_with_many_rich_schedules_pushes_no_creator_out() -> None:
+    rich = [for_events(numbered(1 + number), STRANGER, wei=ETHER) for number in range(2 * MAX_WATCHED)]
+    own = for_events(numbered(1_000), wei=1)
+    contract = Contract([*rich, own], {own.schedule: events(own.schedule, 1)})
+    work(contract, ME, turn_s=0.0)
+    assert contract.started == list(events(own.schedule, 1))
+    assert len(contract.asked) == MAX_WATCHED
+
+
+@pytest.mark.parametrize(
+    ("owner", "resting"), [(STRANGER, STRANGER), (OTHER, numbered(1))], ids=["a stranger", "the creator"]
+)
+def test_a_stranger_whose_starts_fail_on_the_chain_rests_ever_longer_with_all_schedules(
+    owner: Address, resting: Address
+) -> None:
+    """A workflow's creator has no reason to: there it is other aggregators that were faster."""
+    contract = Contract([timed(numbered(1), owner)])
+
+    async def revert(call: Call) -> Receipt:
+        error = RevertedError(Reason.CALL_REFUSED, "DepositTooSmall")
+        error.was_mined = True
+        raise error
+
+    contract.send = revert  # type: ignore[method-assign]
+    (worker,) = work(contract, ME, turn_s=0.0, for_s=1_000.0)
+    assert len(contract.calls) == 8, "after 5, 10, 20 … 320 s"
+    assert list(worker._reverted._of) == [resting]
+
+
+def test_what_another_aggregator_was_faster_with_keeps_nothing_back() -> None:
+    contract = Contract()
+
+    async def lose(call: Call) -> Receipt:
+        raise RevertedError(Reason.CALL_REFUSED, "AlreadyStarted")
+
+    contract.send = lose  # type: ignore[method-assign]
+    (worker,) = work(contract, ME, turn_s=0.0)
+    assert worker._reverted._of == {}
+    assert all(one.is_started and not one.progress.error for one in worker.starts.all())
+
+
+# ── Schedules of the first release ────────────────────────────────────────────────────────────────────
+
+
+def test_a_stranger_s_schedule_that_pays_later_owes_for_a_few_starts_at_most() -> None:
+    one = for_events(numbered(1), STRANGER, at_least=None)
+    contract = Contract([one], {one.schedule: events(one.schedule, 40)}, pays=False)
+    with structlog.testing.capture_logs() as logs:
+        work(contract, ME, turn_s=0.0, for_s=300.0)
+    assert len(contract.started) == MOST_UNPAID
+    (shown,) = contract.shown
+    assert shown.error == f"StartsUnpaid({MOST_UNPAID})"
+    (told,) = [entry for entry in logs if "has to pay" in entry["event"]]
+    assert "Create it again" in told["advice"]
+
+
+def test_it_goes_on_as_it_pays_and_a_creator_s_own_is_served_as_before() -> None:
+    for owner, pays in ((STRANGER, True), (OTHER, False)):
+        one = for_events(numbered(1), owner, at_least=None)
+        contract = Contract([one], {one.schedule: events(one.schedule, 20)}, pays=pays)
+        work(contract, ME, turn_s=0.0, for_s=300.0)
+        assert len(contract.started) == 20
+
+
+# ── Executions that fail ──────────────────────────────────────────────────────────────────────────────
+
+
+def test_an_event_whose_execution_may_fail_is_looked_at_until_another_is_started() -> None:
+    one = for_events(numbered(1))
+    (event,) = events(one.schedule, 1)
+    runs = replace(OVER, may_restart=True)
+    contract = Contract([one], {one.schedule: (event,)}, {one.schedule: runs})
+    work(contract, ME, turn_s=0.0, for_s=20_000.0)
+    assert contract.started == []
+    assert len(contract.calls) == 14, "after 30 s, 2, 8 and 30 min, and then every half hour"
+    contract.refusals.clear()
+    work(contract, ME, turn_s=0.0)
+    assert contract.started == [event]
+
+
+def test_turns_move_on_with_each_occurrence() -> None:
+    firsts = {first_and_second(Occurrence(SCHEDULE, at))[0] for at in range(0, 6_000, 300)}
+    assert firsts == {ME, OTHER}

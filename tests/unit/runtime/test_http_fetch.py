@@ -1,0 +1,146 @@
+"""What commands do with the answers of a server that means them harm."""
+
+import json
+import threading
+import time
+from collections.abc import Iterator
+from contextlib import contextmanager
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from urllib.parse import urlsplit
+
+import pytest
+
+from hourglass.monitoring.status_client import ask_readiness, ask_status
+from hourglass.runtime import http_fetch
+from hourglass.runtime.http_fetch import HttpStatusError, Request, fetch
+
+TOKEN = "a token of the reader's"
+
+
+asked = []
+
+
+class Hostile(BaseHTTPRequestHandler):
+    """Answers each path in another way."""
+
+    def do_GET(self):
+        asked.append(self.path)
+        getattr(self, urlsplit(self.path).path.strip("/").split("/")[0])()
+
+    def elsewhere(self):
+        self.send_response(302)
+        self.send_header("Location", "/taken")
+        self.end_headers()
+
+    def taken(self):
+        self._says(b"{}")
+
+    def authorization(self):
+        self._says(self.headers.get("Authorization", "").encode())
+
+    def endless(self):
+        self.send_response(200)
+        self.end_headers()
+        while True:
+            self.wfile.write(b" " * 4_096)
+
+    def dripping(self):
+        self.send_response(200)
+        self.end_headers()
+        while True:
+            self.wfile.write(b" ")
+            time.sleep(0.01)
+
+    def short(self):
+        self.send_response(200)
+        self.send_header("Content-Length", "10")
+        self.end_headers()
+        self.wfile.write(b"only")
+
+    def deep(self):
+        self._says(b"[" * 200_000)
+
+    def unready(self):
+        self._says(json.dumps({"checks": {"bus": {"passes": False}}}).encode(), 503)
+
+    def _says(self, body, status=200):
+        self.send_response(status)
+        self.send_header("Content-Length", str(len(body)))
+        self.end_headers()
+        self.wfile.write(body)
+
+    def log_message(self, *_):
+        pass
+
+
+class Quiet(ThreadingHTTPServer):
+    daemon_threads = True
+
+    def handle_error(self, *_):
+        """The client has left, as it should."""
+
+
+@contextmanager
+def serving() -> Iterator[str]:
+    asked.clear()
+    with Quiet(("127.0.0.1", 0), Hostile) as server:
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        yield f"http://127.0.0.1:{server.server_port}"
+        server.shutdown()
+
+
+def test_a_token_goes_nowhere_but_where_it_was_sent() -> None:
+    with serving() as url:
+        assert ask_status(f"{url}/elsewhere", TOKEN) is None
+        with pytest.raises(HttpStatusError) as refused:
+            fetch(Request(f"{url}/elsewhere"), 2, 2)
+        assert refused.value.status == 302
+        assert asked == ["/elsewhere/status", "/elsewhere"]
+
+
+def test_an_answer_without_end_is_given_up(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(http_fetch, "MOST_BYTES", 1_000_000)
+    with serving() as url, pytest.raises(OSError, match="more than"):
+        fetch(Request(f"{url}/endless"), 5, 60)
+    with serving() as url, pytest.raises(TimeoutError, match="takes too long"):
+        fetch(Request(f"{url}/dripping"), 5, 0.2)
+
+
+async def test_fetch_works_inside_a_running_event_loop() -> None:
+    with serving() as url:
+        assert fetch(Request(f"{url}/taken"), 5, 5) == b"{}"
+
+
+def test_url_credentials_are_sent_as_basic_auth() -> None:
+    with serving() as url:
+        request = Request(url.replace("//", "//user:p%40ss@") + "/authorization")
+        assert fetch(request, 5, 5) == b"Basic dXNlcjpwQHNz"
+
+
+def test_errors_do_not_contain_the_url() -> None:
+    with pytest.raises(ConnectionError) as raised:
+        fetch(Request("http://user:secret@127.0.0.1:no-port/secret"), 5, 5)
+    assert "secret" not in str(raised.value)
+
+
+def test_proxy_variables_apply_unless_bypassed(monkeypatch: pytest.MonkeyPatch) -> None:
+    with serving() as url:
+        monkeypatch.setenv("http_proxy", url)
+        monkeypatch.setenv("no_proxy", "")
+        fetch(Request(f"{url}/taken"), 5, 5)
+        fetch(Request(f"{url}/taken", use_proxy=False), 5, 5)
+        monkeypatch.setenv("no_proxy", "127.0.0.1")
+        fetch(Request(f"{url}/taken"), 5, 5)
+        # A request to a proxy names the whole URL.
+        assert asked == [f"{url}/taken", "/taken", "/taken"]
+
+
+def test_half_an_answer_is_none() -> None:
+    with serving() as url, pytest.raises(ConnectionError, match="Payload"):
+        fetch(Request(f"{url}/short"), 5, 5)
+
+
+def test_no_answer_ends_a_command() -> None:
+    with serving() as url:
+        assert ask_status(f"{url}/deep") is None
+        assert ask_readiness(f"{url}/unready") == {"bus": {"passes": False}}
