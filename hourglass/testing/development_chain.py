@@ -11,8 +11,7 @@ from tenacity import AsyncRetrying, retry_if_exception_type, stop_after_delay, w
 
 from hourglass.certificate.ecdsa import address_of
 from hourglass.chain.calls import Account
-from hourglass.chain.endpoints.http import Rpc, open_rpc
-from hourglass.chain.endpoints.rpc import RpcRefusedError
+from hourglass.chain.endpoints.rpc import Requests, RpcRefusedError
 from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import WORD_BYTES, Address
@@ -33,7 +32,7 @@ class DevelopmentChain:
     rpc_url: str
     chain_id: int
     accounts: tuple[Account, ...]
-    rpc: Rpc
+    rpc: Requests
     block_s: float = field(default=0, init=False)
     """Seconds between blocks; 0: each transaction has one at once."""
 
@@ -44,6 +43,8 @@ class DevelopmentChain:
 
         Raises ChainError if it does not answer in time or is not an anvil.
         """
+        from hourglass.chain.endpoints.http import open_rpc
+
         async with open_rpc(rpc_url, ANSWER_S) as rpc:
             patiently = AsyncRetrying(
                 retry=retry_if_exception_type(ChainError),

@@ -14,8 +14,7 @@ from dataclasses import dataclass
 from math import ceil
 from typing import Any
 
-from hourglass.chain.endpoints.http import Rpc
-from hourglass.chain.endpoints.rpc import RpcRefusedError
+from hourglass.chain.endpoints.rpc import Requests, RpcRefusedError
 from hourglass.extensions.delivery.contracts.consumer_errors import error_text
 from hourglass.testing.anvil import Anvil
 from hourglass.workflow.abi_signatures import function as parsed
@@ -30,7 +29,7 @@ PATIENCE_S = 120.0
 class LocalChain:
     """A local chain with funded accounts. The first one owns the project's contracts."""
 
-    rpc: Rpc
+    rpc: Requests
     accounts: tuple[Address, ...]
     say: Callable[[str], None]
     """Prints a message for the user."""

@@ -94,3 +94,10 @@ async def test_the_list_of_commands_loads_none_of_them() -> None:
 async def test_the_help_of_a_group_loads_no_work_of_its_commands() -> None:
     modules, _ = await loaded("workflow", "--help")
     assert {"hourglass.chain.client", "hourglass.workflow.authoring", "hourglass.client"} & modules == set()
+
+
+@pytest.mark.parametrize("command", ["devkit", "export", "keys", "logs", "status", "why", "workflow"])
+async def test_aiohttp_is_not_imported_before_a_request(command: str) -> None:
+    modules, problem = await loaded(command, "--help")
+    assert problem == b""
+    assert "aiohttp" not in modules
