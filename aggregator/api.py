@@ -2,14 +2,15 @@
 
 GET  /executions/{id}            every phase attempt of one execution that this node has worked
 POST /executions/{id}/approvals  hands in an approval that a phase waits for: {"phase": 2, "approval": "0x…"}
-POST /executions/{id}/reports    has operators sign what another chain is to be told of a result
 GET  /streams/{workflow}/…       a stream's values with their proofs: `aggregator/stream_routes.py`
 GET  /evidence                   of operators that signed two digests in one slot, each as `hourglass evidence` reads it
 GET  /console/                   the same and more, for people: `aggregator/console/routes.py`
+
+Extensions add their own routes.
 """
 
 import json
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from http import HTTPStatus
 from typing import Any, Protocol
@@ -20,14 +21,12 @@ from aggregator.approvals import Approvals
 from aggregator.console.routes import Console
 from aggregator.stream_routes import stream_routes
 from aggregator.streams import Streams
-from hourglass.errors import ChainError, ConfigError, HourglassError
-from hourglass.extensions.delivery.contracts.port import DeliveryArguments
-from hourglass.extensions.delivery.jobs.manual_reports import ReportsByHand
+from hourglass.errors import ChainError, ConfigError
 from hourglass.monitoring.config import ApiConfig
 from hourglass.monitoring.metrics import Exposition
 from hourglass.monitoring.status_server import Watched, json_answer, refuse_websites, serving
 from hourglass.reasons import Reason
-from hourglass.workflow.identifiers import WORD_BYTES, ChainId, ExecutionId, PhaseIndex
+from hourglass.workflow.identifiers import WORD_BYTES, ExecutionId, PhaseIndex
 
 
 class Observable(Watched, Protocol):
@@ -49,7 +48,7 @@ async def serve_status(
     exposition: Exposition,
     config: ApiConfig | None,
     console: Console | None,
-    reports: ReportsByHand,
+    extension_routes: Sequence[web.RouteDef] = (),
     streams: Streams | None = None,
 ) -> AsyncIterator[int | None]:
     """Serve while the context lasts; gives the port, as `serving` does."""
@@ -58,12 +57,12 @@ async def serve_status(
         return await json_answer(node.evidence())
 
     async def execution(request: web.Request) -> web.Response:
-        execution_id = _execution_id(request.match_info["id"])
+        execution_id = parse_execution_id(request.match_info["id"])
         told = node.execution_status(execution_id) | {"approvals": approvals.given_for(execution_id)}
         return await json_answer(told)
 
     async def approve(request: web.Request) -> web.Response:
-        execution_id = _execution_id(request.match_info["id"])
+        execution_id = parse_execution_id(request.match_info["id"])
         phase, approval = _approval(await request.text())
         try:
             signer = await approvals.hand_in(execution_id, phase, approval)
@@ -77,25 +76,16 @@ async def serve_status(
             return web.json_response(refusal, status=HTTPStatus.SERVICE_UNAVAILABLE)
         return web.json_response({"signer": str(signer)})
 
-    async def report(request: web.Request) -> web.Response:
-        chain_id, arguments = _reported(_execution_id(request.match_info["id"]), await request.text())
-        try:
-            made = await reports.certified(chain_id, arguments)
-        except HourglassError as error:
-            refusal = {"reason": error.reason.code, "detail": error.detail}
-            return web.json_response(refusal, status=HTTPStatus.CONFLICT)
-        certificate = made.certificate.encode()
-        return web.json_response(
-            {"report": f"0x{made.report.hex()}", "certificate": f"0x{certificate.hex()}"}
-        )
-
     guarded = refuse_websites if console is None else console.guarded_data
     routes = [
         web.get("/executions/{id}", guarded(execution)),
         web.post("/executions/{id}/approvals", guarded(approve)),
-        web.post("/executions/{id}/reports", guarded(report)),
         web.get("/evidence", guarded(evidence)),
     ]
+    for route in extension_routes:
+        if isinstance(route.handler, type):
+            raise TypeError(f"The handler of {route.path} must be a function, not a class-based view.")
+        routes.append(web.route(route.method, route.path, guarded(route.handler), **route.kwargs))
     if streams is not None:
         waiting = refuse_websites if console is None else console.guarded
         # A HEAD request would never end.
@@ -114,7 +104,8 @@ async def serve_status(
                 console.close()
 
 
-def _execution_id(text: str) -> ExecutionId:
+def parse_execution_id(text: str) -> ExecutionId:
+    """Parse the execution ID in a URL. Raises HTTPBadRequest."""
     try:
         raw = bytes.fromhex(text.removeprefix("0x"))
     except ValueError:
@@ -134,18 +125,3 @@ def _approval(body: str) -> tuple[PhaseIndex, bytes]:
     except (ValueError, RecursionError):
         pass
     raise web.HTTPBadRequest(text='Send {"phase": its number, "approval": the signature in hexadecimal}.')
-
-
-def _reported(execution_id: ExecutionId, body: str) -> tuple[ChainId, DeliveryArguments]:
-    try:
-        match json.loads(body):
-            case {"chain_id": int(chain), "phase": int(phase), "number": int(number), "result": str(result)}:
-                if 0 <= phase < 2**32 and 0 <= number < 2**64:
-                    told = bytes.fromhex(result.removeprefix("0x"))
-                    return ChainId(chain), DeliveryArguments(execution_id, PhaseIndex(phase), number, told)
-            case _:
-                pass
-    except (ValueError, RecursionError):
-        pass
-    wanted = '{"chain_id": 8453, "phase": 0, "number": the execution\'s, "result": "0x…"}'
-    raise web.HTTPBadRequest(text=f"Send {wanted}.")

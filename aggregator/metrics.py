@@ -14,8 +14,6 @@ from hourglass.chain.calls import Call, CheckPhaseTimeout, Receipt, SubmitPhaseR
 from hourglass.chain.tasks.port import StoreAbsent
 from hourglass.chain.transactions.pricing import Cause
 from hourglass.errors import ChainError
-from hourglass.extensions.delivery.contracts.port import DeliverResult
-from hourglass.extensions.schedules.contracts.port import StartOccurrence
 from hourglass.monitoring.metrics import CommonMetrics, Metric, MetricType, reasons_counted
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address
@@ -31,86 +29,56 @@ WEI_PER_ETHER = 10**18
 COMMON = CommonMetrics.for_node("aggregator")
 
 
-def _metric(name: str, kind: MetricType, meaning: str, *labels: str) -> Metric:
+def define_metric(name: str, kind: MetricType, meaning: str, *labels: str) -> Metric:
+    """Define a metric with the aggregator's prefix."""
     return Metric(f"hourglass_aggregator_{name}", kind, meaning, labels)
 
 
 COUNTER, GAUGE, HISTOGRAM = MetricType.COUNTER, MetricType.GAUGE, MetricType.HISTOGRAM
-MESSAGES = _metric("messages_total", COUNTER, "Answers from agents.", "kind")
-OPERATOR_MESSAGES = _metric(
+MESSAGES = define_metric("messages_total", COUNTER, "Answers from agents.", "kind")
+OPERATOR_MESSAGES = define_metric(
     "operator_messages_total", COUNTER, "Messages that arrived from an operator, by its address.", "operator"
 )
-OPERATOR_BYTES = _metric("operator_bytes_total", COUNTER, "Their bytes.", "operator")
-OPERATOR_IGNORED = _metric(
+OPERATOR_BYTES = define_metric("operator_bytes_total", COUNTER, "Their bytes.", "operator")
+OPERATOR_IGNORED = define_metric(
     "operator_ignored_total",
     COUNTER,
     "How often an operator was ignored for a while because the others' answers waited for its own.",
     "operator",
 )
-REFUSALS = _metric("refusals_total", COUNTER, "Refused answers and failures, by reason.", "reason")
-PHASES = _metric("phases_total", COUNTER, "Ended phase attempts and tasks, by outcome.", "outcome")
-STEPS = _metric(
+REFUSALS = define_metric("refusals_total", COUNTER, "Refused answers and failures, by reason.", "reason")
+PHASES = define_metric("phases_total", COUNTER, "Ended phase attempts and tasks, by outcome.", "outcome")
+STEPS = define_metric(
     "phase_step_seconds", HISTOGRAM, "Time from a phase's start on this node to each of its steps.", "step"
 )
-OPEN = _metric("open_phases", GAUGE, "Open phase attempts and tasks.")
-AT_RISK = _metric(
+OPEN = define_metric("open_phases", GAUGE, "Open phase attempts and tasks.")
+AT_RISK = define_metric(
     "phases_at_risk",
     GAUGE,
     "Open phases that may miss their threshold: half of their time is over, or too little stake is expected to "
     "sign, by the operators' latest phases. Without CONTINUOUS and CONDITIONAL ones.",
 )
-INBOX = _metric("inbox_events", GAUGE, "Events that wait to be handled.")
-FOLLOWED = _metric("followed_block", GAUGE, "The newest block whose events were read.")
-EVIDENCE = _metric("evidence", GAUGE, "Pieces of evidence against operators that signed twice.")
-EVIDENCE_AT = _metric("evidence_timestamp_seconds", GAUGE, "When the latest evidence was found.")
-TRANSACTIONS = _metric(
+INBOX = define_metric("inbox_events", GAUGE, "Events that wait to be handled.")
+FOLLOWED = define_metric("followed_block", GAUGE, "The newest block whose events were read.")
+EVIDENCE = define_metric("evidence", GAUGE, "Pieces of evidence against operators that signed twice.")
+EVIDENCE_AT = define_metric("evidence_timestamp_seconds", GAUGE, "When the latest evidence was found.")
+TRANSACTIONS = define_metric(
     "transactions_total", COUNTER, "Transactions, by outcome: mined, or a reason.", "call", "outcome"
 )
-GAS = _metric("gas_total", COUNTER, "Gas used by mined transactions.")
-SPENT = _metric("spent_ether_total", COUNTER, "Cost of that gas.")
-CREDITED = _metric(
+GAS = define_metric("gas_total", COUNTER, "Gas used by mined transactions.")
+SPENT = define_metric("spent_ether_total", COUNTER, "Cost of that gas.")
+CREDITED = define_metric(
     "credited_ether_total",
     COUNTER,
     "Credit from the fee vault for transactions. It can be withdrawn.",
 )
-FOR_STRANGERS = _metric(
+FOR_STRANGERS = define_metric(
     "strangers_ether",
     GAUGE,
     "Cost of gas for strangers in the last 24 hours, without what was paid back. 0 without a limit.",
 )
-BALANCE = _metric("balance_ether", GAUGE, "Balance of the account.")
-DELIVERIES = _metric(
-    "deliveries",
-    GAUGE,
-    "Certified results for consumer contracts, by state. Delivered ones count for 256 blocks or 512 s.",
-    "state",
-)
-GIVEN_UP = _metric("deliveries_given_up_total", COUNTER, "Deliveries given up because the consumer refused.")
-REMOTE_DELIVERIES = _metric(
-    "remote_deliveries", GAUGE, "Certified results for consumer contracts on other chains.", "chain", "state"
-)
-REMOTE_WAIT = _metric(
-    "remote_delivery_wait_seconds",
-    GAUGE,
-    "How long the oldest result has been waiting to take effect on another chain.",
-    "chain",
-)
-FEEDS = _metric("feeds", GAUGE, "Feeds that running streams deliver to, by state.", "chain", "state")
-DUE = _metric(
-    "schedules_due",
-    GAUGE,
-    "Due executions of schedules, by state. Failing ones could not be started.",
-    "state",
-)
-DRY = _metric(
-    "schedule_dry_timestamp_seconds",
-    GAUGE,
-    "Estimated time at which a schedule's deposit is used up, for the active schedules with the most ether.",
-    "schedule",
-    "owner",
-)
-STARTED = _metric("schedules_started_total", COUNTER, "Executions started for schedules.")
-PARTICIPATION = _metric(
+BALANCE = define_metric("balance_ether", GAUGE, "Balance of the account.")
+PARTICIPATION = define_metric(
     "operator_participation_ratio",
     GAUGE,
     f"The share of phases that an operator signed, late or not, of the latest {RECENT} in each of its sets that "
@@ -118,25 +86,25 @@ PARTICIPATION = _metric(
     "count for those who can't sign it ahead of its start.",
     "operator",
 )
-STAKE = _metric(
+STAKE = define_metric(
     "participating_stake_ratio",
     GAUGE,
     "The share of an operator set's stake that signed the same phases, of all that could.",
     "operator_set",
 )
-THRESHOLD = _metric(
+THRESHOLD = define_metric(
     "threshold_ratio",
     GAUGE,
     "The highest threshold of the same phases, as a share of stake.",
     "operator_set",
 )
-TABLE = _metric(
+TABLE = define_metric(
     "table_timestamp_seconds",
     GAUGE,
     "The reference timestamp of the newest operator table in use.",
     "operator_set",
 )
-STALE = _metric(
+STALE = define_metric(
     "table_stale_timestamp_seconds",
     GAUGE,
     "When that table goes stale. Only for sets with such a limit, and with phases in the last hour.",
@@ -147,7 +115,6 @@ METRICS = (
     *(MESSAGES, OPERATOR_MESSAGES, OPERATOR_BYTES, OPERATOR_IGNORED),
     *(REFUSALS, PHASES, STEPS, OPEN, AT_RISK, INBOX, FOLLOWED, EVIDENCE, EVIDENCE_AT),
     *(TRANSACTIONS, GAS, SPENT, CREDITED, FOR_STRANGERS, BALANCE),
-    *(DELIVERIES, GIVEN_UP, REMOTE_DELIVERIES, REMOTE_WAIT, FEEDS, DUE, DRY, STARTED),
     *(PARTICIPATION, STAKE, THRESHOLD, TABLE, STALE),
 )
 
@@ -161,8 +128,6 @@ CALLS: Mapping[type[Call], str] = {
     SubmitTaskResult: "submit_task_result",
     StoreAbsent: "store_absent",
     CheckPhaseTimeout: "check_phase_timeout",
-    DeliverResult: "deliver",
-    StartOccurrence: "start",
 }
 TIMED = tuple(step for step in Step if step is not Step.OPENED)
 MINED = "mined"
@@ -211,9 +176,16 @@ class AggregatorMetrics:
         """What sessions have noted."""
         self._messages: Counter[str] = Counter()
         self._phases: Counter[str] = Counter()
-        self._transactions: Counter[tuple[str, ...]] = Counter({(call, MINED): 0 for call in CALLS.values()})
+        self._transactions: Counter[tuple[str, ...]] = Counter()
+        self._call_names: dict[type[Call], str] = {}
+        self.register_calls(CALLS)
         self._steps = STEPS.histogram()
         self._timed = {step: self._steps.labels(step.replace(" ", "_")) for step in TIMED}
+
+    def register_calls(self, names: Mapping[type[Call], str]) -> None:
+        """Count these calls under their own labels, starting at 0. Unregistered calls count as "other"."""
+        self._call_names |= names
+        self._transactions.update({(name, MINED): 0 for name in names.values()})
 
     def heard(self, message: Message) -> None:
         """An answer was read."""
@@ -232,7 +204,7 @@ class AggregatorMetrics:
         """The same, with every transaction's end counted."""
 
         async def counted(call: Call, cause: Cause) -> Receipt:
-            name = CALLS.get(type(call), "other")
+            name = self._call_names.get(type(call), "other")
             try:
                 receipt = await send(call, cause)
             except ChainError as error:

@@ -17,12 +17,14 @@ from hourglass.bus.port import Bus, Delivery
 from hourglass.certificate.slots import ContractKind, ObservationSlot
 from hourglass.common.logger import RepeatedLines
 from hourglass.errors import DecodeError
-from hourglass.extensions.delivery.jobs.report_signatures import ReportSignatures
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address, Tick
 from messages.subjects import RESPONSES, aggregator_consumer, answers_of, check_subject, responses_filter
 from messages.types import Attestation, Observation, Refusal
 from messages.wire import MAX_ANSWER_BYTES, Message, decode
+
+ResponseHandler = Callable[[Attestation | Observation | Refusal], Reason | None]
+"""Processes an operator's response. Returns the reason for rejecting it, or None."""
 
 RECEIVED: Mapping[type[Message], Callable[[Any], Answer]] = {
     Attestation: AttestationReceived,
@@ -42,8 +44,8 @@ class Answers:
     metrics: AggregatorMetrics
     sessions: dict[ContractKind, PhaseWork]
     """The sessions, by the kind of contract whose slots they work."""
-    reports: ReportSignatures | None = None
-    """Takes what operators sign for other chains; None: nobody asks for it."""
+    handlers: Mapping[ContractKind, ResponseHandler] = field(default_factory=dict)
+    """Extensions' handlers for the other contract kinds."""
     intake: OperatorIntake = field(default_factory=OperatorIntake)
     refused: Counter[Reason] = field(default_factory=Counter)
     repeated: RepeatedLines = field(default_factory=RepeatedLines)
@@ -93,8 +95,8 @@ class Answers:
     def _route(self, answer: Answer, subject: str, traceparent: str | None) -> None:
         slot = answer.message.slot
         slot = (slot if isinstance(slot, ObservationSlot) else slot.observation_slot).at_tick(Tick(0))
-        if slot.kind is ContractKind.REPORT:
-            reason = Reason.WRONG_CONTRACT if self.reports is None else self.reports.receive(answer.message)
+        if (handler := self.handlers.get(slot.kind)) is not None:
+            reason = handler(answer.message)
         else:
             work = self.sessions.get(slot.kind)
             reason = Reason.WRONG_CONTRACT if work is None else work.route(answer, slot, traceparent)

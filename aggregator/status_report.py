@@ -3,45 +3,65 @@
 import asyncio
 import json
 import time
-from collections.abc import AsyncIterator, Iterable, Iterator
+from collections.abc import AsyncIterator, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import lru_cache
-from typing import TYPE_CHECKING, Any
+from typing import Any, Protocol
 
 from prometheus_client.metrics_core import Metric as Family
 
 from aggregator.account_balance import AccountBalance
 from aggregator.attempt.snapshot import known_ticks, snapshot
 from aggregator.attempt.timings import Step
-from aggregator.equivocations import MAX_KEPT
+from aggregator.equivocations import MAX_KEPT, Accusations
+from aggregator.extension import Extension
+from aggregator.leader_rotation import Turns
 from aggregator.metrics import EVIDENCE, EVIDENCE_AT, FOLLOWED, received
 from aggregator.participation import participation, tables
 from aggregator.phases_at_risk import of_the_moment
-from aggregator.session_driver import Driver
+from aggregator.responses import Answers
+from aggregator.session_driver import Driver, Edges
 from aggregator.sources.phases import PhaseSource
 from aggregator.status_types import AggregatorStatus, AttemptStatus
+from aggregator.work.phases import PhaseWork
 from hourglass.certificate.evidence import Equivocation
 from hourglass.certificate.evidence_file import encode_evidence
 from hourglass.chain.port import Block
 from hourglass.errors import HourglassError
-from hourglass.extensions.delivery.jobs.deliveries import delivery_families
-from hourglass.extensions.delivery.jobs.reports import remote_delivery_families
-from hourglass.extensions.delivery.jobs.stream_feeds import feed_families
-from hourglass.extensions.schedules.contracts.status import LeftOut
-from hourglass.extensions.schedules.jobs.starts import Scheduled, schedule_families
 from hourglass.monitoring.event_loop import LoopShare
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex
 
-if TYPE_CHECKING:
-    from aggregator.node import AggregatorNode
+
+class NodeParts(Protocol):
+    """The parts of an `AggregatorNode` that a report reads."""
+
+    turns: Turns
+    edges: Edges
+    source: PhaseSource
+    phases: PhaseWork
+    tasks: PhaseWork | None
+    answers: Answers
+    accusations: Accusations
+    extensions: Sequence[Extension]
+    main_tasks: tuple[asyncio.Task[None], ...]
+
+    @property
+    def head(self) -> Block | None:
+        """The latest block whose events were read."""
+        ...
+
+    @property
+    def sessions(self) -> tuple[PhaseWork, ...]:
+        """The jobs that collect operators' signatures."""
+        ...
 
 
 @dataclass(frozen=True, slots=True)
 class NodeReport:
     """One node's."""
 
-    node: "AggregatorNode"
+    node: NodeParts
 
     @property
     def main_tasks(self) -> tuple[asyncio.Task[None], ...]:
@@ -56,13 +76,13 @@ class NodeReport:
     async def status(self) -> AggregatorStatus:
         """The node, as plain data."""
         node, share = self.node, LoopShare()
-        source, head = node.phases.source, node.head
+        head = node.head
         tasks = () if node.tasks is None else node.tasks.drivers.values()
         return {
             "aggregator": str(node.turns.me),
             "head": None if head is None else head.number,
             "chain_time": None if head is None else head.timestamp,
-            "executions": len(source.history.executions) if isinstance(source, PhaseSource) else 0,
+            "executions": len(node.source.history.executions),
             "open_phases": [told async for _, told in status_of(node.phases.drivers.values(), share)],
             "open_tasks": [told async for _, told in status_of(tasks, share)],
             "refused": {reason.code: count for reason, count in node.answers.refused.items()},
@@ -89,40 +109,30 @@ class NodeReport:
         drivers = [driver for work in self.node.sessions for driver in work.remembered.values()]
         return sorted(drivers, key=lambda driver: driver.closed_at or 0.0)
 
-    def scheduled(self) -> tuple[Scheduled, ...] | None:
-        """Schedules; None where none are served."""
-        return None if self.node.schedules is None else self.node.schedules.scheduled()
-
-    async def left_out(self, schedule: Address) -> LeftOut | None:
-        """A schedule's latest occurrence, if it was skipped or missed and that can be known at once."""
-        return None if self.node.schedules is None else await self.node.schedules.left_out(schedule)
-
     def plain_tasks(self) -> list[Driver] | None:
         """Tasks that are worked or remembered, the oldest first; None where none are served."""
         return None if self.node.tasks is None else list(self.node.tasks.known())
 
-    def delivery_states(self, execution_id: ExecutionId) -> dict[PhaseIndex, str]:
-        """How the deliveries of an execution's results stand, by phase."""
-        known = () if self.node.deliveries is None else self.node.deliveries.owed.of_execution(execution_id)
-        return {one.arguments.phase_index: one.state for one in known}
+    def result_states(self, execution_id: ExecutionId) -> dict[PhaseIndex, str]:
+        """Return the extensions' state of each result of an execution."""
+        states: dict[PhaseIndex, str] = {}
+        for extension in self.node.extensions:
+            states |= extension.result_states(execution_id)
+        return states
+
+    def phase_notes(self, execution_id: ExecutionId) -> list[tuple[PhaseIndex, str]]:
+        """Return the extensions' notes on the phases of an execution."""
+        return [note for extension in self.node.extensions for note in extension.phase_notes(execution_id)]
 
     def execution_status(self, execution_id: ExecutionId) -> dict[str, Any]:
         """One execution or task, as plain data. `phases` is an asynchronous iterator over each phase attempt that this
         node works or remembers."""
         attempts = (driver for work in self.node.sessions for driver in work.known())
         mine = [one for one in attempts if one.session.terms.slot.execution_id == execution_id]
-        deliveries = self.node.deliveries
-        return {
-            "execution": "0x" + execution_id.hex(),
-            "phases": details_of(mine),
-            "deliveries": [] if deliveries is None else deliveries.status(execution_id),
-            "remote_deliveries": [
-                told | {"chain_id": work.chain_id}
-                for work in self.node.reports
-                for told in work.status(execution_id)
-            ],
-            "feeds": [told for work in self.node.stream_feeds for told in work.status(execution_id)],
-        }
+        status: dict[str, object] = {"execution": "0x" + execution_id.hex(), "phases": details_of(mine)}
+        for extension in self.node.extensions:
+            status.update(extension.execution_status(execution_id))
+        return status
 
     def families(self, balance: AccountBalance) -> Iterator[Family | None]:
         """Its own metrics, as of now. None: a pause may follow."""
@@ -137,10 +147,8 @@ class NodeReport:
         yield EVIDENCE.one(len(node.accusations.found))
         yield EVIDENCE_AT.one(node.accusations.found_at)
         yield from balance.families()
-        yield from delivery_families(node.deliveries)
-        yield from remote_delivery_families(node.reports)
-        yield from feed_families(node.stream_feeds)
-        yield from schedule_families(node.schedules)
+        for extension in node.extensions:
+            yield from extension.metrics()
 
 
 @lru_cache(MAX_KEPT)

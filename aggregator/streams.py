@@ -12,6 +12,7 @@ import structlog
 
 from aggregator.attempt.events import Decision
 from aggregator.attempt.terms import AttemptTerms
+from aggregator.signals import Signal
 from hourglass.certificate.stream_proofs import StreamProof
 from hourglass.chain.port import Chain
 from hourglass.chain.transactions.measured_gas import certificate_allowance
@@ -89,8 +90,8 @@ class Streams:
     latest: BoundedCache[StreamKey, Streamed] = field(default_factory=lambda: BoundedCache(MAX_STREAMS))
     closed: bool = False
     """The node stops: whoever waits should go."""
-    listeners: list[Callable[[StreamKey, Streamed], None]] = field(default_factory=list)
-    """Told of each new value."""
+    certified: Signal[[StreamKey, Streamed]] = field(default_factory=Signal)
+    """Emitted for each new value."""
     _starts: BoundedCache[ExecutionId, _Start] = field(default_factory=lambda: BoundedCache(MAX_STREAMS))
     _waiting: dict[StreamKey, set[asyncio.Future[None]]] = field(default_factory=dict)
 
@@ -129,8 +130,7 @@ class Streams:
             )
             self.latest.put_newest(key, new)
             self._tell(key)
-            for listener in self.listeners:
-                listener(key, new)
+            self.certified.emit(key, new)
 
     def find(self, workflow_id: WorkflowId, phase: str | None, payload: bytes) -> StreamKey | None:
         """The stream of this workflow's phase, else of its first one that has values; None: there is none."""

@@ -47,8 +47,8 @@ class PhaseSection:
     """While it waits for a result."""
     obstacle: Reason | None = None
     """Why it could not start."""
-    deliveries: tuple[str, ...] = ()
-    """Whether its consumer contracts have acted on the result, on this chain and on others."""
+    notes: tuple[str, ...] = ()
+    """Sentences that extensions add."""
     approvals: tuple[str, ...] = ()
     """Who has approved, and who has not, while it waits for that."""
 
@@ -82,6 +82,7 @@ def execution_page(
     definition: WorkflowDefinition | None,
     remembered: Sequence[AttemptView],
     told: Mapping[str, Any],
+    notes: Sequence[tuple[PhaseIndex, str]],
     times: Times,
     now: ChainTime,
     names: OperatorNames,
@@ -114,11 +115,7 @@ def execution_page(
             obstacle=reason_not_started(errors[-1])
             if state.status is PhaseStatus.FAILED and errors
             else None,
-            deliveries=tuple(
-                _delivery(one)
-                for one in (*told["deliveries"], *told["remote_deliveries"], *told["feeds"])
-                if one["phase"] == index
-            ),
+            notes=tuple(note for noted, note in notes if noted == index),
             approvals=tuple(
                 one.sentence(names.given)
                 for one in approval_states(planned, given_in(told["approvals"], index))
@@ -161,14 +158,6 @@ def span_of(events: Events, times: Times) -> tuple[ChainTime | None, ChainTime |
         return None, None
     last_block, last = events[-1]
     return times.get(events[0][0]), times.get(last_block) if isinstance(last, ENDS) else None
-
-
-def _delivery(told: Mapping[str, Any]) -> str:
-    tries = f" after {told['tries']} tries" if told.get("tries", 0) > 1 else ""
-    error = f": {told['error']}" if told["error"] else ""
-    where = f" on chain {told['chain_id']}" if "chain_id" in told else ""
-    what = f"Feed {told['feed']}" if "feed" in told else "Delivery to the consumer contract"
-    return f"{what}{where}: {told['state']}{tries}{error}"
 
 
 def _terms(phase: PhaseDefinition) -> tuple[str, ...]:

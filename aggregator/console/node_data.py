@@ -12,12 +12,9 @@ from aggregator.change_signal import ChangeSignal
 from aggregator.metrics import Worked
 from aggregator.sources.phases import PhaseSource
 from hourglass.chain.port import Block
-from hourglass.extensions.schedules.contracts.status import LeftOut
-from hourglass.extensions.schedules.jobs.starts import Scheduled
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.history import History
 from hourglass.workflow.identifiers import (
-    Address,
     BlockNumber,
     ChainTime,
     ExecutionId,
@@ -44,20 +41,16 @@ class ConsoleNode(Protocol):
         """One execution, as plain data; `phases` is an asynchronous iterator."""
         ...
 
-    def delivery_states(self, execution_id: ExecutionId) -> Mapping[PhaseIndex, str]:
-        """How the deliveries of an execution's results stand, as far as is known."""
+    def result_states(self, execution_id: ExecutionId) -> Mapping[PhaseIndex, str]:
+        """Return the extensions' state of each result of an execution."""
+        ...
+
+    def phase_notes(self, execution_id: ExecutionId) -> Sequence[tuple[PhaseIndex, str]]:
+        """Return the extensions' notes on the phases of an execution."""
         ...
 
     def over(self) -> Sequence[Worked]:
         """Phase attempts and tasks that are over and remembered, oldest first."""
-        ...
-
-    def scheduled(self) -> Sequence[Scheduled] | None:
-        """Schedules; None where none are served."""
-        ...
-
-    async def left_out(self, schedule: Address) -> LeftOut | None:
-        """A schedule's latest occurrence, if it was skipped or missed and that can be known at once."""
         ...
 
     def plain_tasks(self) -> Sequence[Worked] | None:

@@ -1,10 +1,13 @@
 """Puts each page together."""
 
 import asyncio
-from collections.abc import Mapping
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass
 from io import BytesIO
+from pathlib import Path
 from typing import Any
+
+from aiohttp import web
 
 from aggregator.attempt.session import PhaseSession
 from aggregator.console.attempt_view import attempt_view
@@ -22,14 +25,28 @@ from aggregator.console.operator_list import operators_of
 from aggregator.console.rendering import pieces
 from aggregator.console.results_over_time import MOST_EXECUTIONS, outcomes_of, results_over_time
 from hourglass.certificate.slots import ContractKind
-from hourglass.common.keccak import keccak
-from hourglass.extensions.schedules.console_view import schedule_page, with_names
-from hourglass.extensions.schedules.jobs.starts import Scheduled
 from hourglass.monitoring.event_loop import LoopShare
 from hourglass.records.result_text import read
 from hourglass.records.status_answers import raw
-from hourglass.workflow.execution import ExecutionState
-from hourglass.workflow.identifiers import Address, ChainTime, ExecutionId, WorkflowId
+from hourglass.workflow.identifiers import ChainTime, ExecutionId, WorkflowId
+
+
+@dataclass(frozen=True, slots=True)
+class ConsolePage:
+    """A page that an extension adds to the console."""
+
+    path: str
+    """An aiohttp route pattern below `/console/`."""
+    section: str
+    """Identifies the navigation link that is highlighted on this page."""
+    template: Path
+    """A Jinja template, which can extend `base.html`."""
+    load: Callable[[ConsoleData, web.Request], Awaitable[Mapping[str, object] | None]]
+    """Returns the template's values, or None for a 404 response."""
+    link_title: str | None = None
+    """If set, the navigation links to this page."""
+    not_found: Path | None = None
+    """The template of the 404 response."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,6 +55,7 @@ class Pages:
 
     data: ConsoleData
     names: OperatorNames
+    extension_pages: Sequence[ConsolePage] = ()
 
     async def executions(self, asked: Mapping[str, str]) -> BytesIO:
         """The list that this search asks for."""
@@ -76,44 +94,15 @@ class Pages:
         rows = [_task_row(one.session, self.data.now) for one in reversed(worked)]
         return await self._page("tasks.html", "tasks", rows=rows)
 
-    async def schedules(self) -> BytesIO:
-        """Schedules, and what they started lately."""
-        runs = self._runs_by_initiator()
-        rows = [
-            schedule_page(one, runs.get(one.stands.schedule, ()), self.data.now)
-            for one in await self._scheduled()
-        ]
-        return await self._page("schedules.html", "schedules", rows=rows)
-
-    async def schedule(self, address: Address) -> BytesIO | None:
-        """One schedule; None if it is not known."""
-        for one in await self._scheduled():
-            if one.stands.schedule == address:
-                runs, before = self._runs_by_initiator(), await self.data.node.left_out(address)
-                view = schedule_page(one, runs.get(address, ()), self.data.now, before)
-                return await self._page("schedule.html", "schedules", view=view)
-        return None
-
-    async def _scheduled(self) -> list[Scheduled]:
-        """All schedules, with names where they wait for other workflows' results."""
-        found = self.data.node.scheduled() or ()
-        wanted = {
-            one.stands.awaits.topics[-2] for one in found if one.stands.awaits and one.stands.awaits.topics
-        }
-        names = self.data.history.names if any(wanted) else {}
-        ids = [which for which, name in names.items() if keccak(name.encode()) in wanted]
-        definitions = tuple((await self.data.definitions(ids)).values()) if ids else ()
-        return [with_names(one, definitions) for one in found]
-
-    def _runs_by_initiator(self) -> dict[Address, list[ExecutionState]]:
-        runs: dict[Address, list[ExecutionState]] = {}
-        for one in self.data.history.executions.values():
-            runs.setdefault(one.initiator, []).append(one)
-        return runs
+    async def of_extension(self, page: ConsolePage, request: web.Request) -> BytesIO | None:
+        """Render an extension's page, or return None if its subject does not exist."""
+        values = await page.load(self.data, request)
+        return None if values is None else await self._page(page.template, page.section, False, **values)
 
     async def execution(self, execution_id: ExecutionId, alone: bool = False) -> BytesIO | None:
         """One execution or plain task; None if it is not known. `alone`: as a file that needs no server."""
         told = self.data.node.execution_status(execution_id)
+        notes = self.data.node.phase_notes(execution_id)
         told["approvals"] = self.data.approvals.given_for(execution_id)
         attempts = [attempt_view(one, self.names) async for one in told["phases"]]
         history = self.data.history
@@ -132,7 +121,7 @@ class Pages:
         workflow = execution.workflow_id
         name, definition = history.names.get(workflow, "unnamed"), definitions.get(workflow)
         view = execution_page(
-            execution, events, name, definition, attempts, told, times, self.data.now, self.names
+            execution, events, name, definition, attempts, told, notes, times, self.data.now, self.names
         )
         return await self._page("execution.html", "executions", alone, view=view)
 
@@ -143,7 +132,7 @@ class Pages:
         definition = (await self.data.definitions([workflow_id])).get(workflow_id)
         if definition is None:
             return None
-        delivered = self.data.node.delivery_states
+        delivered = self.data.node.result_states
         latest = await LoopShare().each(
             outcomes_of(one, history.events.get(one.execution_id, ()), delivered(one.execution_id))
             for one in mine[-MOST_EXECUTIONS:]
@@ -168,14 +157,14 @@ class Pages:
         ]
         return await self._page("operators.html", "operators", operators=rows, evidence=found)
 
-    async def _page(self, template: str, here: str, alone: bool = False, **values: Any) -> BytesIO:
+    async def _page(self, template: str | Path, here: str, alone: bool = False, **values: Any) -> BytesIO:
         """Written while the node works on. `here`: the entry of the navigation."""
         node = self.data.node
         frame = {
             "here": here,
             "head": node.head,
             "has_tasks": node.plain_tasks() is not None,
-            "has_schedules": node.scheduled() is not None,
+            "links": [page for page in self.extension_pages if page.link_title is not None],
         }
         page = BytesIO()
         await LoopShare().each(page.write(one.encode()) for one in pieces(template, alone, **frame, **values))

@@ -1,20 +1,20 @@
 """Renders pages as HTML. Jinja escapes every value, without exceptions."""
 
 from base64 import b64encode
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from functools import cache
 from hashlib import sha256
 from importlib.resources import files
+from pathlib import Path
 from typing import Any
 from unicodedata import category
 
-from jinja2 import Environment, PackageLoader, StrictUndefined
+from jinja2 import Environment, PackageLoader, StrictUndefined, Template
 from markupsafe import Markup
 
 from aggregator.console.formats import percent, seconds, short
-from hourglass.extensions.schedules.contracts.status import LAST_S, ether
 from hourglass.secrets.redaction import redact
 from hourglass.workflow.drawing.diagram import duration
 from hourglass.workflow.speculation import round_name
@@ -28,6 +28,8 @@ TYPES = {
 """Every asset there is."""
 PER_PIECE = 200
 """Texts and values. It takes a fraction of a millisecond to write them."""
+LAST_S = 253_402_300_799
+"""The last Unix time that `datetime` can represent."""
 INVISIBLE = ("Cc", "Cf")
 """Unicode's categories of control and format characters."""
 
@@ -57,25 +59,34 @@ def assets() -> Mapping[str, Asset]:
     return {name: Asset((folder / name).read_bytes(), kind) for name, kind in TYPES.items()}
 
 
-def rendered(template: str, **values: Any) -> str:
+def rendered(template: str | Path, **values: Any) -> str:
     """A page that takes its assets from the console."""
     return "".join(pieces(template, **values))
 
 
-def pieces(template: str, standalone: bool = False, **values: Any) -> Iterator[str]:
+def pieces(template: str | Path, standalone: bool = False, **values: Any) -> Iterator[str]:
     """The page, made while it is read. `standalone`: as one file that needs, and may load, nothing else."""
     inline = {name: Markup(asset.content.decode()) for name, asset in assets().items()} if standalone else {}
-    page = _environment().get_template(template)
+    page = _template(template)
     stream = page.stream(assets=assets(), inline=inline, standalone=standalone, **values)
     stream.enable_buffering(PER_PIECE)
     return stream
 
 
-def prepare() -> None:
-    """Compile every template now, so that the first visitor need not wait."""
-    environment = _environment()
-    for name in environment.list_templates():
-        environment.get_template(name)
+def prepare(extra: Iterable[Path] = ()) -> None:
+    """Compile the console's templates and `extra` now, so that the first visitor need not wait."""
+    for name in _environment().list_templates():
+        _template(name)
+    for path in extra:
+        _template(path)
+
+
+@cache
+def _template(template: str | Path) -> Template:
+    """Load one of the console's templates by name, or an extension's by path."""
+    if isinstance(template, str):
+        return _environment().get_template(template)
+    return _environment().from_string(template.read_text("utf-8"))
 
 
 def _visible(value: Any) -> Any:
@@ -106,7 +117,6 @@ def _environment() -> Environment:
         "seconds": seconds,
         "round_name": round_name,
         "duration": duration,
-        "ether": ether,
         "place": lambda part: f"{100 * part:.2f}%",
         "clock": lambda time: f"{datetime.fromtimestamp(min(time, LAST_S), UTC):%H:%M:%S}",
         "day": lambda time: f"{datetime.fromtimestamp(min(time, LAST_S), UTC):%Y-%m-%d}",

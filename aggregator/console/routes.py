@@ -4,18 +4,16 @@ GET  /console/                          the executions, to search and filter
 GET  /console/executions/{id}           one of them; with `.html` at the end as a file that needs no server
 GET  /console/workflows/{id}            a workflow's results over time
 GET  /console/tasks                     plain tasks, where they are served
-GET  /console/schedules                 schedules, where they are served
-GET  /console/schedules/{address}       one of them: what it waits for, or why it starts nothing
 GET  /console/operators                 how well each operator answers
 GET  /console/events                    server-sent events; with `?execution=0x…` about that one alone
 POST /console/login                     takes the token, gives a cookie
 
-No request changes anything but the visitor's own cookie.
+Extensions add their own pages. No request changes anything but the visitor's own cookie.
 """
 
 import asyncio
 import re
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from io import BytesIO
 
 from aiohttp import web
@@ -25,14 +23,13 @@ from aggregator.config import ConsoleConfig
 from aggregator.console.access import HEADERS, SESSION_S, Admission, ConsoleAccess
 from aggregator.console.formats import OperatorNames
 from aggregator.console.node_data import ConsoleData
-from aggregator.console.pages import Pages
+from aggregator.console.pages import ConsolePage, Pages
 from aggregator.console.rendering import assets, prepare, rendered
 from hourglass.monitoring.status_server import RequestHandler, refuse_websites
-from hourglass.workflow.identifiers import Address, ExecutionId, WorkflowId
+from hourglass.workflow.identifiers import ExecutionId, WorkflowId
 
 HOME = "/console/"
 ID = "{id:0x[0-9a-fA-F]{64}}"
-ADDRESS = "{address:0x[0-9a-fA-F]{40}}"
 IN_CONSOLE = re.compile(r"/console/[\w/.?=&%+-]*", re.ASCII)
 """Where the login form may redirect to."""
 FOR_EVER = "public, max-age=31536000, immutable"
@@ -53,11 +50,13 @@ STREAM_HEADERS = {
 class Console:
     """All routes. Raises ConfigError(KEY_UNUSABLE) for an unusable token."""
 
-    def __init__(self, data: ConsoleData, config: ConsoleConfig) -> None:
-        self._pages = Pages(data, OperatorNames(config.names))
+    def __init__(
+        self, data: ConsoleData, config: ConsoleConfig, extension_pages: Sequence[ConsolePage] = ()
+    ) -> None:
+        self._pages = Pages(data, OperatorNames(config.names), extension_pages)
         self._access = ConsoleAccess.read(config.token_file)
         self._turn = asyncio.Lock()
-        prepare()
+        prepare(page.template for page in extension_pages)
 
     @property
     def routes(self) -> list[web.RouteDef]:
@@ -81,17 +80,23 @@ class Console:
                         "workflow",
                     ),
                     ("/console/tasks", lambda _: pages.tasks(), ""),
-                    ("/console/schedules", lambda _: pages.schedules(), ""),
-                    (
-                        f"/console/schedules/{ADDRESS}",
-                        lambda asked: pages.schedule(_address_in(asked)),
-                        "schedule",
-                    ),
                     ("/console/operators", lambda _: pages.operators(), ""),
                 )
             ),
             web.get(f"/console/executions/{ID}.html", self._guarded(self._in_turn(self._exported))),
+            *(web.get(page.path, self._of_extension(page)) for page in pages.extension_pages),
         ]
+
+    def _of_extension(self, page: ConsolePage) -> RequestHandler:
+        async def answer(request: web.Request) -> web.StreamResponse:
+            body = await self._pages.of_extension(page, request)
+            if body is not None:
+                return _page(body)
+            if page.not_found is None:
+                raise web.HTTPNotFound(headers=HEADERS)
+            return _page(rendered(page.not_found), 404)
+
+        return self._guarded(self._in_turn(answer))
 
     def close(self) -> None:
         """End the streams of open pages, for which the server waits."""
@@ -189,10 +194,6 @@ def _shown(page: Callable[[web.Request], Awaitable[BytesIO | None]], notice: str
 
 def _id_in(request: web.Request) -> ExecutionId:
     return ExecutionId(bytes.fromhex(request.match_info["id"][2:]))
-
-
-def _address_in(request: web.Request) -> Address:
-    return Address(bytes.fromhex(request.match_info["address"][2:]))
 
 
 def _page(page: str | BytesIO, status: int = 200) -> web.Response:

@@ -47,6 +47,9 @@ FIRST_BACKOFF_S, LONGEST_BACKOFF_S = 5.0, 600.0
 pause starts short and doubles."""
 CANNOT_SIMULATE = "The endpoint rejects eth_simulateV1, or the state machine's version is below 0.5.0."
 
+Companion = Callable[[SubmitPhaseResult], Coroutine[Any, Any, None]]
+"""Sends a transaction that should be mined in the same block as a phase result."""
+
 log = structlog.get_logger(__name__)
 
 
@@ -99,10 +102,9 @@ class AheadOfChain:
 
     source: PhaseSource
     send: SendCall
-    open: Callable[[AttemptTerms], None] = lambda _: None
+    open: Callable[[AttemptTerms], None]
     """Begins a session."""
-    deliver: Callable[[SubmitPhaseResult], Coroutine[Any, Any, None]] | None = None
-    """Calls the consumer of a result that is being submitted; None: no deliveries are served."""
+    _companions: list[Companion] = field(default_factory=list)
     executions: dict[ExecutionId, ExecutionAhead] = field(default_factory=dict)
     block_at: float = 0.0
     """When the newest block was seen, in loop time."""
@@ -110,6 +112,10 @@ class AheadOfChain:
     _rejected: dict[tuple[WorkflowId, PhaseIndex], Backoff] = field(default_factory=dict)
     """Phases that their operators cannot execute speculatively."""
     _blocks_are_fast: bool = False
+
+    def add_companion(self, companion: Companion) -> None:
+        """Run `companion` alongside each speculative submission. It is cancelled if the submission fails."""
+        self._companions.append(companion)
 
     async def submit(self, call: Call) -> Receipt:
         """Send a call; a phase's result together with those of the phases that it starts. Raises ChainError."""
@@ -124,7 +130,9 @@ class AheadOfChain:
             if ahead.certified.get(call.phase_index) is not call:
                 raise ChainError(Reason.NOT_AHEAD, "The chain has started an earlier phase differently.")
             place = [*ahead.certified].index(call.phase_index)
-            return await self._send_with_delivery(replace(call, is_contested=joint.is_contested, place=place))
+            return await self._send_with_companions(
+                replace(call, is_contested=joint.is_contested, place=place)
+            )
         finally:
             if ahead.certified.get(call.phase_index) is call:
                 del ahead.certified[call.phase_index]
@@ -143,16 +151,17 @@ class AheadOfChain:
         self._blocks_are_fast = are_fast
         return block_s >= LEAST_BLOCK_S
 
-    async def _send_with_delivery(self, call: SubmitPhaseResult) -> Receipt:
-        if self.deliver is None:
+    async def _send_with_companions(self, call: SubmitPhaseResult) -> Receipt:
+        if not self._companions:
             return await self.send(call)
         async with asyncio.TaskGroup() as group:
-            delivering = group.create_task(self.deliver(call))
+            tasks = [group.create_task(companion(call)) for companion in self._companions]
             try:
                 outcome: Receipt | ChainError = await self.send(call)
             except ChainError as error:
                 outcome = error
-                delivering.cancel()
+                for task in tasks:
+                    task.cancel()
         if isinstance(outcome, ChainError):
             raise outcome
         return outcome

@@ -11,6 +11,7 @@ from agent.signer.signer import Signer
 from aggregator import node as aggregator_node
 from hourglass.certificate.digests import definition_hash
 from hourglass.chain.calls import Account
+from hourglass.extensions.registry import aggregator_extensions
 from hourglass.testing.direct_performer import DirectPerformer
 from hourglass.testing.fakes.bus import MemoryBus, MemoryHub
 from hourglass.testing.fakes.chain.chain import MemoryChain
@@ -89,10 +90,12 @@ def start_aggregator(network: NodeHost, account: Account, tasks: bool) -> asynci
     up = network.aggregator_nodes.append
     # Without deliveries nobody has to look for them.
     deliveries = MemoryDeliveries(network.chain) if network.ledger.code else None
+    contracts = aggregator_node.Contracts(
+        mailbox=mailbox, number_of=None if deliveries is None else deliveries.number_of
+    )
+    extensions = aggregator_extensions(deliveries=deliveries)
     return asyncio.create_task(
-        aggregator_node.run(
-            config, network.chain, bus, account, up, aggregator_node.Contracts(mailbox, deliveries)
-        )
+        aggregator_node.run(config, network.chain, bus, account, up, contracts, extensions=extensions)
     )
 
 

@@ -327,8 +327,12 @@ class MemoryNetwork:
     def _stand(self, execution: ExecutionId) -> str:
         state = self.ledger.newest.state
         phases = state.workflows[self.workflow_id].definition.phases
-        workers = [one.deliveries for one in self.aggregator_nodes if one.deliveries is not None]
-        failed = {one["phase"]: one["error"] for worker in workers for one in worker.status(execution)}
+        statuses = (node.report.execution_status(execution) for node in self.aggregator_nodes)
+        failed = {
+            delivery["phase"]: delivery["error"]
+            for status in statuses
+            for delivery in status.get("deliveries", ())
+        }
         return _stand_of(state.executions[execution], phases, self._refused(execution), failed)
 
     def _published(self, stream: str, verb: str = "") -> Iterator[Message]:

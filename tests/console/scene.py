@@ -11,9 +11,7 @@ from aggregator.config import ConsoleConfig
 from aggregator.console.node_data import ConsoleData
 from aggregator.console.routes import Console
 from aggregator.metrics import COMMON
-from aggregator.sources.phases import PhaseSource
 from hourglass import Context, Workflow, stake_weighted_median
-from hourglass.extensions.delivery.jobs.manual_reports import ReportsByHand
 from hourglass.monitoring.config import ApiConfig
 from hourglass.monitoring.metrics import Exposition
 from hourglass.monitoring.readiness import NodeDependencies, Readiness
@@ -83,14 +81,11 @@ async def scene(name: str = "price-oracle") -> AsyncIterator[Scene]:
 async def served(shown: Scene, config: ConsoleConfig) -> AsyncIterator[str]:
     """The address of another status API of the same aggregator, with a console of these settings."""
     node, network = shown.network.aggregator_nodes[0], shown.network
-    assert isinstance(node.phases.source, PhaseSource)
-    approvals = Approvals(node.phases.source)
-    console = Console(ConsoleData(node.report, node.phases.source, node.edges.changes, approvals), config)
+    approvals = Approvals(node.source)
+    console = Console(ConsoleData(node.report, node.source, node.edges.changes, approvals), config)
     surroundings = NodeDependencies(network.chain, MemoryBus(network.hub))
     exposition = Exposition(COMMON, config, surroundings, Readiness(lambda: None, ()), lambda: ())
-    async with serve_status(
-        node.report, approvals, exposition, ApiConfig(port=0), console, ReportsByHand()
-    ) as port:
+    async with serve_status(node.report, approvals, exposition, ApiConfig(port=0), console) as port:
         yield f"http://127.0.0.1:{port}"
 
 

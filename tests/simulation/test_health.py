@@ -15,8 +15,8 @@ from prometheus_client.parser import text_string_to_metric_families
 from agent.metrics import METRICS as AGENT_METRICS
 from agent.node import AgentNode
 from aggregator.metrics import ENOUGH
-from aggregator.metrics import METRICS as AGGREGATOR_METRICS
 from hourglass import Context, Workflow
+from hourglass.extensions.registry import METRICS as AGGREGATOR_METRICS
 from hourglass.monitoring import probe as probe_file
 from hourglass.testing.network import MemoryNetwork, memory_network
 from hourglass.workflow.identifiers import ExecutionId

@@ -196,11 +196,13 @@ def servers() -> list[ModuleType]:
 
 
 def _routes_of(module: ModuleType) -> Iterator[str]:
-    """Find `web.get(path, …)` and its siblings, and tables of `(path, handler)`, which are served by GET."""
+    """Find `web.get(path, …)` and its siblings, and console pages and `(path, handler)` tables, which use GET."""
     for node in ast.walk(module_tree(module.__name__)):
         match node:
             case ast.Call(func=ast.Attribute(value=ast.Name(id="web"), attr=method), args=[path, _, *_]):
                 pass
+            case ast.Call(func=ast.Name(id="ConsolePage"), args=[path, *_]):
+                method = "get"
             case ast.Tuple(elts=[path, ast.Name() | ast.Lambda() | ast.Attribute(), *_]):
                 method = "get"
             case _:

@@ -13,7 +13,9 @@ from collections import defaultdict
 from collections.abc import Iterable
 from dataclasses import fields, is_dataclass
 from functools import cache
-from typing import Any, is_typeddict
+from typing import Any
+
+from typing_extensions import is_typeddict
 
 from surface.sources import is_project_code, module_tree, project_modules
 
@@ -252,6 +254,7 @@ class _Flow:
             for method in _methods().get(name, ())
             if method.__qualname__.partition(".")[0] in self.names
             or "dict[str, " in str(method.__annotations__.get("return"))
+            or is_typeddict(method.__annotations__.get("return"))
         ]
 
     def _enter(self, function: Any, positional: list[Keys], named: dict[str, Keys]) -> Keys:

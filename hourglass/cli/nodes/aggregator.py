@@ -8,7 +8,7 @@ from typing import Annotated
 import typer
 
 from aggregator.config import AggregatorConfig
-from aggregator.node import AggregatorNode, Contracts, OtherChain
+from aggregator.node import AggregatorNode, Contracts
 from aggregator.node import run as run_aggregator
 from hourglass.bus.nats import NatsBus
 from hourglass.chain.calls import SigningAccount
@@ -28,6 +28,8 @@ from hourglass.cli.nodes.node_start import prepare_node
 from hourglass.extensions.delivery.contracts.client import open_deliveries
 from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote
 from hourglass.extensions.delivery.contracts.reports import open_reports
+from hourglass.extensions.delivery.extension import OtherChain
+from hourglass.extensions.registry import aggregator_extensions
 from hourglass.extensions.schedules.contracts.client import open_schedules
 from hourglass.workflow.identifiers import Address
 
@@ -98,11 +100,21 @@ async def _run(path: Path | None, stop: Stop) -> None:
         committed_at = (
             None if config.judge is None else Judge(chain, Address.parse(config.judge)).committed_at
         )
-        creations = None if schedules is None else schedules.creations
         contracts = Contracts(
-            mailbox, deliveries, schedules, initiators, reports, other_chains, committed_at, creations
+            mailbox=mailbox,
+            initiators=initiators,
+            committed_at=committed_at,
+            number_of=None if deliveries is None else deliveries.number_of,
         )
-        await run_aggregator(config, chain, bus, account, ready, contracts, stop.asked)
+        extensions = aggregator_extensions(
+            deliveries=deliveries,
+            reports=reports,
+            other_chains=other_chains,
+            payers=initiators,
+            schedules=schedules,
+            schedule_creations=None if schedules is None else schedules.creations,
+        )
+        await run_aggregator(config, chain, bus, account, ready, contracts, stop.asked, extensions)
 
 
 @asynccontextmanager

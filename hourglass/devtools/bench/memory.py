@@ -33,6 +33,7 @@ from hourglass.cli.common.log_setup import set_up_logs
 from hourglass.devtools.bench.console import steps
 from hourglass.devtools.bench.long_chain import LongLedger
 from hourglass.devtools.simulator.cached_pairings import CachingBackend
+from hourglass.extensions.registry import aggregator_extensions
 from hourglass.testing.direct_performer import DirectPerformer
 from hourglass.testing.fakes.bus import MemoryBus, MemoryHub
 from hourglass.testing.fakes.chain.chain import MemoryChain
@@ -286,9 +287,9 @@ async def started(served: Workflow) -> AsyncIterator[Nodes]:
 
 def _aggregator(nodes: Nodes, chain: MemoryChain, submitter: Account) -> asyncio.Task[None]:
     config = aggregator_settings(memory_chain(chain.chain_id, chain.state_machine))
-    contracts = aggregator_node.Contracts(deliveries=MemoryDeliveries(chain))
+    extensions = aggregator_extensions(deliveries=MemoryDeliveries(chain))
     return asyncio.create_task(
-        aggregator_node.run(config, chain, MemoryBus(nodes.hub), submitter, contracts=contracts)
+        aggregator_node.run(config, chain, MemoryBus(nodes.hub), submitter, extensions=extensions)
     )
 
 

@@ -37,6 +37,7 @@ from hourglass.cli.common.log_setup import set_up_logs
 from hourglass.cli.config.loading import load_settings
 from hourglass.devtools.bench.network import network_serving
 from hourglass.extensions.delivery.contracts.client import open_deliveries
+from hourglass.extensions.registry import aggregator_extensions
 from hourglass.extensions.schedules.contracts.client import open_schedules
 from hourglass.monitoring.config import AlertsConfig
 from hourglass.runtime.http_fetch import Request, fetch
@@ -203,12 +204,12 @@ async def _agent(config: AgentConfig, chain: EvmChain) -> None:
 async def _aggregator(config: AggregatorConfig, account: Account, chain: EvmChain) -> None:
     schedules = await open_schedules(chain, config.chain)
     assert schedules is not None
-    contracts = aggregator_node.Contracts(
+    extensions = aggregator_extensions(
         deliveries=await open_deliveries(chain, config.chain),
         schedules=schedules,
         schedule_creations=schedules.creations,
     )
-    await aggregator_node.run(config, chain, MemoryBus(MemoryHub()), account, contracts=contracts)
+    await aggregator_node.run(config, chain, MemoryBus(MemoryHub()), account, extensions=extensions)
 
 
 def _delay_columns(pace: Pace | None, hours: int) -> dict[str, str]:

@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Callable
 from contextlib import suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from functools import cache, partial
 from hashlib import sha256, sha384
 from types import SimpleNamespace
@@ -69,6 +69,8 @@ from hourglass.devtools.simulator.workflows import (
 )
 from hourglass.devtools.simulator.workloads import Workloads
 from hourglass.errors import ChainError
+from hourglass.extensions.delivery.extension import OtherChain
+from hourglass.extensions.registry import aggregator_extensions
 from hourglass.testing.fakes.bus import MemoryBus, MemoryHub
 from hourglass.testing.fakes.chain.deliveries import MemoryDeliveries
 from hourglass.testing.fakes.chain.initiators import MemoryInitiators
@@ -345,23 +347,26 @@ class SimulatedNetwork:
             async with asyncio.TaskGroup() as group:
                 if liar is not None:
                     group.create_task(liar.attack_forever())
-                contracts = aggregator_node.Contracts(
-                    MemoryMailbox(chain),
-                    MemoryDeliveries(chain),
-                    MemorySchedules(chain) if self.services or self.workloads else None,
-                )
+                deliveries = MemoryDeliveries(chain)
+                other_chains = []
                 if self.second is not None:
                     send = (caller or self.second).send
                     sender = SimpleNamespace(chain=self.second, account=submitter, send=send)
-                    there = aggregator_node.OtherChain(self.second, cast("Any", sender))
-                    contracts = replace(contracts, reports=MemoryReports(chain), other_chains=(there,))
+                    other_chains.append(OtherChain(self.second, cast("Any", sender)))
+                extensions = aggregator_extensions(
+                    deliveries=deliveries,
+                    reports=MemoryReports(chain) if other_chains else None,
+                    other_chains=other_chains,
+                    schedules=MemorySchedules(chain) if self.services or self.workloads else None,
+                )
                 await aggregator_node.run(
                     _aggregator_config(tuple(PACE.items())),
                     chain,
                     bus,
                     submitter,
                     lambda up: setattr(node, "inner", up),
-                    contracts,
+                    aggregator_node.Contracts(mailbox=MemoryMailbox(chain), number_of=deliveries.number_of),
+                    extensions=extensions,
                 )
 
         return self._node(name, live, Disk())

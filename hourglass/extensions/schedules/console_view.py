@@ -6,7 +6,13 @@ from dataclasses import dataclass, replace
 from aggregator.console.formats import EXECUTIONS, ShownState
 from hourglass.extensions.schedules.contracts.event_names import in_words
 from hourglass.extensions.schedules.contracts.port import Overview
-from hourglass.extensions.schedules.contracts.status import LeftOut, ScheduleStatus, is_active, standing
+from hourglass.extensions.schedules.contracts.status import (
+    LeftOut,
+    ScheduleStatus,
+    ether,
+    is_active,
+    standing,
+)
 from hourglass.extensions.schedules.jobs.starts import Scheduled
 from hourglass.workflow.definition import WorkflowDefinition
 from hourglass.workflow.execution import ExecutionState
@@ -26,6 +32,16 @@ class SchedulePage:
     """The sentence that `hourglass why` gives, and what to do."""
     runs: tuple[tuple[str, ShownState], ...]
     """Its latest executions, oldest first."""
+
+    @property
+    def deposit(self) -> str:
+        """The formatted balance."""
+        return ether(self.stands.balance_wei)
+
+    @property
+    def daily_limit(self) -> str:
+        """The formatted daily spending limit, or an empty string if it is unknown."""
+        return "" if self.stands.limits is None else ether(self.stands.limits.per_day_wei)
 
 
 def schedule_page(

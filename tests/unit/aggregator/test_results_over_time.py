@@ -21,7 +21,7 @@ from hourglass.workflow.identifiers import (
 from hourglass.workflow.value_codecs import INT, TEXT
 
 ORACLE, WHO, FIRST = WorkflowId(bytes(32)), Address(bytes(20)), PhaseIndex(0)
-FRAME = {"here": "executions", "head": None, "has_tasks": False, "has_schedules": False}
+FRAME = {"here": "executions", "head": None, "has_tasks": False, "links": ()}
 oracle = Workflow("<oracle>")
 
 

@@ -12,7 +12,7 @@ import pytest
 import yaml
 
 from agent.metrics import METRICS as AGENT_METRICS
-from aggregator.metrics import METRICS as AGGREGATOR_METRICS
+from hourglass.extensions.registry import METRICS as AGGREGATOR_METRICS
 from hourglass.monitoring.metrics import Metric, MetricType
 from hourglass.reasons import Reason
 

@@ -4,17 +4,14 @@ No phase waits for a consumer, but one whose condition is a delivery.
 """
 
 import asyncio
-from collections import Counter
-from collections.abc import Awaitable, Callable, Coroutine, Hashable, Iterable, Iterator
+from collections.abc import Awaitable, Callable, Coroutine, Hashable, Iterable
 from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any
 
 import structlog
-from prometheus_client.metrics_core import Metric as Family
 
 from aggregator.leader_rotation import DELIVERY, MOST_PAID_FOR_STRANGERS, OVER, Waits, WorkState, insist
-from aggregator.metrics import DELIVERIES, GIVEN_UP
 from aggregator.session_driver import SendCall
 from aggregator.work.base import Work
 from hourglass.chain.block_time import REWIND, Span
@@ -321,12 +318,3 @@ class DeliveryWork(Work[OwedResult]):
             }
             for one in self.owed.of_execution(execution_id)
         ]
-
-
-def delivery_families(work: DeliveryWork | None) -> Iterator[Family]:
-    """Metrics, all zero where nothing is delivered."""
-    counted = Counter(() if work is None else (one.state for one in work.owed.owed.values()))
-    yield DELIVERIES.counted(
-        {(state,): counted[state] for state in (*(one.value for one in WorkState), "delivered")}
-    )
-    yield GIVEN_UP.one(0 if work is None else work.given_up)

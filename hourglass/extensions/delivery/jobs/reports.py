@@ -9,15 +9,11 @@ Nothing at home waits for any of it: each chain has its own endpoint, account an
 """
 
 import asyncio
-from collections import Counter
-from collections.abc import Coroutine, Iterable, Iterator, Sequence
+from collections.abc import Coroutine, Iterable
 from dataclasses import dataclass, field, replace
 from typing import Any
 
-from prometheus_client.metrics_core import Metric as Family
-
 from aggregator.leader_rotation import WorkState, insist
-from aggregator.metrics import REMOTE_DELIVERIES, REMOTE_WAIT
 from hourglass.certificate.digests import expiring_report_id, report_id
 from hourglass.certificate.report_expiry import MAX_RESULT_AGE_S, next_expiry
 from hourglass.certificate.slots import report_slot
@@ -240,17 +236,3 @@ class ReportWork(DeliveryWork):
         """Seconds for which the oldest result waits; 0 if none does."""
         since = (one.progress.since for one in self.owed.open() if one.progress.state in WAITING)
         return max(0.0, self.now - min(since, default=self.now))
-
-
-def remote_delivery_families(works: Sequence[ReportWork]) -> Iterator[Family]:
-    """Metrics of all other chains."""
-    counted = Counter((str(work.chain_id), one.state) for work in works for one in work.owed.owed.values())
-    states = (*(one.value for one in WorkState), "delivered")
-    yield REMOTE_DELIVERIES.counted(
-        {
-            (str(work.chain_id), state): counted[str(work.chain_id), state]
-            for work in works
-            for state in states
-        }
-    )
-    yield REMOTE_WAIT.counted({(str(work.chain_id),): work.longest_wait_s for work in works})

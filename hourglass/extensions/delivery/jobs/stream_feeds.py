@@ -7,15 +7,13 @@ the feeds of creators whom its settings name.
 """
 
 from collections import Counter
-from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import dataclass, field
 from typing import Any
 
 import structlog
-from prometheus_client.metrics_core import Metric as Family
 
 from aggregator.leader_rotation import FEED, Progress, WorkState
-from aggregator.metrics import FEEDS
 from aggregator.session_driver import SendCall
 from aggregator.streams import MAX_STREAMS, Streamed, StreamKey
 from aggregator.work.base import Work
@@ -205,11 +203,3 @@ class StreamFeedWork(Work[TrackedFeed]):
             if self.now <= one.certified_at + one.value.interval_s + FRESH_S
         )
         return Counter(one.state for one in running if one.named is not None)
-
-
-def feed_families(works: Sequence[StreamFeedWork]) -> Iterator[Family]:
-    """Metrics of all chains."""
-    counted = {str(work.chain.chain_id): work.states() for work in works}
-    yield FEEDS.counted(
-        {(chain, state): found[state] for chain, found in counted.items() for state in STATES}
-    )

@@ -8,17 +8,15 @@ workflows' creators and all others: whatever one read meets delays no other.
 """
 
 import asyncio
-from collections.abc import Coroutine, Hashable, Iterable, Iterator
+from collections.abc import Coroutine, Hashable, Iterable
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any
 
 import structlog
-from prometheus_client.metrics_core import Metric as Family
 
 from aggregator.leader_rotation import START, Rests, insist
-from aggregator.metrics import DRY, DUE, STARTED
 from aggregator.session_driver import SendCall
 from aggregator.work.base import Work
 from hourglass.chain.authorization import Authorization
@@ -64,8 +62,6 @@ MOST_ASKED = 50
 """Schedules that are asked at a time what they have due: each costs a request."""
 LONGEST_REST_S = 3_600.0
 """The longest pause for an owner whose starts fail on the chain, again and again."""
-MAX_MEASURED = 100
-"""Schedules of which a metric tells: anybody can make any number."""
 MISSED_LAST_S = 30.0
 """How long it serves what a schedule has missed: for people alone."""
 MISSED_WITHIN = Span(4_000, 2_000)
@@ -408,14 +404,3 @@ def drawn_by(occurrence: Occurrence) -> ExecutionId:
         return ExecutionId(occurrence.event.transaction_hash)
     moment = occurrence.at.to_bytes(WORD_BYTES - len(occurrence.schedule), "big")
     return ExecutionId(bytes(occurrence.schedule) + moment)
-
-
-def schedule_families(work: StartWork | None) -> Iterator[Family]:
-    """Metrics, all zero where no schedule is served."""
-    pending = [] if work is None else [one for one in work.starts.all() if not one.is_started]
-    stuck = [one for one in pending if one.progress.error]
-    yield DUE.counted({("waiting",): len(pending) - len(stuck), ("failing",): len(stuck)})
-    active = [one for one in (() if work is None else work.overview) if one.lasts_until and is_active(one)]
-    richest = sorted(active, key=lambda one: one.balance_wei, reverse=True)[:MAX_MEASURED]
-    yield DRY.counted({(str(one.schedule), str(one.owner)): one.lasts_until or 0 for one in richest})
-    yield STARTED.one(0 if work is None else work.started)

@@ -29,8 +29,8 @@ from hourglass.extensions.delivery.jobs.report_signatures import CertifiedReport
 from hourglass.extensions.delivery.jobs.reports import (
     ReportedDeliveries,
     ReportWork,
-    remote_delivery_families,
 )
+from hourglass.extensions.delivery.metrics import remote_delivery_families
 from hourglass.reasons import Reason
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.definition import UNTIL_FINALIZED, Consumer

@@ -17,7 +17,8 @@ from hourglass.chain.codec import load_contract
 from hourglass.common.keccak import keccak
 from hourglass.errors import RevertedError
 from hourglass.extensions.delivery.contracts.port import ConsumerSet, LoggedDeliveryEvent
-from hourglass.extensions.delivery.jobs.stream_feeds import FRESH_S, StreamFeedWork, feed_families
+from hourglass.extensions.delivery.jobs.stream_feeds import FRESH_S, StreamFeedWork
+from hourglass.extensions.delivery.metrics import feed_families
 from hourglass.reasons import Reason
 from hourglass.testing.virtual_time import run_simulated
 from hourglass.workflow.aggregator_order import submission_order

@@ -4,6 +4,7 @@ from dataclasses import replace
 
 from aggregator.console.rendering import rendered
 from hourglass import Context, Workflow
+from hourglass.extensions.schedules.console_pages import TEMPLATES
 from hourglass.extensions.schedules.console_view import schedule_page, with_names
 from hourglass.extensions.schedules.contracts.port import EventSchedule, Limits, Overview
 from hourglass.extensions.schedules.contracts.status import PossibleStart, standing
@@ -14,7 +15,7 @@ from hourglass.workflow.starting_event import AwaitedResult
 
 NOW, ETHER = ChainTime(1_790_000_000), 10**18
 WHICH, OWNER = Address(b"\x01" * 20), Address(b"\x02" * 20)
-FRAME = {"here": "schedules", "head": None, "has_tasks": False, "has_schedules": True}
+FRAME = {"here": "schedules", "head": None, "has_tasks": False, "links": ()}
 HOURLY = Overview(WHICH, OWNER, OWNER, "<prices>", NOW - 600, False, 5, "1h", limits=Limits(ETHER, 10**9))
 RUN = ExecutionState(ExecutionId(b"\7" * 32), WorkflowId(bytes(32)), WHICH, b"", ExecutionStatus.COMPLETED)
 
@@ -23,7 +24,7 @@ def test_a_schedule_s_page_says_why_it_starts_nothing() -> None:
     refusal, due = f"DepositTooSmall({ETHER}, 5)", PossibleStart(NOW - 600)
     view = schedule_page(Scheduled(HOURLY, refusal, due), [RUN], NOW)
     assert (view.state, view.standing) == ("needs a look", standing(HOURLY, NOW, due, refusal))
-    page = rendered("schedule.html", view=view, **FRAME)
+    page = rendered(TEMPLATES / "schedule.html", view=view, **FRAME)
     assert "a start costs 1 ETH" in page
     assert f"/console/executions/0x{RUN.execution_id.hex()}" in page
     assert "<prices>" not in page
@@ -42,7 +43,7 @@ def test_the_list_has_those_for_results_by_their_names() -> None:
     named = with_names(unnamed, [oracle.compile()])
     assert named.stands.starts == "result of oracle: update"
     assert with_names(unnamed, []) == unnamed
-    page = rendered("schedules.html", rows=[schedule_page(named, [], NOW)], **FRAME)
+    page = rendered(TEMPLATES / "schedules.html", rows=[schedule_page(named, [], NOW)], **FRAME)
     assert "result of oracle: update" in page
 
 
@@ -50,7 +51,7 @@ def test_a_schedule_for_a_year_that_python_does_not_know_spoils_no_page() -> Non
     view = schedule_page(Scheduled(replace(HOURLY, next_at=2**40 - 2), ""), [], NOW)
     assert "after the year 9999" in view.standing.sentence
     for page in (
-        rendered("schedule.html", view=view, **FRAME),
-        rendered("schedules.html", rows=[view], **FRAME),
+        rendered(TEMPLATES / "schedule.html", view=view, **FRAME),
+        rendered(TEMPLATES / "schedules.html", rows=[view], **FRAME),
     ):
         assert "9999-12-31" in page

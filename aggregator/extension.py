@@ -1,0 +1,121 @@
+"""The interface between the aggregator and the features that are built on it.
+
+`aggregator.node.run` calls each `ExtensionFactory` once with the node's `Core`, and runs the resulting `Extension`.
+The production list is in `hourglass/extensions/registry.py`. `tests/toy_extension` is a minimal example.
+"""
+
+import asyncio
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Protocol
+
+from aiohttp import web
+from prometheus_client.metrics_core import Metric as Family
+
+from aggregator.config import AggregatorConfig
+from aggregator.console.pages import ConsolePage
+from aggregator.event_dispatcher import Follower
+from aggregator.leader_rotation import Turns
+from aggregator.responses import ResponseHandler
+from aggregator.sending_order import SendingOrder
+from aggregator.session_driver import Edges
+from aggregator.signals import Signal
+from aggregator.sources.phases import PhaseSource
+from aggregator.streams import Streams
+from aggregator.work.phases import PhaseWork
+from aggregator.work.speculation import AheadOfChain
+from hourglass.certificate.slots import ContractKind
+from hourglass.chain.calls import Call
+from hourglass.chain.past_events import EventContract
+from hourglass.chain.port import Chain
+from hourglass.chain.transactions.pricing import Cause
+from hourglass.chain.transactions.sender import TransactionSender
+from hourglass.workflow.identifiers import ExecutionId, PhaseIndex
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class Core:
+    """The components of a node that extensions build on."""
+
+    config: AggregatorConfig
+    chain: Chain
+    sender: TransactionSender
+    """The node's account. Send through `order`, which applies priorities and spending limits."""
+    order: SendingOrder
+    turns: Turns
+    """The leader rotation."""
+    edges: Edges
+    """The bus, signature verification and other I/O dependencies."""
+    source: PhaseSource
+    """Executions, workflows and their sponsors."""
+    phases: PhaseWork
+    speculation: AheadOfChain
+    streams: Streams
+    missed_events: Signal[[]]
+    """Emit it if an endpoint has omitted events. The node then reads the chain's history again."""
+    stopping: asyncio.Event
+    """Set once the node must not send new transactions."""
+
+
+class Job(Follower, Protocol):
+    """A background task that receives the chain's events. Subclass `aggregator.work.base.Work` to write one."""
+
+    name: str
+
+    async def run(self, group: asyncio.TaskGroup) -> None:
+        """Run until cancelled. Tasks created in `group` are drained when the node stops."""
+        ...
+
+
+class Extension(Protocol):
+    """A feature of the aggregator. Subclass it and override the methods that you need: the defaults add nothing."""
+
+    def jobs(self) -> Sequence[Job]:
+        """Return the jobs that the node runs."""
+        return ()
+
+    def contracts(self) -> Sequence[EventContract]:
+        """Return the contracts whose events the jobs need, besides the state machine."""
+        return ()
+
+    def response_handlers(self) -> Mapping[ContractKind, ResponseHandler]:
+        """Return handlers for operators' responses, by the contract kind of their slot."""
+        return {}
+
+    def call_names(self) -> Mapping[type[Call], str]:
+        """Return the `call` label of the transactions metric for each of the extension's calls."""
+        return {}
+
+    async def cause_of(self, call: Call) -> Cause | None:
+        """Return who sponsors one of the extension's calls, or None for any other call.
+
+        The cause selects the spending limit. A call that no extension classifies counts as `Cause.CREATOR`.
+        """
+        return None
+
+    def metrics(self) -> Iterable[Family]:
+        """Return the current values for `GET /metrics`."""
+        return ()
+
+    def routes(self) -> Sequence[web.RouteDef]:
+        """Return routes for the status API. The node applies the API's access control to them."""
+        return ()
+
+    def execution_status(self, execution_id: ExecutionId) -> Mapping[str, object]:
+        """Return additional keys for `GET /executions/{id}`."""
+        return {}
+
+    def console_pages(self) -> Sequence[ConsolePage]:
+        """Return additional pages for the console."""
+        return ()
+
+    def phase_notes(self, execution_id: ExecutionId) -> Iterable[tuple[PhaseIndex, str]]:
+        """Return sentences that the console shows under the phases of an execution."""
+        return ()
+
+    def result_states(self, execution_id: ExecutionId) -> Mapping[PhaseIndex, str]:
+        """Return the state that the console's workflow page shows next to each result of an execution."""
+        return {}
+
+
+ExtensionFactory = Callable[[Core], Extension]

@@ -1,0 +1,186 @@
+"""The aggregator extension that delivers results to consumer contracts and stream values to feeds, on all chains."""
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from functools import partial
+from typing import Any
+
+from aiohttp import web
+from prometheus_client.metrics_core import Metric as Family
+
+from aggregator.extension import Core, Extension, Job
+from aggregator.leader_rotation import DELIVERY
+from aggregator.responses import ResponseHandler
+from aggregator.sending_order import SendingOrder
+from hourglass.certificate.slots import ContractKind
+from hourglass.chain.calls import Call
+from hourglass.chain.past_events import EventContract
+from hourglass.chain.transactions.pricing import Cause
+from hourglass.chain.transactions.sender import TransactionSender
+from hourglass.extensions.delivery.contracts.port import Deliveries, DeliverResult
+from hourglass.extensions.delivery.contracts.reports_port import RemoteDeliveries, Reports
+from hourglass.extensions.delivery.jobs.deliveries import DeliveryWork
+from hourglass.extensions.delivery.jobs.report_signatures import ReportSignatures
+from hourglass.extensions.delivery.jobs.reports import ReportedDeliveries, ReportWork
+from hourglass.extensions.delivery.jobs.stream_feeds import StreamFeedWork
+from hourglass.extensions.delivery.metrics import delivery_families, feed_families, remote_delivery_families
+from hourglass.extensions.delivery.routes import report_routes
+from hourglass.extensions.delivery.sponsorship import DeliveryPayers, cause_of_delivery
+from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex
+
+
+@dataclass(frozen=True, slots=True)
+class OtherChain:
+    """A destination chain."""
+
+    deliveries: RemoteDeliveries
+    sender: TransactionSender
+    """The node's account on that chain, with its own budget."""
+
+
+class DeliveryExtension(Extension):
+    """Serves deliveries. Without a `Deliveries` contract it runs no jobs and its metrics are zero.
+
+    Args:
+        deliveries: The `Deliveries` contract on the source chain.
+        reports: The `Reports` contract. Without it, nothing is delivered to other chains.
+        other_chains: The destination chains.
+        payers: Reads which creators reimburse deliveries. None if nobody does.
+    """
+
+    def __init__(
+        self,
+        deliveries: Deliveries | None,
+        reports: Reports | None,
+        other_chains: Sequence[OtherChain],
+        payers: DeliveryPayers | None,
+        core: Core,
+    ) -> None:
+        reports = reports if other_chains else None
+        self._causes, self._payers = core.source.causes, payers
+        self._contracts = [contract for contract in (deliveries, reports) if contract is not None]
+        self._signatures = ReportSignatures(
+            core.edges.bus, core.edges.backend, core.edges.checks, lambda: core.turns.pace
+        )
+        self._local = None if deliveries is None else _local_job(core, deliveries)
+        self._remote: list[ReportWork] = []
+        self._feeds: list[StreamFeedWork] = []
+        if self._local is None:
+            return
+        core.speculation.add_companion(partial(self._local.deliver_with, core.order.at_once))
+        self._feeds.append(_feed_job(core, self._local, core.sender))
+        if reports is not None:
+            for destination in other_chains:
+                job = _remote_job(core, self._local, reports, self._signatures, destination)
+                self._remote.append(job)
+                self._feeds.append(_feed_job(core, job, destination.sender))
+        for feeds in self._feeds:
+            core.streams.certified.connect(feeds.certified)
+
+    def jobs(self) -> Sequence[Job]:
+        """Return a delivery job and a feed job for each chain."""
+        return () if self._local is None else (self._local, *self._remote, *self._feeds)
+
+    def contracts(self) -> Sequence[EventContract]:
+        """Follow `Deliveries` and `Reports`."""
+        return self._contracts
+
+    def response_handlers(self) -> Mapping[ContractKind, ResponseHandler]:
+        """Collect the signatures of cross-chain reports."""
+        return {ContractKind.REPORT: self._signatures.receive} if self._remote else {}
+
+    def call_names(self) -> Mapping[type[Call], str]:
+        """Label deliveries."""
+        return {DeliverResult: "deliver"}
+
+    async def cause_of(self, call: Call) -> Cause | None:
+        """Classify a delivery."""
+        return await cause_of_delivery(self._causes, self._payers, call)
+
+    def metrics(self) -> Iterator[Family]:
+        """Return the metrics of deliveries and feeds."""
+        yield from delivery_families(self._local)
+        yield from remote_delivery_families(self._remote)
+        yield from feed_families(self._feeds)
+
+    def routes(self) -> Sequence[web.RouteDef]:
+        """Serve certified reports."""
+        return report_routes(self._remote)
+
+    def execution_status(self, execution_id: ExecutionId) -> dict[str, list[dict[str, Any]]]:
+        """Return the state of an execution's deliveries and feeds."""
+        return {
+            "deliveries": [] if self._local is None else self._local.status(execution_id),
+            "remote_deliveries": [
+                status | {"chain_id": job.chain_id}
+                for job in self._remote
+                for status in job.status(execution_id)
+            ],
+            "feeds": [status for job in self._feeds for status in job.status(execution_id)],
+        }
+
+    def phase_notes(self, execution_id: ExecutionId) -> Iterator[tuple[PhaseIndex, str]]:
+        """Describe each delivery and feed of an execution in one sentence."""
+        for statuses in self.execution_status(execution_id).values():
+            for status in statuses:
+                yield status["phase"], _describe(status)
+
+    def result_states(self, execution_id: ExecutionId) -> Mapping[PhaseIndex, str]:
+        """Return the state of each delivery on the source chain."""
+        results = () if self._local is None else self._local.owed.of_execution(execution_id)
+        return {result.arguments.phase_index: result.state for result in results}
+
+
+def _local_job(core: Core, deliveries: Deliveries) -> DeliveryWork:
+    return DeliveryWork(
+        turns=core.turns,
+        stopping=core.stopping,
+        deliveries=deliveries,
+        send=core.order.after_certificates,
+        waits=replace(DELIVERY, first_s=core.turns.pace.redeliver_s),
+        delivered=core.phases.result_arrived,
+        read_again=core.missed_events.emit,
+        is_stream=core.source.is_stream,
+    )
+
+
+def _remote_job(
+    core: Core, local: DeliveryWork, reports: Reports, signatures: ReportSignatures, destination: OtherChain
+) -> ReportWork:
+    chain_id = destination.deliveries.chain_id
+    return ReportWork(
+        name=f"deliveries on chain {chain_id}",
+        turns=core.turns,
+        stopping=core.stopping,
+        chain_id=chain_id,
+        deliveries=ReportedDeliveries(
+            core.chain, local.deliveries, reports, destination.deliveries, signatures
+        ),
+        send=SendingOrder(destination.sender.send, core.source.causes.cause_of).after_certificates,
+        waits=local.waits,
+        delivered=local.delivered,
+        read_again=local.read_again,
+        is_stream=local.is_stream,
+    )
+
+
+def _feed_job(core: Core, deliveries: DeliveryWork, sender: TransactionSender) -> StreamFeedWork:
+    """Build the feed job of one chain. It shares the consumer registry and send priority of that chain's deliveries."""
+    return StreamFeedWork(
+        name=f"feeds on chain {sender.chain.chain_id}",
+        turns=core.turns,
+        stopping=core.stopping,
+        chain=sender.chain,
+        consumer_of=deliveries.deliveries.consumer_of,
+        send=deliveries.send,
+        sender=sender.account.address,
+        creators=frozenset(map(Address.parse, core.config.feeds_of)),
+    )
+
+
+def _describe(status: Mapping[str, Any]) -> str:
+    tries = f" after {status['tries']} tries" if status.get("tries", 0) > 1 else ""
+    error = f": {status['error']}" if status["error"] else ""
+    where = f" on chain {status['chain_id']}" if "chain_id" in status else ""
+    what = f"Feed {status['feed']}" if "feed" in status else "Delivery to the consumer contract"
+    return f"{what}{where}: {status['state']}{tries}{error}"

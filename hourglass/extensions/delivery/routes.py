@@ -1,0 +1,53 @@
+"""`POST /executions/{id}/reports`: returns a certified cross-chain report, for `hourglass workflow deliver --chain`.
+
+Anyone may call it, so the node checks on the source chain that the result is certified before it requests signatures.
+"""
+
+import json
+from collections.abc import Sequence
+from http import HTTPStatus
+
+from aiohttp import web
+
+from aggregator.api import parse_execution_id
+from hourglass.errors import ConfigError, HourglassError
+from hourglass.extensions.delivery.contracts.port import DeliveryArguments
+from hourglass.extensions.delivery.jobs.reports import ReportWork
+from hourglass.reasons import Reason
+from hourglass.workflow.identifiers import ChainId, ExecutionId, PhaseIndex
+
+
+def report_routes(jobs: Sequence[ReportWork]) -> list[web.RouteDef]:
+    """Return the route. `jobs` has one job for each destination chain."""
+
+    async def report(request: web.Request) -> web.Response:
+        chain_id, arguments = _reported(parse_execution_id(request.match_info["id"]), await request.text())
+        try:
+            job = next((job for job in jobs if job.chain_id == chain_id), None)
+            if job is None:
+                raise ConfigError(Reason.UNKNOWN_NAME, f"This aggregator does not serve chain {chain_id}.")
+            made = await job.deliveries.certified(arguments, job.turns.me)
+        except HourglassError as error:
+            refusal = {"reason": error.reason.code, "detail": error.detail}
+            return web.json_response(refusal, status=HTTPStatus.CONFLICT)
+        certificate = made.certificate.encode()
+        return web.json_response(
+            {"report": f"0x{made.report.hex()}", "certificate": f"0x{certificate.hex()}"}
+        )
+
+    return [web.post("/executions/{id}/reports", report)]
+
+
+def _reported(execution_id: ExecutionId, body: str) -> tuple[ChainId, DeliveryArguments]:
+    try:
+        match json.loads(body):
+            case {"chain_id": int(chain), "phase": int(phase), "number": int(number), "result": str(result)}:
+                if 0 <= phase < 2**32 and 0 <= number < 2**64:
+                    told = bytes.fromhex(result.removeprefix("0x"))
+                    return ChainId(chain), DeliveryArguments(execution_id, PhaseIndex(phase), number, told)
+            case _:
+                pass
+    except (ValueError, RecursionError):
+        pass
+    wanted = '{"chain_id": 8453, "phase": 0, "number": the execution\'s, "result": "0x…"}'
+    raise web.HTTPBadRequest(text=f"Send {wanted}.")

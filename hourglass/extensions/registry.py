@@ -1,0 +1,38 @@
+"""The list of the aggregator's extensions. To add a feature, give it a folder here and add it to this module."""
+
+from collections.abc import Sequence
+from functools import partial
+
+from aggregator.extension import ExtensionFactory
+from aggregator.metrics import METRICS as CORE_METRICS
+from hourglass.chain.past_events import EventContract
+from hourglass.extensions.delivery.contracts.port import Deliveries
+from hourglass.extensions.delivery.contracts.reports_port import Reports
+from hourglass.extensions.delivery.extension import DeliveryExtension, OtherChain
+from hourglass.extensions.delivery.metrics import METRICS as DELIVERY_METRICS
+from hourglass.extensions.delivery.sponsorship import DeliveryPayers
+from hourglass.extensions.schedules.contracts.port import Schedules
+from hourglass.extensions.schedules.extension import SchedulesExtension
+from hourglass.extensions.schedules.metrics import METRICS as SCHEDULE_METRICS
+
+METRICS = (*CORE_METRICS, *DELIVERY_METRICS, *SCHEDULE_METRICS)
+"""Every metric of an aggregator with these extensions. The metrics reference is generated from it."""
+
+
+def aggregator_extensions(
+    *,
+    deliveries: Deliveries | None = None,
+    reports: Reports | None = None,
+    other_chains: Sequence[OtherChain] = (),
+    payers: DeliveryPayers | None = None,
+    schedules: Schedules | None = None,
+    schedule_creations: EventContract | None = None,
+) -> list[ExtensionFactory]:
+    """Return the extensions for `aggregator.node.run`.
+
+    An extension is included even if its contracts are missing, so that every node has the same routes and metrics.
+    """
+    return [
+        partial(DeliveryExtension, deliveries, reports, other_chains, payers),
+        partial(SchedulesExtension, schedules, schedule_creations),
+    ]

@@ -1,0 +1,79 @@
+"""The console's schedule pages: a list, and one page that explains each schedule's state."""
+
+from dataclasses import dataclass
+from pathlib import Path
+
+from aiohttp import web
+
+from aggregator.console.node_data import ConsoleData
+from aggregator.console.pages import ConsolePage
+from hourglass.common.keccak import keccak
+from hourglass.extensions.schedules.console_view import schedule_page, with_names
+from hourglass.extensions.schedules.jobs.starts import Scheduled, StartWork
+from hourglass.workflow.execution import ExecutionState
+from hourglass.workflow.identifiers import Address
+
+TEMPLATES = Path(__file__).parent / "templates"
+ADDRESS = "{address:0x[0-9a-fA-F]{40}}"
+
+
+@dataclass(frozen=True, slots=True)
+class SchedulePages:
+    """Loads the values of the schedule pages."""
+
+    starts: StartWork | None
+    """None if the node serves no schedules."""
+
+    def pages(self) -> list[ConsolePage]:
+        """Return the pages. The navigation links to the list only if schedules are served."""
+        return [
+            ConsolePage(
+                "/console/schedules",
+                "schedules",
+                TEMPLATES / "schedules.html",
+                self._load_list,
+                link_title=None if self.starts is None else "Schedules",
+            ),
+            ConsolePage(
+                f"/console/schedules/{ADDRESS}",
+                "schedules",
+                TEMPLATES / "schedule.html",
+                self._load_schedule,
+                not_found=TEMPLATES / "unknown_schedule.html",
+            ),
+        ]
+
+    async def _load_list(self, data: ConsoleData, _: web.Request) -> dict[str, object]:
+        runs = _runs_by_initiator(data)
+        rows = [
+            schedule_page(schedule, runs.get(schedule.stands.schedule, ()), data.now)
+            for schedule in await self._schedules(data)
+        ]
+        return {"rows": rows, "is_served": self.starts is not None}
+
+    async def _load_schedule(self, data: ConsoleData, request: web.Request) -> dict[str, object] | None:
+        if self.starts is None:
+            return None
+        address = Address(bytes.fromhex(request.match_info["address"][2:]))
+        for schedule in await self._schedules(data):
+            if schedule.stands.schedule == address:
+                runs, missed = _runs_by_initiator(data), await self.starts.left_out(address)
+                return {"view": schedule_page(schedule, runs.get(address, ()), data.now, missed)}
+        return None
+
+    async def _schedules(self, data: ConsoleData) -> list[Scheduled]:
+        """Return all schedules, with the names of the workflows whose results they wait for."""
+        schedules = () if self.starts is None else self.starts.scheduled()
+        awaited = (schedule.stands.awaits for schedule in schedules)
+        name_hashes = {event.topics[-2] for event in awaited if event and event.topics}
+        names = data.history.names if any(name_hashes) else {}
+        ids = [workflow_id for workflow_id, name in names.items() if keccak(name.encode()) in name_hashes]
+        definitions = tuple((await data.definitions(ids)).values()) if ids else ()
+        return [with_names(schedule, definitions) for schedule in schedules]
+
+
+def _runs_by_initiator(data: ConsoleData) -> dict[Address, list[ExecutionState]]:
+    runs: dict[Address, list[ExecutionState]] = {}
+    for execution in data.history.executions.values():
+        runs.setdefault(execution.initiator, []).append(execution)
+    return runs

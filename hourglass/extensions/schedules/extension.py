@@ -1,0 +1,70 @@
+"""The aggregator extension that starts scheduled executions and collects the payments for them."""
+
+from collections.abc import Iterator, Mapping, Sequence
+
+from prometheus_client.metrics_core import Metric as Family
+
+from aggregator.console.pages import ConsolePage
+from aggregator.extension import Core, Extension, Job
+from hourglass.chain.calls import Call
+from hourglass.chain.past_events import EventContract
+from hourglass.chain.transactions.pricing import Cause
+from hourglass.extensions.schedules.console_pages import SchedulePages
+from hourglass.extensions.schedules.contracts.port import Schedules, StartOccurrence
+from hourglass.extensions.schedules.jobs.payments import PaymentWork
+from hourglass.extensions.schedules.jobs.starts import StartWork
+from hourglass.extensions.schedules.metrics import schedule_families
+from hourglass.extensions.schedules.sponsorship import cause_of_start
+
+
+class SchedulesExtension(Extension):
+    """Serves schedules. Without a contract it runs no jobs and its metrics are zero.
+
+    Args:
+        schedules: The client of the schedule contracts.
+        creations: The events of new schedules. Following them saves polling the contract's lists.
+    """
+
+    def __init__(self, schedules: Schedules | None, creations: EventContract | None, core: Core) -> None:
+        self._creations = creations
+        self._authorization = core.source.causes.authorization
+        self._starts = None if schedules is None else _start_job(core, schedules)
+
+    def jobs(self) -> Sequence[Job]:
+        """Return the payment job and the start job."""
+        return () if self._starts is None else (self._starts.payments, self._starts)
+
+    def contracts(self) -> Sequence[EventContract]:
+        """Follow the creation of schedules."""
+        return () if self._creations is None else (self._creations,)
+
+    def call_names(self) -> Mapping[type[Call], str]:
+        """Label scheduled starts."""
+        return {StartOccurrence: "start"}
+
+    async def cause_of(self, call: Call) -> Cause | None:
+        """Classify a scheduled start."""
+        if self._starts is None:
+            return None
+        return await cause_of_start(self._authorization, self._starts.known, call)
+
+    def metrics(self) -> Iterator[Family]:
+        """Return the metrics of due starts and deposits."""
+        return schedule_families(self._starts)
+
+    def console_pages(self) -> Sequence[ConsolePage]:
+        """Return the schedule list and the page of a single schedule."""
+        return SchedulePages(self._starts).pages()
+
+
+def _start_job(core: Core, schedules: Schedules) -> StartWork:
+    send = core.order.after_certificates
+    return StartWork(
+        turns=core.turns,
+        stopping=core.stopping,
+        schedules=schedules,
+        send=send,
+        payments=PaymentWork(turns=core.turns, stopping=core.stopping, schedules=schedules, send=send),
+        authorization=core.source.causes.authorization,
+        poll_interval_s=core.config.chain.poll_interval_s,
+    )
