@@ -20,6 +20,7 @@ from generators import (
     servers,
     status,
     triggers,
+    version,
 )
 
 from hourglass.cli.config.models import SettingsKind
@@ -42,6 +43,8 @@ PAGES = {
     "reference/asyncapi.yaml": asyncapi.description,
     "../deploy/monitoring/alerts.yaml": alerts.page,
     "../deploy/helm/hourglass/values.schema.json": chart.schema,
+    "../deploy/helm/hourglass/Chart.yaml": version.helm_chart,
+    "operators/kubernetes.md": version.kubernetes_guide,
     **{f"reference/schemas/{kind.value}.json": configuration.schema(kind) for kind in SettingsKind},
     **{f"reference/schemas/{node}-status.json": status.schema(node) for node in status.ANSWERS},
     **{f"../deploy/nats/{name}": write for name, write in servers.pages().items()},

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 if TYPE_CHECKING:
     from hourglass.exports import *  # noqa: F403
 
-__version__ = "0.5.0"
+__version__ = "0.6.0"
 """The release: the package, `hourglass --version` and the metrics take it from here."""
 
 

@@ -1,6 +1,7 @@
 """What users install is complete, and says one version wherever it is asked."""
 
 import json
+import re
 import subprocess
 import sys
 from importlib import import_module
@@ -39,6 +40,11 @@ def test_the_command_and_the_chart_have_the_package_s_version() -> None:
     assert CliRunner().invoke(app, ["--version"]).stdout == f"{hourglass.__version__}\n"
     chart = yaml.safe_load((ROOT / "deploy" / "helm" / "hourglass" / "Chart.yaml").read_text("utf-8"))
     assert (chart["version"], chart["appVersion"]) == (hourglass.__version__,) * 2
+
+
+def test_changelog_starts_with_the_package_version() -> None:
+    versions = re.findall(r"^## (\d\S*)", (ROOT / "CHANGELOG.md").read_text("utf-8"), re.MULTILINE)
+    assert versions[0] == hourglass.__version__
 
 
 def test_users_get_the_same_anvil_as_a_clone() -> None:
