@@ -9,7 +9,7 @@ SHELL := /bin/bash
 # Tests start hundreds of processes: without bytecode, each would compile whatever it imports.
 unexport PYTHONDONTWRITEBYTECODE
 .DELETE_ON_ERROR:
-.PHONY: help demo dev test ready compiled test-containers images lint bench soak chaos mutants abi stubs docs surface lock clean
+.PHONY: help demo dev test ready compiled test-containers images lint bench soak chaos mutants abi stubs docs site surface lock clean
 
 help: ## Show this list
 	@grep -E '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:[^#]*## /\t/' | expand -t 18
@@ -76,8 +76,14 @@ abi: .setup/run .setup/contracts ## Compile the contracts into the package
 stubs: .setup/dev ## Write the messages of gRPC services from protos/
 	$(BIN)/python protos/generate.py
 
-docs: .setup/run ## Write the generated parts of the documentation
+docs: .setup/run ## Regenerate the reference pages, then build the manual in site/
 	$(BIN)/python docs/generate.py
+	+@$(MAKE) --no-print-directory site
+
+site: .setup/site/ready .setup/chain ## Build the manual in site/; a broken link or anchor is an error
+	@cp node_modules/@mermaid-js/tiny/dist/mermaid.tiny.js docs/assets/mermaid.js
+	NO_MKDOCS_2_WARNING=1 .setup/site/bin/mkdocs build --strict
+	@echo "To read and search the manual: $(PYTHON) -m http.server --bind 127.0.0.1 --directory site"
 
 surface: .setup/run ## Record additions to the public surface in its snapshot
 	PYTHONPATH=tests $(BIN)/python -m surface
@@ -87,11 +93,12 @@ lock: ## Resolve the dependencies anew
 	$(BIN)/pip-compile -q --generate-hashes --no-emit-index-url --no-emit-find-links --no-emit-trusted-host --strip-extras -c requirements/run.txt -o requirements/client.txt requirements/client.in
 	$(BIN)/pip-compile -q --generate-hashes --no-emit-index-url --no-emit-find-links --no-emit-trusted-host --strip-extras --allow-unsafe -c requirements/run.txt -c requirements/client.txt -o requirements/dev.txt requirements/dev.in
 	$(BIN)/pip-compile -q --generate-hashes --no-emit-index-url --no-emit-find-links --no-emit-trusted-host --strip-extras -o requirements/analysis.txt requirements/analysis.in
+	$(BIN)/pip-compile -q --generate-hashes --no-emit-index-url --no-emit-find-links --no-emit-trusted-host --strip-extras -o requirements/docs.txt requirements/docs.in
 	$(BIN)/pip-compile -q --generate-hashes --no-emit-index-url --no-emit-find-links --no-emit-trusted-host --allow-unsafe -o requirements/build.txt requirements/build.in
 	$(BIN)/pip-compile -q --generate-hashes --no-emit-index-url --no-emit-find-links --no-emit-trusted-host -o requirements/install.txt requirements/install.in
 
 clean: ## Remove everything that was set up
-	rm -rf .venv .setup node_modules deploy/helm/node_modules contracts/node_modules contracts/out contracts/cache
+	rm -rf .venv .setup site docs/assets/mermaid.js node_modules deploy/helm/node_modules contracts/node_modules contracts/out contracts/cache
 
 # ── Set-up: each stamp is made again only when its lock file changes ──────────────────────────────────
 
@@ -133,6 +140,12 @@ clean: ## Remove everything that was set up
 	@echo "Setting up: slither and halmos"
 	@$(PYTHON) -m venv .setup/analysis
 	@.setup/analysis/bin/pip install -q --disable-pip-version-check --require-hashes -r requirements/analysis.txt
+	@touch $@
+
+.setup/site/ready: requirements/docs.txt
+	@echo "Setting up: MkDocs"
+	@$(PYTHON) -m venv .setup/site
+	@.setup/site/bin/pip install -q --disable-pip-version-check --require-hashes -r requirements/docs.txt
 	@touch $@
 
 .setup/helm: deploy/helm/package-lock.json
