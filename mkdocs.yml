@@ -101,20 +101,20 @@ nav:
           - operators/leave-bn254.md
   - Reference:
       - Workflows:
-          - reference/python.md
-          - reference/phases.md
+          - Python API: reference/python.md
+          - Phase types and limits: reference/phases.md
           - reference/reducers.md
-          - reference/triggers.md
+          - Trigger conditions: reference/triggers.md
       - Nodes:
           - reference/commands.md
           - reference/configuration.md
-          - reasons.md
+          - Reason codes: reasons.md
           - reference/metrics.md
           - reference/participation.md
           - reference/bounds.md
       - Contracts:
-          - contracts.md
-          - reference/contracts.md
+          - Overview: contracts.md
+          - Functions: reference/contracts.md
           - reference/errors.md
       - Protocol:
           - protocol.md

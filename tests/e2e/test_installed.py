@@ -55,7 +55,7 @@ class Newcomer:
 
     def type(self, command: str) -> str:
         """What a command has printed."""
-        written = command.replace('".[local]"', f'"{self.wheel}[local]"').replace("0x…", self.execution[:10])
+        written = command.replace("./hourglass-workflow", str(self.wheel)).replace("0x…", self.execution[:10])
         done = subprocess.run(
             ["bash", "-c", written],
             cwd=self.folder,
