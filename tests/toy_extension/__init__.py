@@ -1,0 +1,1 @@
+"""A minimal aggregator extension, and the example for writing one."""
