@@ -39,6 +39,7 @@ from hourglass.monitoring.alerts.watch import telling_alerts
 from hourglass.monitoring.metrics import Exposition
 from hourglass.monitoring.readiness import NodeDependencies, Readiness, ReadinessCheck
 from hourglass.monitoring.status_server import serving
+from hourglass.monitoring.tracing import NOBODY, Tracer
 from hourglass.monitoring.tracing_setup import tracing
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address, OperatorSetId, Tick
@@ -86,31 +87,31 @@ async def run(
         is_committed=config.committed_to_judge,
     )
     group = asyncio.TaskGroup()
-    node = AgentNode(me, connections, group)
-    if stopping is not None:
-        node.stopping = stopping
-    journal = ReadinessCheck("journal", node.ask_journal, Reason.JOURNAL_UNAVAILABLE)
-    access = agent_access(me.operator, sets_of(config))
-    surroundings = NodeDependencies(chain, bus, access)
-    counts = ReadinessCheck("operator sets", node.ask_sets, Reason.TABLE_UNAVAILABLE)
-    signs = ReadinessCheck("phases", node.io.missed.ask, Reason.BUSY)
-    alone = ReadinessCheck("bus key", node.other_agents.ask, Reason.BUSY)
-    readiness = Readiness(node.obstacle, (*surroundings.checks, journal, alone, counts, signs))
-    exposition = Exposition(COMMON, config, surroundings, readiness, partial(node.io.metrics.families, node))
-    told_as = {"job": "hourglass-agents", "instance": str(me.operator)}
-    async with (
-        tracing(config.tracing, "agent", str(me.operator)) as node.io.spans.tracer,
-        serving(node, exposition, config.api) as node.port,
-        telling_alerts(config.alerts, exposition, told_as, node.membership.cause_of),
-    ):
-        await until_streams(bus, STREAMS)
-        met_another = await node.other_agents.until_alone(partial(node.listeners, config))
-        # Only now: until it can be asked, another process may have signed, and in a journal of its own.
-        head_age_s = MAX_HEAD_AGE_S if config.chain.quorum > 1 else 0
-        await vouch(chain, signer, 0 if met_another else config.journal_trusted_s, head_age_s)
-        async with node.noting_time(READ_EVERY_POLLS * config.chain.poll_interval_s), group:
-            await node.take_requests(config, ready)
-            log.info("agent stops", operator=str(me.operator), under_way=node.under_way)
+    async with tracing(config.tracing, "agent", str(me.operator)) as tracer:
+        node = AgentNode(me, connections, group, tracer=tracer, stopping=stopping or asyncio.Event())
+        journal = ReadinessCheck("journal", node.ask_journal, Reason.JOURNAL_UNAVAILABLE)
+        access = agent_access(me.operator, sets_of(config))
+        surroundings = NodeDependencies(chain, bus, access)
+        counts = ReadinessCheck("operator sets", node.ask_sets, Reason.TABLE_UNAVAILABLE)
+        signs = ReadinessCheck("phases", node.io.missed.ask, Reason.BUSY)
+        alone = ReadinessCheck("bus key", node.other_agents.ask, Reason.BUSY)
+        readiness = Readiness(node.obstacle, (*surroundings.checks, journal, alone, counts, signs))
+        exposition = Exposition(
+            COMMON, config, surroundings, readiness, partial(node.io.metrics.families, node)
+        )
+        told_as = {"job": "hourglass-agents", "instance": str(me.operator)}
+        async with (
+            serving(node, exposition, config.api) as port,
+            telling_alerts(config.alerts, exposition, told_as, node.membership.cause_of),
+        ):
+            await until_streams(bus, STREAMS)
+            met_another = await node.other_agents.until_alone(partial(node.listeners, config))
+            # Only now: until it can be asked, another process may have signed, and in a journal of its own.
+            head_age_s = MAX_HEAD_AGE_S if config.chain.quorum > 1 else 0
+            await vouch(chain, signer, 0 if met_another else config.journal_trusted_s, head_age_s)
+            async with node.noting_time(READ_EVERY_POLLS * config.chain.poll_interval_s), group:
+                await node.take_requests(config, ready, port)
+                log.info("agent stops", operator=str(me.operator), under_way=node.under_way)
 
 
 class AgentStatus(TypedDict):
@@ -140,6 +141,7 @@ class AgentNode:
     me: Identity
     connections: Connections
     group: asyncio.TaskGroup
+    tracer: Tracer = NOBODY
     duties: OrderedDict[ObservationSlot, Duty] = field(default_factory=OrderedDict)
     """Duties whose slot the chain or the journal has confirmed."""
     io: NodeIO = field(init=False)
@@ -147,7 +149,7 @@ class AgentNode:
     membership: SetMembership = field(default_factory=SetMembership)
     other_agents: OtherAgents = field(default_factory=OtherAgents)
     stopping: asyncio.Event = field(default_factory=asyncio.Event)
-    port: int | None = None
+    port: int | None = field(default=None, init=False)
     """The status API's port, while it is served."""
     main_tasks: tuple[asyncio.Task[None], ...] = ()
     """The task that takes requests, while it does."""
@@ -166,11 +168,14 @@ class AgentNode:
     """The next look at each condition whose author says how often, and the next tick of each series."""
 
     def __post_init__(self) -> None:
-        self.io = NodeIO(self.me, self.connections, self._look_later)
+        self.io = NodeIO(self.me, self.connections, self._look_later, self.tracer)
         self.reports = ReportSigner(self.me, self.io)
 
-    async def take_requests(self, config: AgentConfig, ready: Callable[["AgentNode"], None] | None) -> None:
+    async def take_requests(
+        self, config: AgentConfig, ready: Callable[["AgentNode"], None] | None, port: int | None = None
+    ) -> None:
         """Until told to stop."""
+        self.port = port
         sets = sets_of(config)
         async with (
             self.connections.bus.subscribe(*self._consumer(config)) as deliveries,

@@ -35,6 +35,7 @@ from hourglass.chain.port import Chain, PhaseView
 from hourglass.chain.tasks.port import TaskMailbox
 from hourglass.common.bounded_cache import BoundedCache
 from hourglass.errors import BusError, ChainError, HandlerError, SignerError
+from hourglass.monitoring.tracing import NOBODY, Tracer
 from hourglass.runtime.batch_verifier import SharedChecks
 from hourglass.workflow.identifiers import ExecutionId, PhaseIndex, Tick
 from messages.subjects import subject_of
@@ -75,6 +76,7 @@ class NodeIO:
     me: Identity
     connections: Connections
     look_later: LookLater
+    tracer: Tracer = NOBODY
     reader: SlotReader = field(init=False)
     metrics: AgentMetrics = field(default_factory=AgentMetrics)
     refusals: RefusalLog = field(default_factory=RefusalLog)
@@ -100,7 +102,7 @@ class NodeIO:
             self.connections.chain, self.connections.mailbox, is_committed=self.me.is_committed
         )
         self.missed = MissedPhases(self.connections.chain)
-        self.spans = AgentSpans(self.me.operator)
+        self.spans = AgentSpans(self.me.operator, self.tracer)
         self._searched = Searched(self.connections.others)
         self.signing = NodeSigning(self.connections.signer, self._queue, self.metrics, self.spans)
         self._reports = ReportReader(self.connections.chain, self.me.confirmations)

@@ -323,9 +323,11 @@ class SimulatedNetwork:
 
     def _aggregator(self, index: int, submitter: Account, lies: bool) -> SimulatedNode:
         name = f"aggregator {index}"
-        liar = None
+        liar = caller = None
         if lies:
             random = draw(self.seed, f"lies of {name}")
+            if self.second is not None:
+                caller = LyingCaller(self.second, draw(self.seed, f"reports of {name}"))
             liar = self.attacker = ByzantineAggregator(
                 submitter,
                 RELAYER,
@@ -334,11 +336,8 @@ class SimulatedNetwork:
                 random,
                 partial(self._lied, name),
                 lambda: self.now,
+                report_request=(lambda _: None) if caller is None else caller.report_request,
             )
-        caller = None
-        if self.second is not None and liar is not None:
-            caller = LyingCaller(self.second, draw(self.seed, f"reports of {name}"))
-            liar.report_request = caller.report_request
 
         async def live(node: SimulatedNode, life: NodeRun) -> None:
             inner = MemoryBus(self.hub, link=node.link)
