@@ -1,6 +1,6 @@
 """What all kinds of work have in common: the chain says what is due, and in its turn a node does it.
 
-A kind is a subclass of `Work` in a file of its own, and a line in `aggregator/node.py`.
+A job type is a subclass of `Work`. An extension returns its jobs from `Extension.jobs` (`aggregator/extension.py`).
 """
 
 import asyncio
