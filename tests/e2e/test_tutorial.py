@@ -13,7 +13,7 @@ from pathlib import Path
 
 import pytest
 import yaml
-from commands import PATIENCE_S, READY, until
+from commands import PATIENCE_S, until
 from foundry import COMPILER, Author, forge
 from guides import BLOCK, ROOT, blocks
 from wheels import copied_source
@@ -143,12 +143,12 @@ def test_chainlink_ports_fulfill_a_request_and_perform_an_upkeep(tmp_path: Path)
     terminal.run(build)
 
     with terminal.running(f"{serve} --workflow quotes.py --workflow upkeep.py") as network:
-        wait_for_output(network, READY)
+        wait_for_output(network, "upkeep .*schedule 0x")  # Events from before a schedule start nothing.
         settings = yaml.safe_load((project / ".hourglass" / "network.yaml").read_text("utf-8"))
         author = Author(settings["chain"]["rpc_url"])
         quotes = json.loads((project / "addresses.json").read_text("utf-8"))["31337"]["Quotes"]
         author.send(quotes, "request()")
-        wait_for_output(network, "Quotes .*`respond`")
+        until("the response", lambda: author.read(quotes, "cents(uint256)", 1) > 0)
         assert 400_000 < author.read(quotes, "cents(uint256)", 1) < 600_000
 
         counter = author.create(project, "contracts/Counter.sol:Counter")
