@@ -5,39 +5,43 @@ import {Consumer} from "./interfaces/IReports.sol";
 import {CertifiedResult} from "./interfaces/IResultConsumer.sol";
 import {IWorkflowStateMachine, IWorkflowStateMachineTypes as Types} from "./interfaces/IWorkflowStateMachine.sol";
 
-/// @title Reads a state machine's certified results, and has its workflows' creators name who is told of them
+/// @title Base contract that reads certified results from a state machine and lets workflow creators set consumers
 abstract contract CertifiedResults {
     // ── Errors ───────────────────────────────────────────────────────────────────────────────────────
 
-    /// @notice Only who registered the workflow names its consumers: ask `expected`.
+    /// @notice Only the workflow's creator may set its consumers. Call from `expected`.
     error NotTheCreator(address expected, address actual);
-    /// @notice A consumer must have from 1 to `maximum` gas: more than that does not fit into a transaction.
+    /// @notice The consumer's gas limit is out of range. Use 1 to `maximum` gas, so that a delivery fits in one
+    /// transaction.
     error GasLimitOutOfRange(uint32 maximum, uint32 actual);
-    /// @notice Nobody is to be told of this phase: name a consumer first, with `setConsumer`.
+    /// @notice The phase has no consumer. Call `setConsumer` first.
     error NoConsumer(bytes32 workflowId, uint32 phaseIndex);
-    /// @notice The phase has no result, by the status given: wait until it has completed.
+    /// @notice The phase has not completed, so it has no result yet. Wait for its PhaseCompleted event.
     error NotCompleted(Types.PhaseStatus actual);
-    /// @notice These are not the bytes that were certified: take them from the phase's PhaseCompleted.
+    /// @notice The bytes passed differ from the certified result. Take the result from the phase's PhaseCompleted
+    /// event.
     error OtherResult(bytes32 expected, bytes32 actual);
-    /// @notice The execution has another number: count the state machine's WorkflowExecutionStarted up to it, from 1.
+    /// @notice The execution number does not match the execution ID. The number is the position of the execution's
+    /// WorkflowExecutionStarted event among all such events, starting at 1.
     error OtherNumber(bytes32 executionId, uint64 number);
 
-    // ── What there is ────────────────────────────────────────────────────────────────────────────────
+    // ── Constants and immutables ─────────────────────────────────────────────────────────────────────
 
-    /// @notice With what reading takes beside it, that stays below 2^24, above which a call's gas limit does not limit what it
-    ///         stores (EIP-8037).
+    /// @notice The highest gas limit that a consumer can have. Including overhead, a delivery stays below 2^24 gas,
+    /// above which a call's gas limit no longer bounds its storage writes (EIP-8037).
     uint32 public constant MAX_GAS_LIMIT = 10_000_000;
 
     IWorkflowStateMachine public immutable machine;
 
-    /// @param machine_ The state machine, at its proxy's address.
+    /// @param machine_ The address of the state machine's proxy.
     constructor(IWorkflowStateMachine machine_) {
         machine = machine_;
     }
 
     // ── Internals ────────────────────────────────────────────────────────────────────────────────────
 
-    /// @dev Takes the caller's word for who is told. The same account keeps the time since when it is named.
+    /// @dev Sets a consumer after checking that the caller is the workflow's creator. `namedAt` changes only if the
+    /// account changes.
     function _name(Consumer storage known, bytes32 workflowId, address account, uint32 gasLimit) internal {
         address creator = machine.getWorkflow(workflowId).creator;
         if (msg.sender != creator) revert NotTheCreator(creator, msg.sender);
@@ -46,7 +50,9 @@ abstract contract CertifiedResults {
         known.gasLimit = gasLimit;
     }
 
-    /// @param number The execution's, which the state machine does not tell: its id proves it.
+    /// @dev Builds the CertifiedResult of a completed phase, after checking `result` against the stored hash.
+    /// @param number The execution's sequence number. The state machine does not expose it, so it is checked against
+    /// the execution ID.
     function _certified(bytes32 executionId, uint32 phaseIndex, uint64 number, bytes calldata result)
         internal
         view
@@ -72,7 +78,7 @@ abstract contract CertifiedResults {
         certified.result = result;
     }
 
-    /// @dev As the state machine makes ids: PhaseDigests.executionId.
+    /// @dev Recomputes the execution ID in the same way as PhaseDigests.executionId.
     function _idOf(Types.ExecutionView memory execution, uint64 number) private view returns (bytes32) {
         return keccak256(
             abi.encode(

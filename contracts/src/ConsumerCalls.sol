@@ -6,31 +6,33 @@ import {ERC165Checker} from "@openzeppelin/contracts/utils/introspection/ERC165C
 import {Consumer} from "./interfaces/IReports.sol";
 import {CertifiedResult, IReceiver, IResultConsumer} from "./interfaces/IResultConsumer.sol";
 
-/// @title Calls consumers with certified results, each once
-/// @notice An IResultConsumer gets all that is known of a result, and judges for itself. A contract written for Chainlink's CRE is told
-///         neither who started the execution nor its number. So it gets results only of executions by the workflow's creator, or by an
-///         account that starts for them; in order; and none that started before the contract was named.
-/// @dev A call that fails undoes everything, and is tried again by whoever likes: no failure is ever recorded, whatever gas it
-///      was given. What marks a delivery is one bit, in a slot that it shares with its neighbours.
+/// @title Base contract that delivers each certified result to a consumer at most once
+/// @notice An IResultConsumer receives the result with its full context and applies its own checks. A Chainlink CRE
+/// receiver gets neither the initiator nor the execution number, so this contract checks on its behalf: the creator or
+/// a trusted starter must have started the execution, no earlier than the receiver was set, and results must arrive in
+/// order.
+/// @dev A failed consumer call reverts the whole delivery, and anyone can retry. Failures are never recorded, so a
+/// caller cannot block a delivery by supplying too little gas. Completed deliveries are tracked in a bitmap.
 abstract contract ConsumerCalls {
     using ERC165Checker for address;
 
     // ── Errors ───────────────────────────────────────────────────────────────────────────────────────
 
-    /// @notice The consumer has acted on this result. It does once.
+    /// @notice The result has already been delivered. Each result is delivered only once.
     error AlreadyDelivered(bytes32 executionId, uint32 phaseIndex);
-    /// @notice A stranger started the execution, and the consumer was written for CRE: `expected` has to start it, or trust `actual` by
-    ///         `setStarter`.
+    /// @notice A CRE receiver accepts no executions started by third parties. The creator (`expected`) must start the
+    /// execution, or trust `actual` with `setStarter`.
     error StartedByStranger(address expected, address actual);
-    /// @notice The consumer was written for CRE, and a later execution's result is in effect.
+    /// @notice The CRE receiver has already received the result of a later execution.
     error OldResult(uint64 latest, uint64 actual);
-    /// @notice The consumer was written for CRE, and the execution started before the consumer was named: execute the workflow again.
+    /// @notice The execution started before the CRE receiver was set as the consumer. Execute the workflow again.
     error StartedTooEarly(uint64 earliest, uint64 actual);
-    /// @notice There is too little gas for what the consumer may use: send `needed` at least.
+    /// @notice The remaining gas does not cover the consumer's gas limit. At least `needed` gas must be left for the
+    /// call.
     error TooLittleGas(uint256 needed);
-    /// @notice There is no contract, or none that takes results: see IResultConsumer.
+    /// @notice The consumer address has no code, or does not declare IResultConsumer or IReceiver through ERC-165.
     error NotAConsumer(address account);
-    /// @notice The consumer has refused: `reason` has the first bytes of its error.
+    /// @notice The consumer reverted. `reason` holds the first 256 bytes of its revert data.
     error ConsumerFailed(address consumer, bytes reason);
 
     event Delivered(bytes32 indexed executionId, uint32 indexed phaseIndex, address indexed consumer);
@@ -38,14 +40,15 @@ abstract contract ConsumerCalls {
     // ── Constants and storage ────────────────────────────────────────────────────────────────────────
 
     uint256 private constant MAX_REASON_BYTES = 256;
-    /// @dev What is left to do after the call: an event, and to ask for the gas.
+    /// @dev Gas reserved for the overhead of the consumer call and for the event that follows it.
     uint256 private constant REST_GAS = 8_000;
     bytes4 private constant RECEIVER = IReceiver.onReport.selector;
     uint256 private constant WORD_BITS = 256;
 
     mapping(bytes32 workflowId => mapping(uint32 phaseIndex => mapping(uint256 word => uint256))) private _delivered;
 
-    /// @dev An execution's position in the order of results. The start time decides first, as in ResultConsumer.
+    /// @dev An execution's position in the delivery order. Executions are ordered by start time, then by number, as in
+    /// ResultConsumer.
     struct Position {
         uint64 startedAt;
         uint64 number;
@@ -55,27 +58,28 @@ abstract contract ConsumerCalls {
 
     // ── Views ────────────────────────────────────────────────────────────────────────────────────────
 
-    /// @notice Whether the consumer has acted on the phase's result, in the workflow's execution of this number.
+    /// @notice Returns true if the phase's result in the execution with this number has been delivered.
     function isDelivered(bytes32 workflowId, uint32 phaseIndex, uint64 number) external view returns (bool) {
         return _deliveredAmong(workflowId, phaseIndex, number / WORD_BITS) >> (number % WORD_BITS) & 1 == 1;
     }
 
-    /// @notice The number of the latest execution whose result a contract written for CRE acted on, for each creator's workflow of a
-    ///         name (keccak256), in any version.
+    /// @notice Returns the number of the latest execution delivered to a CRE receiver, across all versions of a
+    /// workflow.
+    /// @param nameHash The keccak256 hash of the workflow's name.
     function latestDelivered(address consumer, address creator, bytes32 nameHash) external view returns (uint64) {
         return _latest[consumer][creator][nameHash].number;
     }
 
     // ── Internals ────────────────────────────────────────────────────────────────────────────────────
 
-    /// @dev Whether the workflow's creator answers for executions that the account starts.
+    /// @dev Returns true if `creator` trusts `starter` to start executions on the creator's behalf.
     function _answersFor(address creator, address starter) internal view virtual returns (bool);
 
     function _deliveredAmong(bytes32 workflowId, uint32 phaseIndex, uint256 word) internal view returns (uint256) {
         return _delivered[workflowId][phaseIndex][word];
     }
 
-    /// @dev Has the consumer act on the result, or reverts.
+    /// @dev Delivers the result to the consumer through the interface that the consumer supports, or reverts.
     function _deliver(Consumer memory consumer, CertifiedResult memory certified) internal {
         if (!_claim(consumer, certified)) revert AlreadyDelivered(certified.executionId, certified.phaseIndex);
         if (consumer.account.supportsInterface(type(IResultConsumer).interfaceId)) {
@@ -88,7 +92,7 @@ abstract contract ConsumerCalls {
         emit Delivered(certified.executionId, certified.phaseIndex, consumer.account);
     }
 
-    /// @dev Marks the result as delivered. Returns false if the consumer must not get it.
+    /// @dev Marks the result as delivered. Returns false if the result must not be delivered to this consumer.
     function _claim(Consumer memory, CertifiedResult memory certified) internal virtual returns (bool) {
         uint64 number = certified.executionNumber;
         mapping(uint256 word => uint256) storage bits = _delivered[certified.workflowId][certified.phaseIndex];
@@ -98,7 +102,8 @@ abstract contract ConsumerCalls {
         return word & bit == 0;
     }
 
-    /// @dev An execution of the second in which the contract was named counts: both may share a transaction.
+    /// @dev Reverts unless the creator or a trusted starter started the execution, no earlier than the CRE receiver was
+    /// set. The same timestamp is allowed, because both steps may happen in one transaction.
     function _requireOwn(Consumer memory consumer, CertifiedResult memory certified) private view {
         (address creator, address initiator) = (certified.creator, certified.initiator);
         if (initiator != creator && !_answersFor(creator, initiator)) revert StartedByStranger(creator, initiator);
@@ -106,7 +111,7 @@ abstract contract ConsumerCalls {
         if (certified.startedAt < earliest) revert StartedTooEarly(earliest, certified.startedAt);
     }
 
-    /// @dev The time from which executions count for a contract written for CRE.
+    /// @dev Returns the earliest execution start time that a CRE receiver accepts.
     function _earliestStart(Consumer memory consumer) internal view virtual returns (uint64) {
         return consumer.namedAt;
     }
@@ -119,7 +124,8 @@ abstract contract ConsumerCalls {
             certified.workflowId, _shortName(certified.workflowName), certified.creator, uint16(certified.phaseIndex)
         );
         _call(consumer, abi.encodeCall(IReceiver.onReport, (metadata, certified.result)));
-        // Somebody whom the consumer called may have delivered a later result within this call, whose effect would end first.
+        // Check again: a reentrant call may have delivered a later result, which this older one would then have
+        // overwritten.
         _requireNotOlder(latest, certified);
     }
 
@@ -130,7 +136,7 @@ abstract contract ConsumerCalls {
         if (isOlder) revert OldResult(latest.number, certified.executionNumber);
     }
 
-    /// @dev CRE's: the first ten characters of sha256(name) in lower-case hexadecimal.
+    /// @dev Returns CRE's short workflow name: the first ten lowercase hex digits of sha256(name).
     function _shortName(string memory name) private pure returns (bytes10 short) {
         bytes32 digest = sha256(bytes(name));
         bytes16 digits = "0123456789abcdef";
@@ -140,7 +146,8 @@ abstract contract ConsumerCalls {
         }
     }
 
-    /// @dev Of what comes back no more is copied than is told.
+    /// @dev Calls the consumer with its full gas limit. Copies at most MAX_REASON_BYTES of revert data, to prevent
+    /// return bombs.
     function _call(Consumer memory consumer, bytes memory data) private {
         uint256 needed = uint256(consumer.gasLimit) * 64 / 63 + REST_GAS;
         if (gasleft() < needed) revert TooLittleGas(needed);

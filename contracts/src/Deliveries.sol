@@ -8,48 +8,58 @@ import {CertifiedResult} from "./interfaces/IResultConsumer.sol";
 import {IWorkflowStateMachine} from "./interfaces/IWorkflowStateMachine.sol";
 import {GasPayments} from "./libraries/GasPayments.sol";
 
-/// @title Where certified results take effect
-/// @notice A workflow's creator names a contract for a phase: its consumer. Once the phase has completed, anybody can have the
-///         consumer called with the result, and it acts on it once. This contract only reads the state machine, so that a flaw
-///         here can neither complete a phase nor hold one up, and a machine of any release will do.
+/// @title Delivers certified results to consumer contracts
+/// @notice A workflow's creator sets a consumer contract for a phase. Once the phase completes, anyone can deliver the
+/// result to that consumer, at most once. This contract only reads the state machine, so a bug here can neither
+/// complete nor block a phase, and it works with any release of the state machine.
 contract Deliveries is CertifiedResults, ConsumerCalls {
     using GasPayments for GasPayments.Meter;
 
-    /// @param consumer Zero: nobody any longer.
+    /// @notice Emitted when a phase's consumer is set.
+    /// @param consumer Zero if the consumer was removed.
     event ConsumerSet(bytes32 indexed workflowId, uint32 indexed phaseIndex, address consumer, uint32 gasLimit);
     event StarterSet(address indexed creator, address indexed starter, bool trusted);
 
     mapping(bytes32 workflowId => mapping(uint32 phaseIndex => Consumer)) private _consumers;
 
-    /// @notice Whether an account starts executions for a workflow's creator, who answers for them: a schedule, say.
+    /// @notice Returns true if `creator` trusts `starter`, such as a schedule, to start executions on the creator's
+    /// behalf.
     mapping(address creator => mapping(address starter => bool)) public startsFor;
 
-    /// @param machine_ The state machine, at its proxy's address.
+    /// @param machine_ The address of the state machine's proxy.
     constructor(IWorkflowStateMachine machine_) CertifiedResults(machine_) {}
 
-    // ── What happens ─────────────────────────────────────────────────────────────────────────────────
+    // ── State-changing functions ─────────────────────────────────────────────────────────────────────
 
-    /// @notice Names who is to be called with a phase's results from now on. Zero: nobody any longer. To name the same account again,
-    ///         with another gas limit, does not change since when it is named.
-    /// Requirements: the caller registered the workflow (NotTheCreator); 1 to MAX_GAS_LIMIT gas (GasLimitOutOfRange).
+    /// @notice Sets the consumer contract that receives a phase's results. Setting the same consumer again, for example
+    /// to change the gas limit, does not change `namedAt`.
+    /// Requirements: the caller is the workflow's creator (NotTheCreator); the gas limit is 1 to MAX_GAS_LIMIT
+    /// (GasLimitOutOfRange).
+    /// @param consumer The consumer contract, or zero to remove the consumer.
+    /// @param gasLimit The gas that the consumer gets for each delivery.
     function setConsumer(bytes32 workflowId, uint32 phaseIndex, address consumer, uint32 gasLimit) external {
         _name(_consumers[workflowId][phaseIndex], workflowId, consumer, gasLimit);
         emit ConsumerSet(workflowId, phaseIndex, consumer, gasLimit);
     }
 
-    /// @notice Says that the executions of an account count as the caller's own, for consumers that trust the caller.
+    /// @notice Grants or revokes the caller's trust in a starter. Consumers treat executions started by a trusted
+    /// starter as started by the caller.
     function setStarter(address starter, bool trusted) external {
         startsFor[msg.sender][starter] = trusted;
         emit StarterSet(msg.sender, starter, trusted);
     }
 
-    /// @notice Has the phase's consumer act on its result. Anybody may, and gets the gas back from the workflow's creator, as far as
-    ///         the creator lets this contract spend their credit at the state machine's fee vault (IFeeCredits).
-    /// Requirements: the phase has completed (NotCompleted) with this result (OtherResult), in the execution of this number
-    /// (OtherNumber); there is a consumer (NoConsumer) that takes results (NotAConsumer), has not acted on this one
-    /// (AlreadyDelivered), gets all the gas that it may use (TooLittleGas), and succeeds (ConsumerFailed). For a contract written for
-    /// CRE also: the execution was started by the workflow's creator or for them (StartedByStranger), not before the contract was
-    /// named (StartedTooEarly), and no later one's result is in effect (OldResult).
+    /// @notice Delivers a phase's result to its consumer. Anyone may call this function. The caller's gas is reimbursed
+    /// from the workflow creator's credit in the fee vault, up to the allowance that the creator has granted this
+    /// contract (see IFeeCredits).
+    /// Requirements: the phase has completed (NotCompleted); `result` (OtherResult) and `number` (OtherNumber) are
+    /// correct; a consumer is set (NoConsumer) and supports a consumer interface (NotAConsumer); the result has not
+    /// been delivered (AlreadyDelivered); the remaining gas covers the consumer's limit (TooLittleGas); the consumer
+    /// does not revert (ConsumerFailed). For a CRE receiver, also: the creator or a trusted starter started the
+    /// execution (StartedByStranger), no earlier than the receiver was set (StartedTooEarly), and no later execution
+    /// has been delivered (OldResult).
+    /// @param number The execution's sequence number in the state machine, starting at 1.
+    /// @param result The result bytes from the PhaseCompleted event.
     function deliver(bytes32 executionId, uint32 phaseIndex, uint64 number, bytes calldata result) external {
         GasPayments.Meter memory meter = GasPayments.start(address(machine), result);
         CertifiedResult memory certified = _certified(executionId, phaseIndex, number, result);
@@ -61,7 +71,7 @@ contract Deliveries is CertifiedResults, ConsumerCalls {
 
     // ── Views ────────────────────────────────────────────────────────────────────────────────────────
 
-    /// @notice Who is called with the phase's results, and with how much gas at most; zero: nobody.
+    /// @notice Returns the phase's consumer and its gas limit. The address is zero if no consumer is set.
     function consumerOf(bytes32 workflowId, uint32 phaseIndex)
         external
         view
@@ -71,7 +81,8 @@ contract Deliveries is CertifiedResults, ConsumerCalls {
         return (found.account, found.gasLimit);
     }
 
-    /// @notice Since when the phase's consumer is named, in seconds: a contract written for CRE gets no result of earlier executions.
+    /// @notice Returns the timestamp at which the phase's consumer was set. A CRE receiver gets no results of
+    /// executions that started earlier.
     function namedAt(bytes32 workflowId, uint32 phaseIndex) external view returns (uint64) {
         return _consumers[workflowId][phaseIndex].namedAt;
     }

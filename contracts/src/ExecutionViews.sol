@@ -7,7 +7,7 @@ import {IWorkflowExecutions} from "./interfaces/IWorkflowStateMachine.sol";
 import {PhaseDigests} from "./libraries/PhaseDigests.sol";
 import {PhaseResults} from "./libraries/PhaseResults.sol";
 
-/// @title How executions and their phases stand, told as of the answering block
+/// @title View functions for executions and their phases
 abstract contract ExecutionViews is IWorkflowExecutions, WorkflowRecords {
     using PhaseResults for Phase;
 
@@ -98,7 +98,8 @@ abstract contract ExecutionViews is IWorkflowExecutions, WorkflowRecords {
 
     // ── Internals ────────────────────────────────────────────────────────────────────────────────────
 
-    /// @dev The one place where a deadline becomes a status.
+    /// @dev Returns the stored status, or TIMED_OUT if the phase is still open after its deadline. All views derive the
+    /// status here.
     function _statusOf(bytes32 executionId, uint32 phaseIndex) private view returns (PhaseStatus status) {
         Execution storage execution = _execution(executionId);
         Phase storage phase = _phase(executionId, execution, phaseIndex);

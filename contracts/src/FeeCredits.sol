@@ -11,22 +11,22 @@ import {IFeeCredits} from "./interfaces/IFeeCredits.sol";
 import {IFeeVault} from "./interfaces/IFeeVault.sol";
 import {GasPrices} from "./libraries/GasPrices.sol";
 
-/// @title What a fee vault holds, and whose it is
-/// @notice Whatever somebody has earned, paid too much or deposited is their credit. They take it out, or let contracts spend
-///         some of it each day.
-/// @dev Of each token, ether included, the vault holds exactly what it owes: totalEscrow + totalUnclaimed.
+/// @title Balance accounting of the fee vault
+/// @notice Earnings, overpayments and deposits become an account's credit. The account can withdraw its credit, or
+/// grant contracts a daily allowance on it.
+/// @dev Invariant: for each token, including ether, the vault holds what it owes: totalEscrow + totalUnclaimed.
 abstract contract FeeCredits is FeeSchedules, ReentrancyGuardTransient {
     using SafeERC20 for IERC20;
 
     // ── Constants ────────────────────────────────────────────────────────────────────────────────────
 
-    /// @notice What paying gas back costs at least beside what the vault measures: events, and writing slots once more. A
-    ///         recipient's first credit takes a new slot, which is not made good.
+    /// @notice A lower bound on the gas that `payGas` uses after its own measurement, for events and repeated storage
+    /// writes. The new storage slot for a recipient's first credit is not reimbursed.
     uint256 public constant PAYMENT_GAS = 5_000;
 
     uint256 private constant LOW_PERIOD = 10 minutes;
 
-    /// @dev Keeps gas · price · rate, 64 + 64 + 96 bits, within a word whatever others have measured.
+    /// @dev Caps reported gas so that gas · price · rate (64 + 64 + 96 bits) cannot overflow a uint256.
     uint256 internal constant MAX_GAS = type(uint64).max;
 
     // ── Storage ──────────────────────────────────────────────────────────────────────────────────────
@@ -36,17 +36,18 @@ abstract contract FeeCredits is FeeSchedules, ReentrancyGuardTransient {
         uint128 unclaimed;
     }
 
-    /// @dev The least that was in escrow during the latest period in which it changed, and during the one before that.
+    /// @dev The minimum escrow total during the latest period in which the total changed, and during the period before
+    /// it.
     struct Lows {
-        uint32 period; //    32: counted from 1970 by the chain's clock
+        uint32 period; // 32: block.timestamp / LOW_PERIOD
         uint112 current; // 144
         uint112 before; //  256
     }
 
     struct Allowance {
         uint96 perDay; //   96
-        uint96 spent; //   192: on `day`
-        uint64 day; //     256: counted from 1970 by the chain's clock
+        uint96 spent; // 192: wei spent on `day`
+        uint64 day; // 256: days since the Unix epoch
     }
 
     /// @inheritdoc IFeeCredits
@@ -57,7 +58,7 @@ abstract contract FeeCredits is FeeSchedules, ReentrancyGuardTransient {
     mapping(address token => mapping(address account => uint256)) private _credits;
     mapping(address account => mapping(address spender => Allowance)) private _allowances;
 
-    // ── Everybody ────────────────────────────────────────────────────────────────────────────────────
+    // ── Deposits and withdrawals ─────────────────────────────────────────────────────────────────────
 
     /// @inheritdoc IFeeVault
     function withdraw(address token) external returns (uint256 amount) {
@@ -90,7 +91,8 @@ abstract contract FeeCredits is FeeSchedules, ReentrancyGuardTransient {
     // ── Spenders ─────────────────────────────────────────────────────────────────────────────────────
 
     /// @inheritdoc IFeeCredits
-    /// @dev Not `nonReentrant`: it calls nobody, and must not fail because of who happens to be paid in the same transaction.
+    /// @dev Deliberately not `nonReentrant`: the function makes no external calls, and must succeed even when it is
+    /// reached from within a payout by this vault.
     function payGas(address payer, address recipient, uint256 gasUsed, uint256 paidBefore)
         external
         returns (uint256 amount)
@@ -102,7 +104,8 @@ abstract contract FeeCredits is FeeSchedules, ReentrancyGuardTransient {
         uint256 paidMeanwhile = gasPaidBack - Math.min(gasPaidBack, paidBefore);
         gasUsed = Math.min(gasUsed, MAX_GAS);
         gasUsed -= Math.min(gasUsed, paidMeanwhile);
-        // Slots are written before gas is counted, and once more after it: the first time has the price that the chain's fork sets.
+        // Write the storage slots once before measuring gas, and again afterwards. The first write is the expensive
+        // one, and its cost depends on the hard fork, so it must be measured.
         uint256 counted = Math.min(gasUsed * price, available);
         bool hasCredit = _credits[ETHER][recipient] != 0;
         _spend(payer, counted);
@@ -154,10 +157,10 @@ abstract contract FeeCredits is FeeSchedules, ReentrancyGuardTransient {
         return _totals[token].unclaimed;
     }
 
-    // ── Internals: coming in ─────────────────────────────────────────────────────────────────────────
+    // ── Internals: incoming funds ────────────────────────────────────────────────────────────────────
 
-    /// @dev Holds what came with the call against what is due; ether beyond it becomes the payer's credit. It is for
-    ///      the caller to count what is due, and then to pull it.
+    /// @dev Checks `msg.value` against the amount due and credits excess ether to the payer. The caller must then
+    /// account for the amount due and call `_pull`.
     function _accept(address token, address payer, uint256 due) internal returns (Totals storage totals) {
         if (token != ETHER && msg.value != 0) revert UnexpectedValue(msg.value);
         if (token == ETHER && msg.value < due) revert FeeNotPaid(due, msg.value);
@@ -178,7 +181,8 @@ abstract contract FeeCredits is FeeSchedules, ReentrancyGuardTransient {
         if (actual != expected) revert InexactTransfer(token, expected, actual);
     }
 
-    /// @dev Neither sum can overflow: `_accept` lets in no more than either can hold.
+    /// @dev Moves an amount from escrow to the unclaimed total. Neither total can overflow, because `_accept` caps
+    /// their sum.
     function _release(address token, uint256 amount) internal {
         Totals storage totals = _totals[token];
         _setEscrow(token, totals.escrow - amount);
@@ -192,7 +196,8 @@ abstract contract FeeCredits is FeeSchedules, ReentrancyGuardTransient {
         _totals[token].escrow = uint128(amount);
     }
 
-    /// @dev As of now. The escrow has not changed since the latest change of `Lows`.
+    /// @dev Returns the escrow minimums, rolled forward to the current period. The escrow total has not changed since
+    /// they were stored.
     function _lowsOf(address token) private view returns (Lows memory lows) {
         lows = _lows[token];
         uint32 period = uint32(block.timestamp / LOW_PERIOD);
@@ -201,14 +206,14 @@ abstract contract FeeCredits is FeeSchedules, ReentrancyGuardTransient {
         return Lows(period, since, period == lows.period + 1 ? lows.current : since);
     }
 
-    /// @dev What is credited must have been counted in the token's `unclaimed`.
+    /// @dev Credits an account. The amount must already be included in the token's `unclaimed` total.
     function _credit(address token, address account, uint256 amount) internal {
         if (amount == 0) return;
         _credits[token][account] += amount;
         emit Credited(token, account, amount);
     }
 
-    // ── Internals: going out ─────────────────────────────────────────────────────────────────────────
+    // ── Internals: outgoing funds ────────────────────────────────────────────────────────────────────
 
     function _available(address account, address spender) private view returns (uint256) {
         Allowance storage allowance = _allowances[account][spender];
@@ -218,7 +223,8 @@ abstract contract FeeCredits is FeeSchedules, ReentrancyGuardTransient {
         return Math.min(perDay - Math.min(perDay, spent), _credits[ETHER][account]);
     }
 
-    /// @dev No more than is available, so that neither can underflow, nor `spent` overflow.
+    /// @dev Charges the payer's credit and the caller's allowance. `amount` must not exceed `_available`, which rules
+    /// out underflow and overflow.
     function _spend(address payer, uint256 amount) private {
         Allowance storage allowance = _allowances[payer][msg.sender];
         uint64 today = _today();

@@ -6,15 +6,16 @@ import {IAccessControl} from "@openzeppelin/contracts/access/IAccessControl.sol"
 import {IFeePricer} from "./interfaces/IFeePricer.sol";
 import {IFeeVault} from "./interfaces/IFeeVault.sol";
 
-/// @title What a state machine's fees are, and have been
-/// @notice Schedules are numbered and none ever changes: an execution keeps the number of the one that it began under.
+/// @title Current and past fee schedules of a state machine
+/// @notice Fee schedules are numbered and immutable. Each execution keeps the schedule under which it started.
 abstract contract FeeSchedules is IFeeVault {
     // ── Constants ────────────────────────────────────────────────────────────────────────────────────
 
     bytes32 public constant FEE_MANAGER_ROLE = keccak256("FEE_MANAGER_ROLE");
-    /// @notice At least half of a completed phase's fee is for those who did the work.
+    /// @notice The protocol's maximum share. At least half of a completed phase's fee goes to the operators and the
+    /// submitter.
     uint16 public constant MAX_PROTOCOL_BPS = 5_000;
-    /// @notice What one phase may cost, in the token's smallest unit; the type of what is kept.
+    /// @notice The maximum fee per phase, in the token's smallest unit. The fee is stored as a uint96.
     uint256 public constant MAX_PHASE_FEE = type(uint96).max;
 
     address internal constant ETHER = address(0);

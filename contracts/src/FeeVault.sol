@@ -14,23 +14,24 @@ import {IWorkflowStateMachine, IWorkflowStateMachineTypes} from "./interfaces/IW
 import {GasPrices} from "./libraries/GasPrices.sol";
 import {OperatorInfoTree} from "./libraries/OperatorInfoTree.sol";
 
-/// @title The fee vault of one state machine
-/// @notice See IFeeVault and IFeeCredits for what each function requires.
-/// @dev Money that is sent past the functions (there is no `receive`, but a token or a dying contract asks nobody) is nobody's
-///      and stays.
+/// @title Fee vault that escrows, distributes and pays out the fees of one state machine
+/// @notice IFeeVault and IFeeCredits document the functions.
+/// @dev Funds that bypass the payment functions, such as direct token transfers or ether from `selfdestruct`, are
+/// credited to no account and cannot be recovered.
 contract FeeVault is FeeCredits {
     // ── Constants ────────────────────────────────────────────────────────────────────────────────────
 
-    /// @notice What settling costs a submitter beside what the vault measures: the call, and the credits and events after it.
-    ///         It is below what that does cost once every account that is paid has been paid before. New slots, whose
-    ///         price depends on the chain's fork, are measured.
+    /// @notice A lower bound on the settlement gas that the vault cannot measure: the call itself, and the final
+    /// credits and events. It assumes that every recipient already has a credit slot. The escrow's and pool's storage
+    /// writes, whose cost depends on the hard fork, are measured.
     uint256 public constant SETTLEMENT_GAS = 18_000;
-    /// @notice How much less each further submission in a transaction costs than the first, at least: it is what the state
-    ///         machine adds for the transaction, its calldata and the way in. A contract need not have paid for calldata.
+    /// @notice Gas deducted from each submission after the first in a transaction. The state machine adds intrinsic
+    /// gas, calldata and call overhead to every submission, but the sender pays those only once, and a calling contract
+    /// may not have paid for calldata at all.
     uint256 public constant REPEATED_GAS = 32_000;
 
-    /// @dev What a further submission's calldata costs in a `batch`, at least: that of one ECDSA signature. A BN254
-    ///      certificate takes about 6,000.
+    /// @dev A lower bound on the calldata gas of each additional submission in a `batch`, based on one ECDSA signature.
+    /// A BN254 certificate costs about 6,000 gas.
     uint256 private constant BATCHED_CALLDATA_GAS = 4_000;
     uint256 private constant BASIS_POINTS = 10_000;
     uint256 private constant SIGNED_WEIGHT_BITS = 152;
@@ -38,24 +39,24 @@ contract FeeVault is FeeCredits {
 
     // ── Storage ──────────────────────────────────────────────────────────────────────────────────────
 
-    /// @dev `remaining` says how far the execution is: each settlement takes one, and the end takes all. Who has paid is the
-    ///      execution's initiator.
+    /// @dev The prepaid fees of an execution. Each settlement decrements `remaining`, and `close` sets it to zero. The
+    /// payer is the execution's initiator.
     struct Escrow {
         uint96 perPhase; //      96: zero if the execution has not paid here
         uint32 scheduleId; //   128
         uint32 remaining; //    160
     }
 
-    /// @dev A settlement writes the first slot, and a word of bits for each 256 operators of whom one did not sign. By which
-    ///      table they signed is the state machine's to tell.
+    /// @dev The reward pool of a phase. Settlement writes the first slot, plus one bitmap word for each group of 256
+    /// operators that includes a non-signer. The operator table is looked up in the state machine.
     struct Pool {
         uint96 amount; //        96
-        uint8 weightShift; //   104: every weight of this phase counts without that many low bits
-        uint152 signedWeight; // 256: zero until it is settled
+        uint8 weightShift; // 104: all weights of this phase are shifted right by this many bits
+        uint152 signedWeight; // 256: zero until the phase is settled
         uint96 paid;
         mapping(uint256 word => uint256) nonSigners;
         mapping(uint256 word => uint256) claimed;
-        bytes32 signersHash; // zero unless it was told who signed, not who did not
+        bytes32 signersHash; // hash of the signer list for ECDSA phases, zero for BN254 phases
     }
 
     /// @inheritdoc IFeeVault
@@ -69,8 +70,8 @@ contract FeeVault is FeeCredits {
         _;
     }
 
-    /// @param machine_ The state machine, at its proxy's address.
-    /// @param keyRegistrar_ EigenLayer's, or a local network's OperatorTable.
+    /// @param machine_ The address of the state machine's proxy.
+    /// @param keyRegistrar_ EigenLayer's KeyRegistrar, or OperatorTable on a local network.
     constructor(address machine_, address keyRegistrar_) FeeSchedules(machine_) {
         if (keyRegistrar_ == address(0)) revert ZeroAddress();
         keyRegistrar = keyRegistrar_;
@@ -113,8 +114,9 @@ contract FeeVault is FeeCredits {
     }
 
     /// @inheritdoc IFeeVault
-    /// @dev Not `nonReentrant`, nor is `close`: they call nobody but the machine, find everything consistent whenever they are called,
-    ///      and must not fail because their caller happens to be paid by this vault in the same transaction.
+    /// @dev `settle` and `close` are deliberately not `nonReentrant`. They call no contract except the state machine,
+    /// the vault's state is consistent whenever they can run, and they must succeed even when reached from within a
+    /// payout by this vault.
     function settle(bytes32 executionId, uint32 phaseIndex, Settlement calldata settlement) external onlyMachine {
         _settle(executionId, phaseIndex, settlement, 0, gasleft());
     }
@@ -144,10 +146,10 @@ contract FeeVault is FeeCredits {
         _credit(token, payer, left);
     }
 
-    // ── Everybody ────────────────────────────────────────────────────────────────────────────────────
+    // ── Claims ───────────────────────────────────────────────────────────────────────────────────────
 
     /// @inheritdoc IFeeVault
-    /// @dev Verifier and key registrar are asked with static calls, so that nothing can change in between.
+    /// @dev The verifier and the key registrar are read with static calls, so they cannot reenter and change state.
     function claim(
         bytes32 executionId,
         uint32 phaseIndex,
@@ -166,7 +168,7 @@ contract FeeVault is FeeCredits {
     }
 
     /// @inheritdoc IFeeVault
-    /// @dev The table is asked, not proven: the verifier has all of it.
+    /// @dev No Merkle proof is needed, because the ECDSA verifier stores the full operator table.
     function claimAsSigner(bytes32 executionId, uint32 phaseIndex, uint32 operatorIndex, address[] calldata signers)
         external
         returns (uint256 amount)
@@ -226,7 +228,7 @@ contract FeeVault is FeeCredits {
         return _isIn(_pools[executionId][phaseIndex].claimed, operatorIndex);
     }
 
-    // ── Internals: settling ──────────────────────────────────────────────────────────────────────────
+    // ── Internals: settlement ────────────────────────────────────────────────────────────────────────
 
     function _settle(
         bytes32 executionId,
@@ -271,10 +273,10 @@ contract FeeVault is FeeCredits {
         return _schedules[_escrows[executionId].scheduleId].token;
     }
 
-    /// @dev What the submitter gets back for gas.
+    /// @dev Returns the submitter's gas reimbursement, in the fee token.
     function _priceOf(uint256 gasUsed, address submitter, FeeSchedule storage agreed) private returns (uint256) {
         if (gasPaidBack != 0) {
-            // An account without code makes one call a transaction: of several submissions, all are in its calldata.
+            // An EOA makes one call per transaction, so it has paid calldata gas for each of its batched submissions.
             bool isBatch = submitter == tx.origin && submitter.code.length == 0;
             gasUsed -= Math.min(gasUsed, REPEATED_GAS - (isBatch ? BATCHED_CALLDATA_GAS : 0));
         }
@@ -282,7 +284,8 @@ contract FeeVault is FeeCredits {
         return gasUsed * GasPrices.refunded(agreed.maxGasPrice) * agreed.gasRate / ONE_ETHER;
     }
 
-    /// @dev Everything but the pool's amount, which depends on what this costs.
+    /// @dev Stores the signer data of a pool. The caller sets the pool's amount afterwards, because the amount depends
+    /// on the gas used here.
     function _record(Pool storage pool, Settlement calldata settlement, bytes32 signersHash) private {
         if (signersHash != 0) pool.signersHash = signersHash;
         uint256 bits = Math.log2(settlement.signedWeight) + 1;
@@ -298,14 +301,14 @@ contract FeeVault is FeeCredits {
         return IWorkflowStateMachine(machine).getExecution(executionId).initiator;
     }
 
-    /// @dev The table by which the phase's result was certified: it has completed, so that this never changes.
+    /// @dev Returns the operator table that certified a completed phase. The table never changes after completion.
     function _tableOf(bytes32 executionId, uint32 phaseIndex) private view returns (OperatorSet memory, uint32) {
         IWorkflowStateMachineTypes.PhaseView memory phase =
             IWorkflowStateMachine(machine).getPhase(executionId, phaseIndex);
         return (OperatorSet(phase.avs, phase.operatorSetId), phase.referenceTimestamp);
     }
 
-    // ── Internals: taking out ────────────────────────────────────────────────────────────────────────
+    // ── Internals: claims ────────────────────────────────────────────────────────────────────────────
 
     function _settledPool(bytes32 executionId, uint32 phaseIndex, bool bySigners)
         private
@@ -354,8 +357,8 @@ contract FeeVault is FeeCredits {
         return false;
     }
 
-    /// @dev Rounding down each weight and each share keeps their sum within the pool. The second check is for a
-    ///      verifier that lies: it can spoil the pool that it lies about, and no other money.
+    /// @dev Returns an operator's share of a pool. Weights and shares are rounded down, so their sum stays within the
+    /// pool. The PoolExceeded check confines the damage from a faulty verifier to this one pool.
     function _shareOf(Pool storage pool, uint32 operatorIndex, uint256[] memory weights)
         private
         view
@@ -382,7 +385,7 @@ contract FeeVault is FeeCredits {
         _credit(_tokenOf(executionId), operator, amount);
     }
 
-    // ── Internals: bits ──────────────────────────────────────────────────────────────────────────────
+    // ── Internals: bitmaps ───────────────────────────────────────────────────────────────────────────
 
     function _isIn(mapping(uint256 word => uint256) storage bits, uint32 index) private view returns (bool) {
         return bits[index / WORD_BITS] >> (index % WORD_BITS) & 1 == 1;

@@ -5,19 +5,20 @@ import {WorkflowRecords} from "./WorkflowRecords.sol";
 import {ITriggerConditions, ITriggerConditionsTypes} from "./interfaces/ITriggerConditions.sol";
 import {PhaseResults} from "./libraries/PhaseResults.sol";
 
-/// @title What the chain knows of a phase's condition
-/// @notice Of a CONDITIONAL phase whose condition the results before it decide, nobody has to be asked, and nothing waited
-///         for. Any other condition is shown to hold by operators or a source.
+/// @title On-chain evaluation of a phase's trigger condition
+/// @notice If dependency results alone decide a CONDITIONAL phase's condition, the contract evaluates the condition
+/// without waiting. Operators or a trigger source establish all other conditions.
 abstract contract PhaseConditions is WorkflowRecords, ITriggerConditionsTypes {
     using PhaseResults for Phase;
 
-    /// @dev The types of conditions that results may decide, as bits.
+    /// @dev Bitmask of the condition types that dependency results can decide.
     uint256 private constant BY_RESULTS = (1 << uint256(TriggerConditionType.NONE))
         | (1 << uint256(TriggerConditionType.RESULT_COMPARE)) | (1 << uint256(TriggerConditionType.ALL))
         | (1 << uint256(TriggerConditionType.ANY)) | (1 << uint256(TriggerConditionType.NOT));
 
     ITriggerConditions internal immutable TRIGGER_CONDITIONS;
-    /// @dev A TriggerConditions of release 0.3.0 or before does not know `decide`: then no phase is decided by results.
+    /// @dev True if the TriggerConditions contract implements `decide`. Releases up to 0.3.0 do not, and then every
+    /// condition is treated as undecided.
     bool private immutable DECIDES;
 
     constructor(address triggerConditions_) {
@@ -30,7 +31,7 @@ abstract contract PhaseConditions is WorkflowRecords, ITriggerConditionsTypes {
         DECIDES = success && answer.length == WORD;
     }
 
-    /// @dev What the results of a phase's dependencies say of its condition, once all of them are resolved.
+    /// @dev Evaluates a phase's condition from the results of its dependencies, which must all be resolved.
     function _decisionOf(Workflow storage workflow, Execution storage execution, PhaseConfig storage config)
         internal
         view
@@ -41,7 +42,8 @@ abstract contract PhaseConditions is WorkflowRecords, ITriggerConditionsTypes {
         return TRIGGER_CONDITIONS.decide(config.triggerCondition, _facts(workflow, execution, config));
     }
 
-    /// @dev The first word of a condition, which is always longer than a slot. Reading all of it costs five times as much.
+    /// @dev Reads only the first word of the stored condition, which holds its type. A condition is always longer than
+    /// one slot, and loading all of it would cost five times as much gas.
     function _conditionType(PhaseConfig storage config) private view returns (uint256 kind) {
         bytes storage condition = config.triggerCondition;
         assembly ("memory-safe") {
@@ -50,8 +52,8 @@ abstract contract PhaseConditions is WorkflowRecords, ITriggerConditionsTypes {
         }
     }
 
-    /// @dev What a condition may be judged by, save for the approval's digest. A condition compares words, so that any other
-    ///      result is none to it: reading 63 long ones would cost more gas than a transaction has.
+    /// @dev Collects the on-chain inputs to a condition, except the approval digest. Only 32-byte results are loaded:
+    /// conditions cannot compare other results, and loading 63 long ones would exceed a transaction's gas limit.
     function _facts(Workflow storage workflow, Execution storage execution, PhaseConfig storage config)
         internal
         view

@@ -7,21 +7,21 @@ import {IWorkflowStateMachineEvents} from "./interfaces/IWorkflowStateMachine.so
 import {PhaseSets} from "./libraries/PhaseSets.sol";
 import {StakeTables} from "./libraries/StakeTables.sol";
 
-/// @title How one thing leads to another in an execution
-/// @notice All in one transaction, and without recursion: `_resolve` ends the waiting for a phase and returns who waited;
-///         `_advance` opens those that wait for nothing else; a phase that can't be opened, and one whose last attempt timed
-///         out, go to `_giveUp`, which fails the execution, resolves the phase, or opens a fallback. A phase whose condition
-///         the results before it rule out is skipped at once, or has failed. On the way each phase is opened once at most,
-///         so the work is bounded by the number of phases.
+/// @title State transitions of an execution's phases
+/// @notice Transitions run within one transaction and without recursion. `_resolve` marks a phase as resolved and
+/// returns its dependents. `_advance` starts the dependents whose dependencies are all resolved. `_giveUp` applies the
+/// failure policy to a phase that cannot start or whose last attempt timed out: it fails the execution, resolves the
+/// phase, or starts a fallback. A phase whose condition is false given its dependencies' results is skipped or fails
+/// immediately. Each phase starts at most once per transition, so the work is bounded by the number of phases.
 abstract contract PhaseTransitions is IWorkflowStateMachineEvents, PhaseConditions {
     using PhaseSets for uint64;
 
     uint32 private constant FIRST_ATTEMPT = 1;
 
-    // ── Ends ─────────────────────────────────────────────────────────────────────────────────────────
+    // ── Ending phases ────────────────────────────────────────────────────────────────────────────────
 
-    /// @dev Nobody waits any longer for this phase, nor for those that it stands in for. Returns who waited: fallbacks have
-    ///      no dependents, so they are those of the last.
+    /// @dev Marks a phase as resolved, together with the chain of phases for which it is the fallback. Returns the
+    /// dependents of the primary phase, because fallbacks have no dependents of their own.
     function _resolve(Execution storage execution, Workflow storage workflow, uint32 index)
         internal
         returns (uint64 freed)
@@ -39,7 +39,8 @@ abstract contract PhaseTransitions is IWorkflowStateMachineEvents, PhaseConditio
         return config.dependentMask;
     }
 
-    /// @dev Opens those that waited for nothing else, lowest first; then the execution may be complete.
+    /// @dev Starts each phase in `freed` whose dependencies are all resolved, in index order. Completes the execution
+    /// if no phase remains.
     function _advance(
         StakeTables.Weighing memory weighing,
         bytes32 executionId,
@@ -53,13 +54,14 @@ abstract contract PhaseTransitions is IWorkflowStateMachineEvents, PhaseConditio
             if (_config(workflow, index).dependencyMask & ~_resolvedOf(execution) != 0) continue;
             freed |= _open(weighing, executionId, execution, workflow, index);
         }
-        // A failed execution has a phase that is not resolved and no fallback, so it does not complete here.
+        // A failed execution always has an unresolved non-fallback phase, so it cannot be marked completed here.
         if (_resolvedOf(execution) | workflow.fallbackMask != PhaseSets.first(execution.phaseCount)) return;
         execution.status = ExecutionStatus.COMPLETED;
         emit WorkflowCompleted(executionId);
     }
 
-    /// @dev Opens the phase's next attempt; a phase that can't start has failed for good. Returns who waits no longer.
+    /// @dev Starts the phase's next attempt, or applies its failure policy if it cannot start. Returns the dependents
+    /// that were unblocked.
     function _open(
         StakeTables.Weighing memory weighing,
         bytes32 executionId,
@@ -71,7 +73,8 @@ abstract contract PhaseTransitions is IWorkflowStateMachineEvents, PhaseConditio
         return _giveUp(weighing, executionId, execution, workflow, index);
     }
 
-    /// @dev The phase was skipped, or has failed for good: does what its definition says. Returns who waits no longer.
+    /// @dev Handles a phase that was skipped or has failed permanently, according to its failure policy. Returns the
+    /// dependents that were unblocked.
     function _giveUp(
         StakeTables.Weighing memory weighing,
         bytes32 executionId,
@@ -110,9 +113,10 @@ abstract contract PhaseTransitions is IWorkflowStateMachineEvents, PhaseConditio
         emit WorkflowFailed(executionId, index);
     }
 
-    // ── Beginnings ──────────────────────────────────────────────────────────────────────────────
+    // ── Starting phases ─────────────────────────────────────────────────────────────────────────
 
-    /// @dev Opens the phase's next attempt, or notes why there is none.
+    /// @dev Starts the phase's next attempt. If the attempt cannot start, marks the phase as skipped or failed and
+    /// returns false.
     function _startOrEnd(
         StakeTables.Weighing memory weighing,
         bytes32 executionId,
@@ -122,7 +126,7 @@ abstract contract PhaseTransitions is IWorkflowStateMachineEvents, PhaseConditio
     ) private returns (bool started) {
         Phase storage phase = execution.phases[index];
         PhaseConfig storage config = _config(workflow, index);
-        // Results never change, so the first attempt's decision is every attempt's.
+        // Dependency results never change, so the condition is evaluated only before the first attempt.
         bool ruledOut =
             phase.status == PhaseStatus.PENDING && _decisionOf(workflow, execution, config) == Decision.UNMET;
         bytes memory refusal = ruledOut
@@ -140,7 +144,8 @@ abstract contract PhaseTransitions is IWorkflowStateMachineEvents, PhaseConditio
         }
     }
 
-    /// @dev Opens the phase's next attempt. Returns the encoded error if it can't, having changed nothing.
+    /// @dev Starts the phase's next attempt. If the attempt cannot start, changes no state and returns the encoded
+    /// error.
     function _start(
         StakeTables.Weighing memory weighing,
         bytes32 executionId,
@@ -164,7 +169,7 @@ abstract contract PhaseTransitions is IWorkflowStateMachineEvents, PhaseConditio
             status = waits ? PhaseStatus.CONDITIONAL_WAITING : PhaseStatus.ACTIVE;
             inputsHash = _untriggeredInputsHash(workflow, execution, config);
         } else {
-            // As the attempt before it ended: what has been triggered stays so.
+            // A retry keeps the previous attempt's status, so a triggered phase stays triggered.
             status = phase.status;
             inputsHash = _inputsHash(workflow, execution, config, phase);
         }
@@ -184,7 +189,8 @@ abstract contract PhaseTransitions is IWorkflowStateMachineEvents, PhaseConditio
         }
     }
 
-    /// @dev The newest table of the set, if it holds the stake and lasts until the deadline; else the encoded error.
+    /// @dev Returns the operator set's latest table if it has the required stake and stays valid until the deadline.
+    /// Otherwise returns the encoded error.
     function _usableTable(
         StakeTables.Weighing memory weighing,
         PhaseConfig storage config,

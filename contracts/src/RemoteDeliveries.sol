@@ -11,59 +11,63 @@ import {IWorkflowStateMachineErrors as Errors} from "./interfaces/IWorkflowState
 import {Quorum} from "./libraries/Quorum.sol";
 import {ReportDigests} from "./libraries/ReportDigests.sol";
 
-/// @title Where another chain's certified results take effect
-/// @notice Destination-chain counterpart of Deliveries. Accepts an unexpired report from any relayer if a stake quorum of one
-///         operator set signed it, under the latest table that EigenLayer's verifier has on this chain. Everything that it trusts is
-///         fixed at deployment, so nobody can change it, not even an account with the workflow creator's address on this chain.
-///         This constructor derives the minimum stake and the maximum table age; RemoteDeliveriesWithLimits takes them as an argument.
+/// @title Delivers certified results from a source chain to consumer contracts on a destination chain
+/// @notice Destination-chain counterpart of Deliveries. Accepts an unexpired report from any relayer if a stake quorum
+/// of one operator set signed it, according to the latest operator table in EigenLayer's verifier on this chain. All
+/// trust settings are immutable, so not even an account with the workflow creator's address on this chain can change
+/// them. This contract derives its minimum stake and maximum table age; RemoteDeliveriesWithLimits takes them as an
+/// argument.
 contract RemoteDeliveries is ConsumerCalls, IStarters {
     // ── Errors ───────────────────────────────────────────────────────────────────────────────────────
 
-    /// @notice The threshold is a share of the stake, from 1 to 10,000 hundredths of a percent.
+    /// @notice The threshold is out of range. Use 1 to 10,000 basis points of stake.
     error NotAThreshold(uint16 actual);
-    /// @notice The report is for another chain: bring it there.
+    /// @notice The report is for a different destination chain. Submit it on the `expected` chain.
     error OtherChain(uint256 expected, uint256 actual);
-    /// @notice Stake has another table by now: have operators sign by the one of `expected`.
+    /// @notice The certificate does not use the latest operator table. Collect signatures for the table with the
+    /// `expected` reference timestamp.
     error OtherTable(uint32 expected, uint32 actual);
-    /// @notice While a consumer acts on a result nothing else is delivered: bring it afterwards.
+    /// @notice Another delivery is in progress, and reentrant deliveries are not allowed. Retry after it has finished.
     error StillDelivering();
-    /// @notice The report has expired: request a new one from an aggregator.
+    /// @notice The report has expired. Request a new report from an aggregator.
     error ReportExpired(uint256 expiresAt);
-    /// @notice The report has a start time after `latest`, which is ahead of this chain's clock: retry when the clock has caught up.
+    /// @notice A start time in the report is after `latest`, too far ahead of this chain's clock. Retry when the clock
+    /// has caught up.
     error StartedInFuture(uint256 latest, uint64 actual);
 
     // ── Constants and storage ────────────────────────────────────────────────────────────────────────
 
-    /// @dev The most that the source chain's clock may be ahead of this chain's. Consumers order results by their start times, so
-    ///      this is also the longest that a false report can block later results.
+    /// @dev The maximum time by which the source chain's clock may be ahead of this chain's. Consumers order results by
+    /// start time, so this also bounds how long a forged report can block later results.
     uint256 private constant MAX_CLOCK_SKEW = 5 minutes;
 
-    /// @dev The latest delivery of a result.
+    /// @dev Records the most recent delivery of a result.
     struct Delivery {
         address consumer;
         uint40 namedAt;
         uint40 deliveredAt;
     }
 
-    /// @notice The chain of the state machine.
+    /// @notice The ID of the source chain, on which the state machine runs.
     uint256 public immutable homeChain;
-    /// @notice Whose word operators sign: the contract Reports there.
+    /// @notice The address of the Reports contract on the source chain, whose output the operators sign.
     address public immutable reports;
-    /// @notice EigenLayer's verifier on this chain, of the operator set's curve.
+    /// @notice EigenLayer's certificate verifier on this chain for the operator set's curve.
     ICertificateVerifier public immutable verifier;
     bool public immutable isEcdsa;
     address public immutable avs;
     uint32 public immutable operatorSetId;
-    /// @notice How much of the stake has to sign, in hundredths of a percent of each weight column.
+    /// @notice The share of stake that must sign, in basis points of each stake weight type.
     uint16 public immutable threshold;
     uint256 private immutable DEFAULT_MIN_STAKE;
     uint64 private immutable DEPLOYED_AT = uint64(block.timestamp);
 
     mapping(bytes32 resultKey => Delivery) private _deliveries;
-    /// @dev The consumers that got a result before its latest delivery.
+    /// @dev The consumers that received a result before its most recent delivery.
     mapping(bytes32 resultKey => mapping(address consumer => bool)) private _servedEarlier;
 
-    /// @dev Of the result that a consumer is acting on: who started its execution, for whom; zero if nobody answers for it.
+    /// @dev During a delivery, the execution's initiator and the workflow's creator. Both are zero unless the creator
+    /// or a trusted starter started the execution.
     address private transient _starter;
     address private transient _startedFor;
     bool private transient _isDelivering;
@@ -82,18 +86,22 @@ contract RemoteDeliveries is ConsumerCalls, IStarters {
         DEFAULT_MIN_STAKE = _defaultMinStake(verifier_, operatorSet_);
     }
 
-    // ── What happens ─────────────────────────────────────────────────────────────────────────────────
+    // ── State-changing functions ─────────────────────────────────────────────────────────────────────
 
-    /// @notice Has a consumer on this chain act on a result. Anybody may, and pays for it.
-    /// @param report The encoded answer of Reports, followed by one word: the last second in which the report is valid.
-    /// @param certificate The operators', for the verifier: whole, as if the verifier had seen nobody yet.
-    /// Requirements: the report is for this chain (OtherChain), has not expired (ReportExpired) and has no start time in the future
-    /// (StartedInFuture); a quorum (ThresholdNotMet) of the operator set's latest table (OtherTable) has signed it (InvalidMessageHash,
-    /// and the verifier's errors); that table holds `minStake` (RequiredStakeNotMet) and is no older than `maxTableAge` (TableExpired);
-    /// the consumer takes results (NotAConsumer), is still owed this one (AlreadyDelivered), gets all the gas that it may use
-    /// (TooLittleGas), and succeeds (ConsumerFailed). For a contract written for CRE also: the execution was started by the workflow's
-    /// creator or for them (StartedByStranger), not before the contract was named or this one deployed (StartedTooEarly), and no later
-    /// one's result is in effect (OldResult).
+    /// @notice Verifies a cross-chain report and delivers its result to the consumer on this chain. Anyone may call
+    /// this function; gas is not reimbursed.
+    /// @param report The ABI-encoded output of `Reports.reportOf`, followed by one word: the last timestamp at which
+    /// the report is valid.
+    /// @param certificate The operators' ABI-encoded certificate. Include full non-signer proofs, because this chain's
+    /// verifier may not have cached them.
+    /// Requirements: the report is for this chain (OtherChain), has not expired (ReportExpired) and has no start time
+    /// in the future (StartedInFuture); a quorum (ThresholdNotMet) of the operator set's latest table (OtherTable) has
+    /// signed it (InvalidMessageHash, and the verifier's errors); that table holds `minStake` (RequiredStakeNotMet) and
+    /// is no older than `maxTableAge` (TableExpired); the consumer supports a consumer interface (NotAConsumer); the
+    /// delivery is still pending (AlreadyDelivered); the remaining gas covers the consumer's limit (TooLittleGas); the
+    /// consumer does not revert (ConsumerFailed). For a CRE receiver, also: the creator or a trusted starter started
+    /// the execution (StartedByStranger), no earlier than the receiver was set and this contract was deployed
+    /// (StartedTooEarly), and no later execution has been delivered (OldResult).
     function deliver(bytes calldata report, bytes calldata certificate) external {
         if (_isDelivering) revert StillDelivering();
         Report memory told = abi.decode(report, (Report));
@@ -114,19 +122,21 @@ contract RemoteDeliveries is ConsumerCalls, IStarters {
 
     // ── Views ────────────────────────────────────────────────────────────────────────────────────────
 
-    /// @notice Whether the creator answers for what this account starts: known of the result alone that a consumer is acting on.
+    /// @notice Returns true if `creator` trusts `starter`, according to the report being delivered. Returns false
+    /// outside a delivery.
     function startsFor(address creator, address starter) external view returns (bool) {
         return _answersFor(creator, starter);
     }
 
-    /// @notice `isDelivered` of 256 executions at once: bit n is about the one with the number 256 · word + n. This chain's events
-    ///         would tell it, too, but whoever brings results follows the state machine's chain alone.
+    /// @notice Returns `isDelivered` for 256 executions as a bitmap, in which bit n is execution number 256 · word + n.
+    /// Relayers use this view because they follow events only on the source chain.
     function deliveredAmong(bytes32 workflowId, uint32 phaseIndex, uint256 word) external view returns (uint256) {
         return _deliveredAmong(workflowId, phaseIndex, word);
     }
 
-    /// @notice `deliveredAmong`, without the results that the consumer named at `namedAt` can still get: those that a report for
-    ///         its predecessor delivered after that time.
+    /// @notice Returns `deliveredAmong` for one consumer, which was set at `namedAt`. Results that an old report
+    /// delivered to the previous consumer after that time count as undelivered, because the new consumer can still
+    /// receive them.
     function deliveredAmongFor(bytes32 workflowId, uint32 phaseIndex, uint256 word, address consumer, uint40 namedAt)
         external
         view
@@ -140,13 +150,14 @@ contract RemoteDeliveries is ConsumerCalls, IStarters {
         }
     }
 
-    /// @notice The stake that an operator table must hold in its first weight column. By default, half of the operator set's
-    ///         stake at deployment.
+    /// @notice Returns the minimum total stake of an operator table, in the first stake weight type. Defaults to half
+    /// of the operator set's stake at deployment.
     function minStake() public view virtual returns (uint256) {
         return DEFAULT_MIN_STAKE;
     }
 
-    /// @notice Seconds after its reference timestamp for which an operator table counts. By default, 10 days.
+    /// @notice Returns the number of seconds after its reference timestamp for which an operator table is accepted.
+    /// Defaults to 10 days.
     function maxTableAge() public view virtual returns (uint32) {
         return Quorum.DEFAULT_TABLE_AGE;
     }
@@ -162,14 +173,15 @@ contract RemoteDeliveries is ConsumerCalls, IStarters {
         return Quorum.defaultLimits(verifier_, operatorSet).minStake;
     }
 
-    /// @dev An earlier RemoteDeliveries may have delivered older results to the same consumer, and this one has no record of them.
+    /// @dev Excludes executions from before this contract's deployment. A previous RemoteDeliveries may have delivered
+    /// their results to the same consumer, and this contract has no record of those deliveries.
     function _earliestStart(Consumer memory consumer) internal view override returns (uint64) {
         return consumer.namedAt > DEPLOYED_AT ? consumer.namedAt : DEPLOYED_AT;
     }
 
-    /// @dev A result is delivered once, as on the source chain. The exception is a report that outlives its consumer's replacement:
-    ///      that delivery does not count against the new consumer. Marks per consumer would instead let anybody replay every past
-    ///      result into a new one.
+    /// @dev Marks a result as delivered. As on the source chain, each result is delivered once, with one exception: if
+    /// an old report reaches a consumer that has since been replaced, the new consumer can still receive the result.
+    /// Tracking deliveries per consumer instead would let anyone replay all past results into a new consumer.
     function _claim(Consumer memory consumer, CertifiedResult memory certified) internal override returns (bool) {
         bytes32 key = _resultKey(certified.workflowId, certified.phaseIndex, certified.executionNumber);
         if (!super._claim(consumer, certified)) {
@@ -199,7 +211,8 @@ contract RemoteDeliveries is ConsumerCalls, IStarters {
         return creator != address(0) && creator == _startedFor && starter == _starter;
     }
 
-    /// @dev An older table could be that of operators who have no stake any more.
+    /// @dev Reverts unless a quorum of the latest operator table signed the report. Older tables are rejected, because
+    /// their operators may have withdrawn their stake.
     function _requireCertified(
         OperatorSet memory operatorSet,
         bytes32 reportId,

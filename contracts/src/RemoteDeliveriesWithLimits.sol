@@ -5,8 +5,8 @@ import {RemoteDeliveries} from "./RemoteDeliveries.sol";
 import {ICertificateVerifier, OperatorSet} from "./interfaces/ICertificateVerifier.sol";
 import {Quorum} from "./libraries/Quorum.sol";
 
-/// @title A RemoteDeliveries whose deployer chooses the minimum stake and the maximum table age
-/// @notice It can be deployed before the operator set's first table reaches this chain.
+/// @title RemoteDeliveries with a minimum stake and a maximum table age chosen by the deployer
+/// @notice This contract can be deployed before the operator set's first table reaches the destination chain.
 contract RemoteDeliveriesWithLimits is RemoteDeliveries {
     uint256 private immutable MIN_STAKE;
     uint32 private immutable MAX_TABLE_AGE;
@@ -34,7 +34,7 @@ contract RemoteDeliveriesWithLimits is RemoteDeliveries {
         return MAX_TABLE_AGE;
     }
 
-    /// @dev The default is unused here, and computing it would require a table.
+    /// @dev Returns zero. The default is unused here, and computing it would require an operator table.
     function _defaultMinStake(ICertificateVerifier, OperatorSet memory) internal pure override returns (uint256) {
         return 0;
     }

@@ -6,13 +6,15 @@ import {Consumer, Report} from "./interfaces/IReports.sol";
 import {IStarters} from "./interfaces/IResultConsumer.sol";
 import {IWorkflowStateMachine} from "./interfaces/IWorkflowStateMachine.sol";
 
-/// @title What contracts on other chains are told of this chain's certified results
-/// @notice A workflow's creator names contracts on other chains for a phase. Once the phase has completed, `reportOf` answers what the
-///         contract there is to be told. Operators read that, each at its own endpoint, and sign it as it stands: so nothing takes
-///         effect elsewhere that this chain does not hold. RemoteDeliveries, on the other chain, takes it from anybody.
-/// @dev Whatever a report says is judged here, and signed as this contract's word: no other can speak for it.
+/// @title Builds the cross-chain reports that carry certified results to destination chains
+/// @notice A workflow's creator sets a consumer for a phase on each destination chain. Once the phase completes,
+/// `reportOf` returns the report for that consumer. Each operator reads the report from its own RPC endpoint and signs
+/// it unchanged, so only results that exist on the source chain are delivered. Anyone can then relay the signed report
+/// to RemoteDeliveries on the destination chain.
+/// @dev The signed message includes this contract's address, so reports from any other contract are rejected.
 contract Reports is CertifiedResults {
-    /// @param consumer Zero: nobody any longer.
+    /// @notice Emitted when a phase's consumer on a destination chain is set.
+    /// @param consumer Zero if the consumer was removed.
     event RemoteConsumerSet(
         bytes32 indexed workflowId,
         uint32 indexed phaseIndex,
@@ -22,23 +24,25 @@ contract Reports is CertifiedResults {
         uint24 confirmations
     );
 
-    /// @notice Where creators say who starts executions for them.
+    /// @notice The Deliveries contract, in which creators register their trusted starters.
     IStarters public immutable deliveries;
 
     mapping(bytes32 workflowId => mapping(uint32 phaseIndex => mapping(uint256 chainId => Consumer))) private
         _consumers;
 
-    /// @param machine_ The state machine, at its proxy's address.
-    /// @param deliveries_ Its Deliveries.
+    /// @param machine_ The address of the state machine's proxy.
+    /// @param deliveries_ The state machine's Deliveries contract.
     constructor(IWorkflowStateMachine machine_, IStarters deliveries_) CertifiedResults(machine_) {
         deliveries = deliveries_;
     }
 
-    /// @notice Names who is to be called with a phase's results on another chain from now on. Zero: nobody any longer. To name the same
-    ///         account again, with other numbers, does not change since when it is named.
-    /// @param confirmations The confirmations that a result needs here before operators sign it, since a reorg cannot undo its delivery
-    ///                      on that chain. The largest value, 2^24 - 1, means that its block must be finalized.
-    /// Requirements: the caller registered the workflow (NotTheCreator); 1 to MAX_GAS_LIMIT gas (GasLimitOutOfRange).
+    /// @notice Sets the consumer that receives a phase's results on a destination chain. Zero removes the consumer.
+    /// Setting the same consumer again with other settings does not change `namedAt`.
+    /// @param confirmations The confirmations that a result needs on the source chain before operators sign its report.
+    /// A source-chain reorg cannot undo a delivery on the destination chain. The maximum value, 2^24 - 1, requires a
+    /// finalized block.
+    /// Requirements: the caller is the workflow's creator (NotTheCreator); the gas limit is 1 to MAX_GAS_LIMIT
+    /// (GasLimitOutOfRange).
     function setConsumer(
         bytes32 workflowId,
         uint32 phaseIndex,
@@ -53,11 +57,11 @@ contract Reports is CertifiedResults {
         emit RemoteConsumerSet(workflowId, phaseIndex, chainId, consumer, gasLimit, confirmations);
     }
 
-    /// @notice What the phase's consumer on that chain is to be told: operators sign it with an expiry, once the result has
-    ///         the consumer's `confirmations`.
-    /// @param number The execution's, counted from 1 over all executions of the state machine.
-    /// Requirements: the phase has completed (NotCompleted) with this result (OtherResult), in the execution of this number
-    /// (OtherNumber); a consumer is named there (NoConsumer).
+    /// @notice Returns the report for the phase's consumer on a destination chain. Operators sign the report with an
+    /// expiry time once the result has the consumer's `confirmations`.
+    /// @param number The execution's sequence number in the state machine, starting at 1.
+    /// Requirements: the phase has completed (NotCompleted); `result` (OtherResult) and `number` (OtherNumber) are
+    /// correct; a consumer is set for that chain (NoConsumer).
     function reportOf(uint256 chainId, bytes32 executionId, uint32 phaseIndex, uint64 number, bytes calldata result)
         external
         view
@@ -72,7 +76,7 @@ contract Reports is CertifiedResults {
         report.isOwnStart = initiator == creator || deliveries.startsFor(creator, initiator);
     }
 
-    /// @notice Who is called with the phase's results on that chain; no account: nobody.
+    /// @notice Returns the phase's consumer on a destination chain. `account` is zero if no consumer is set.
     function consumerOf(bytes32 workflowId, uint32 phaseIndex, uint256 chainId)
         external
         view

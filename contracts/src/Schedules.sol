@@ -9,22 +9,23 @@ import {EventSchedule} from "./schedules/EventSchedule.sol";
 import {ScheduleAccount} from "./schedules/ScheduleAccount.sol";
 import {TimedSchedule} from "./schedules/TimedSchedule.sol";
 
-/// @title The schedules of one state machine
-/// @notice Makes them, knows whose they are, and tells which have something due. It only reads the state machine, which may be of
-///         any release: schedules execute workflows as everybody may.
+/// @title Factory and registry for the schedules of one state machine
+/// @notice Creates schedules, resolves their owners, and lists the ones that are due. Schedules have no privileges:
+/// they start executions like any other account, and work with any release of the state machine.
 contract Schedules {
     // ── Types ────────────────────────────────────────────────────────────────────────────────────────
 
-    /// @param schedule An account of its own.
-    /// @param occurrence What is due there.
+    /// @notice A timed schedule that has an occurrence due.
+    /// @param schedule The address of the schedule contract.
+    /// @param occurrence The timestamp of the occurrence that is due.
     struct Due {
         address schedule;
         uint256 occurrence;
     }
 
-    /// @notice How a schedule stands.
-    /// @param terms Without the payload.
-    /// @param nextAt The earliest occurrence that has not been started; the largest number: there is none any more.
+    /// @notice A snapshot of a timed schedule.
+    /// @param terms The schedule's terms, with the payload omitted.
+    /// @param nextAt The earliest occurrence that has not been started, or the maximum uint40 if none remains.
     struct Overview {
         address schedule;
         address owner;
@@ -35,8 +36,8 @@ contract Schedules {
         uint256 balance;
     }
 
-    /// @notice How a schedule for events stands.
-    /// @param since Events of earlier blocks are left out.
+    /// @notice A snapshot of an event schedule.
+    /// @param since The first block whose events count.
     struct EventOverview {
         address schedule;
         address owner;
@@ -47,16 +48,18 @@ contract Schedules {
         uint256 balance;
     }
 
-    /// @notice The next schedule may need this much gas to answer: ask for fewer schedules at a time.
+    /// @notice The remaining gas may not be enough to query the next schedule. Request fewer schedules per call.
     error TooLittleGas(uint256 expected, uint256 actual);
 
     event ScheduleCreated(address indexed schedule, address indexed owner);
 
-    /// @dev The most gas that `due` spends on one schedule. Anybody can create one whose terms take long to compute.
+    /// @dev The gas cap for querying one schedule in `due`. Anyone can create a schedule whose terms are expensive to
+    /// evaluate.
     uint256 private constant DUE_GAS = 2_000_000;
 
     IWorkflowStateMachine public immutable machine;
-    /// @notice What each schedule for certain times runs, and each for events.
+    /// @notice The implementation that timed schedules are cloned from. `eventSchedule` is its counterpart for event
+    /// schedules.
     address public immutable timedSchedule;
     address public immutable eventSchedule;
 
@@ -64,14 +67,14 @@ contract Schedules {
     address[] private _eventSchedules;
     mapping(address schedule => bool) private _isOurs;
 
-    /// @param machine_ The state machine, at its proxy's address.
+    /// @param machine_ The address of the state machine's proxy.
     constructor(IWorkflowStateMachine machine_) {
         machine = machine_;
         timedSchedule = address(new TimedSchedule(machine_));
         eventSchedule = address(new EventSchedule(machine_));
     }
 
-    /// @notice Makes a schedule that the caller owns. Ether that comes with the call is its deposit.
+    /// @notice Creates a timed schedule owned by the caller. Ether sent with the call funds the schedule.
     function create(TimedSchedule.Terms calldata terms, ScheduleAccount.Limits calldata limits)
         external
         payable
@@ -80,7 +83,7 @@ contract Schedules {
         return _made(timedSchedule, _schedules, abi.encode(terms), limits);
     }
 
-    /// @notice Makes a schedule for events that the caller owns. Ether that comes with the call is its deposit.
+    /// @notice Creates an event schedule owned by the caller. Ether sent with the call funds the schedule.
     function createForEvents(EventSchedule.Terms calldata terms, ScheduleAccount.Limits calldata limits)
         external
         payable
@@ -89,7 +92,8 @@ contract Schedules {
         return _made(eventSchedule, _eventSchedules, abi.encode(terms, uint256(0)), limits);
     }
 
-    /// @notice The same, for those events alone whose data begins with a number that is not smaller than this.
+    /// @notice Creates an event schedule like `createForEvents`, but only for events whose first data word is at least
+    /// `atLeast`.
     function createForEventsFrom(
         EventSchedule.Terms calldata terms,
         uint256 atLeast,
@@ -100,23 +104,23 @@ contract Schedules {
 
     // ── Views ────────────────────────────────────────────────────────────────────────────────────────
 
-    /// @notice How many schedules there are for certain times.
+    /// @notice Returns the number of timed schedules.
     function count() external view returns (uint256) {
         return _schedules.length;
     }
 
-    /// @notice How many schedules there are for events.
+    /// @notice Returns the number of event schedules.
     function eventCount() external view returns (uint256) {
         return _eventSchedules.length;
     }
 
-    /// @notice Up to `most` schedules for certain times from this number on; the first has number 1.
+    /// @notice Returns up to `most` timed schedules, starting at number `first`. Numbering starts at 1.
     function list(uint256 first, uint256 most) external view returns (address[] memory found) {
         return _page(_schedules, first, most);
     }
 
-    /// @notice Of up to `most` schedules from this number on, those that hold any ether. Timed ones and those for events are
-    ///         numbered separately, from 1.
+    /// @notice Returns the schedules with a non-zero ether balance among up to `most` schedules, starting at number
+    /// `first`. Timed schedules and event schedules are numbered separately, from 1.
     function funded(uint256 first, uint256 most, bool ofEvents)
         external
         view
@@ -125,8 +129,8 @@ contract Schedules {
         return _funded(ofEvents ? _eventSchedules : _schedules, first, most);
     }
 
-    /// @notice All schedules for events, the oldest first, and what each has to pay with. Anybody can make any number: `funded` has
-    ///         pages.
+    /// @notice Returns all event schedules, oldest first, with their balances. Anyone can grow this list without bound,
+    /// so prefer the paginated `funded`.
     function forEvents() external view returns (address[] memory found, uint256[] memory balances) {
         found = _eventSchedules;
         balances = new uint256[](found.length);
@@ -135,7 +139,7 @@ contract Schedules {
         }
     }
 
-    /// @notice How these schedules for certain times stand.
+    /// @notice Returns a snapshot of each of the given timed schedules.
     function overview(address[] calldata asked) external view returns (Overview[] memory found) {
         found = new Overview[](asked.length);
         for (uint256 i = 0; i < asked.length; ++i) {
@@ -148,7 +152,7 @@ contract Schedules {
         }
     }
 
-    /// @notice How these schedules for events stand.
+    /// @notice Returns a snapshot of each of the given event schedules.
     function eventOverview(address[] calldata asked) external view returns (EventOverview[] memory found) {
         found = new EventOverview[](asked.length);
         for (uint256 i = 0; i < asked.length; ++i) {
@@ -160,15 +164,15 @@ contract Schedules {
         }
     }
 
-    /// @notice Those that hold ether and have something due, among up to `most` schedules from this number on. Schedules whose answer
-    ///         takes too much gas are left out: call their own `due`.
-    /// Requirements: enough gas for each of them (TooLittleGas).
+    /// @notice Returns the funded timed schedules that are due among up to `most` schedules, starting at number
+    /// `first`. Schedules that take too much gas to evaluate are omitted; call their own `due` function instead.
+    /// Requirements: enough gas remains for each schedule (TooLittleGas).
     function due(uint256 first, uint256 most) external view returns (Due[] memory found) {
         (address[] memory asked,) = _funded(_schedules, first, most);
         found = new Due[](asked.length);
         uint256 length = 0;
         for (uint256 i = 0; i < asked.length; ++i) {
-            // A caller keeps a 64th (EIP-150).
+            // Add a margin, because a call forwards at most 63/64 of the remaining gas (EIP-150).
             uint256 needed = DUE_GAS + DUE_GAS / 32;
             if (gasleft() < needed) revert TooLittleGas(needed, gasleft());
             try TimedSchedule(payable(asked[i])).due{gas: DUE_GAS}() returns (uint256 occurrence) {
@@ -180,15 +184,17 @@ contract Schedules {
         }
     }
 
-    /// @notice The account that is responsible for what this one starts: a schedule's owner, or itself.
+    /// @notice Returns the owner of a schedule created by this contract. For any other account, returns the account
+    /// itself.
     function ownerOf(address account) external view returns (address) {
         return _isOurs[account] ? ScheduleAccount(payable(account)).owner() : account;
     }
 
     // ── Internals ────────────────────────────────────────────────────────────────────────────────────
 
-    /// @dev The address follows from owner and terms, so that after a reorg nobody else's schedule can have it. If the owner has a
-    ///      schedule with these terms, the next one's address follows from its number, too.
+    /// @dev Clones and initializes a schedule. The address is derived from the owner and the terms, so a reorg cannot
+    /// assign it to another owner's schedule. If the owner already has a schedule with the same terms, the salt also
+    /// includes the schedule count.
     function _made(
         address implementation,
         address[] storage all,

@@ -7,27 +7,28 @@ import {ECDSA} from "@openzeppelin/contracts/utils/cryptography/ECDSA.sol";
 import {ITriggerConditions} from "./interfaces/ITriggerConditions.sol";
 import {StrictAbi} from "./libraries/StrictAbi.sol";
 
-/// @title The algebra of trigger conditions
-/// @notice Deployed once and asked by state machines: at registration whether a condition can be, at a trigger whether it
-///         holds. Operators decide by the same rules off-chain, so nothing here depends on who asks, or on gas.
+/// @title Validates and evaluates trigger conditions
+/// @notice State machines call this stateless contract to validate a condition at registration, and to evaluate it when
+/// a phase is triggered. Operators apply the same rules off-chain, so no outcome depends on the caller or on the gas
+/// supplied.
 contract TriggerConditions is ITriggerConditions {
     using StrictAbi for bytes;
 
     // ── Constants ────────────────────────────────────────────────────────────────────────────────────
 
     uint256 public constant MAX_CONDITION_BYTES = 2_048;
-    /// @notice A condition that holds no other has depth 1.
+    /// @notice The maximum nesting depth. A condition without children has depth 1.
     uint256 public constant MAX_DEPTH = 4;
-    /// @notice In all, those that combine others included.
+    /// @notice The maximum number of nodes in a condition tree, including ALL, ANY and NOT.
     uint256 public constant MAX_CONDITIONS = 16;
     uint256 public constant MAX_CHILDREN = 8;
     uint256 public constant MAX_SIGNERS = 32;
-    /// @notice As many as a log can have.
+    /// @notice The maximum number of topics in a CHAIN_EVENT condition, which equals the EVM's limit for a log.
     uint256 public constant MAX_TOPICS = 4;
     uint256 public constant MAX_VALUE = uint256(type(int256).max);
     /// @notice The gas that a contract account gets to check one approval.
     uint256 public constant APPROVAL_GAS = 500_000;
-    /// @notice The longest signature of a contract account.
+    /// @notice The maximum length of a contract account's signature, in bytes.
     uint256 public constant MAX_CONTRACT_SIGNATURE_BYTES = 2_048;
 
     uint256 private constant WORD = StrictAbi.WORD;
@@ -61,14 +62,15 @@ contract TriggerConditions is ITriggerConditions {
         return _decide(condition, facts);
     }
 
-    // ── What can be ──────────────────────────────────────────────────────────────────────────────────
+    // ── Validation ───────────────────────────────────────────────────────────────────────────────────
 
     function _check(bytes calldata condition, uint32[] calldata dependencies) private pure {
         if (condition.length > MAX_CONDITION_BYTES) revert TriggerTooLarge(MAX_CONDITION_BYTES, condition.length);
         _checkNode(condition, dependencies, 1, 0);
     }
 
-    /// @dev `seen` counts the conditions before this one; the answer counts it, and those within, too.
+    /// @dev Validates a condition and its children. `seen` is the number of nodes visited so far; the function returns
+    /// the updated count.
     function _checkNode(bytes calldata condition, uint32[] calldata dependencies, uint256 depth, uint256 seen)
         private
         pure
@@ -117,7 +119,7 @@ contract TriggerConditions is ITriggerConditions {
             StrictAbi.demand(params.length == 2 * WORD, MALFORMED);
             _checkValue(params.wordAt(0, MALFORMED));
         } else {
-            // A time, a block, a hash; or NONE.
+            // TIME_THRESHOLD, BLOCK_THRESHOLD and DATA_HASH take one word. NONE takes no parameters.
             StrictAbi.demand(params.length == (kind == TriggerConditionType.NONE ? 0 : WORD), MALFORMED);
         }
     }
@@ -170,8 +172,8 @@ contract TriggerConditions is ITriggerConditions {
         revert TriggerUnknownDependency(uint32(phaseIndex));
     }
 
-    // ── What holds ───────────────────────────────────────────────────────────────────────────────────
-    // Of conditions that `_check` has let pass: their shape is not looked at again.
+    // ── Evaluation ───────────────────────────────────────────────────────────────────────────────────
+    // These functions assume that the condition has passed `_check`.
 
     function _holds(bytes calldata condition, Facts calldata facts, bytes calldata data) private view returns (bool) {
         (TriggerConditionType kind, bytes calldata params) = _open(condition);
@@ -205,7 +207,7 @@ contract TriggerConditions is ITriggerConditions {
         StrictAbi.demand(datas.length == children.length, DATA_MALFORMED);
         uint256 holding = 0;
         for (uint256 i = 0; i < children.length; ++i) {
-            // Each is judged, also where the answer is clear: malformed data never passes.
+            // Do not short-circuit, so that malformed data always reverts.
             if (_holds(children[i], facts, datas[i])) ++holding;
         }
         return all ? holding == children.length : holding != 0;
@@ -219,7 +221,7 @@ contract TriggerConditions is ITriggerConditions {
         }
         if (kind == TriggerConditionType.NOT) return _opposite(_decide(params, facts));
         if (kind != TriggerConditionType.ALL && kind != TriggerConditionType.ANY) return Decision.UNDECIDED;
-        // One that does not hold decides ALL, one that does ANY.
+        // One UNMET child decides ALL, and one MET child decides ANY.
         Decision decisive = kind == TriggerConditionType.ALL ? Decision.UNMET : Decision.MET;
         Decision decision = _opposite(decisive);
         bytes[] calldata children = params.asList(MALFORMED);
@@ -259,7 +261,7 @@ contract TriggerConditions is ITriggerConditions {
         for (uint256 i = 0; i < approvals.length; ++i) {
             if (approvals[i].length != SIGNATURE_BYTES) _openContractApproval(approvals[i]);
         }
-        // Counted before anything is recovered, which is what costs gas.
+        // Check the count first, because signature recovery is the expensive step.
         if (approvals.length < params.wordAt(WORD, MALFORMED)) return false;
         (bytes32[] calldata signers,) = params.wordsAt(2 * WORD, MALFORMED);
         address last = address(0);
@@ -270,8 +272,9 @@ contract TriggerConditions is ITriggerConditions {
         return true;
     }
 
-    /// @dev Returns the approval's signer, or zero if the approval is invalid or its signer is unlisted or not above `last`.
-    ///      A contract is called only after these checks, so only listed accounts run, and each at most once per list.
+    /// @dev Returns the approval's signer, or zero if the approval is invalid or its signer is unlisted or not above
+    /// `last`. A contract account is called only after these checks, so only listed accounts run, each at most once per
+    /// list.
     function _nextApprover(bytes32[] calldata signers, address last, bytes32 digest, bytes calldata approval)
         private
         view
@@ -291,20 +294,22 @@ contract TriggerConditions is ITriggerConditions {
         return (approval.addressAt(0, DATA_MALFORMED), signature);
     }
 
-    /// @dev Returns zero for an invalid signature. Some hardware wallets write v as 0 or 1.
+    /// @dev Recovers the signer, or returns zero for an invalid signature. Accepts a v of 0 or 1, which some hardware
+    /// wallets produce.
     function _recover(bytes32 digest, bytes calldata signature) private pure returns (address signer) {
         uint8 v = uint8(signature[2 * WORD]);
         (signer,,) =
             ECDSA.tryRecover(digest, v < 2 ? v + V_OFFSET : v, bytes32(signature), bytes32(signature[WORD:2 * WORD]));
     }
 
-    /// @dev ERC-1271. The account always gets exactly APPROVAL_GAS, so the caller's gas limit cannot change its answer.
-    ///      Only one word of the answer is copied, so its length costs the caller nothing.
+    /// @dev Checks a contract signature through ERC-1271. The account always gets exactly APPROVAL_GAS, so the caller's
+    /// gas limit cannot change the outcome. Only one word of return data is copied, to prevent return bombs.
     function _accepts(address account, bytes32 digest, bytes calldata signature) private view returns (bool accepts) {
-        // The identity precompile would echo the selector, which is also the value that accepts.
+        // Reject accounts without code: the identity precompile would echo the selector, which is also ERC-1271's magic
+        // value.
         uint256 codeSize = account.code.length;
         if (codeSize == 0) return false;
-        // An account that delegates (EIP-7702) was listed for its key. No deployed code begins with 0xef (EIP-3541).
+        // An EIP-7702 delegated account must approve with its own key. Only delegations start with 0xef (EIP-3541).
         if (codeSize == DELEGATION_BYTES && account.code[0] == 0xef) return false;
         bytes memory request = abi.encodeCall(IERC1271.isValidSignature, (digest, signature));
         bytes32 accepted = IERC1271.isValidSignature.selector;
@@ -341,7 +346,7 @@ contract TriggerConditions is ITriggerConditions {
 
     function _distance(int256 left, int256 right) private pure returns (uint256) {
         unchecked {
-            // Two int256 are less than 2^256 apart: modulo that, the difference is exact.
+            // Two int256 values differ by less than 2^256, so the wrapping subtraction is exact.
             return left > right ? uint256(left) - uint256(right) : uint256(right) - uint256(left);
         }
     }

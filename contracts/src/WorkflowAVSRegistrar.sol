@@ -4,13 +4,14 @@ pragma solidity ^0.8.30;
 import {IAVSRegistrar, IWorkflowAVSRegistrar} from "./interfaces/IAVSRegistrar.sol";
 import {IPermissionControllerHolder} from "./interfaces/IPermissionController.sol";
 
-/// @title Lets operators into an AVS's operator sets
-/// @notice Everybody may join until the AVS closes the door; then whom it has admitted. What counts afterwards is stake and a
-///         registered key, which the tables have. Aggregators are in no operator set: the state machine lists them.
-/// @dev For Ethereum, where EigenLayer's allocation manager is.
-///      WARNING: a certificate by BN254 keys proves everybody who did not sign, however little stake that is. Each costs
-///      some 105,000 gas, once for each table, and with more than some 150 no result fits into a transaction. Whoever can
-///      afford to join so often with next to no stake stops an operator set that is open to everybody.
+/// @title AVS registrar that controls which operators may join the AVS's operator sets
+/// @notice Registration is open to all operators until the AVS restricts it to an allowlist. A registered operator
+/// appears in the operator tables once it has stake and a registered key. Aggregators belong to no operator set; the
+/// state machine lists them.
+/// @dev Deploy this contract on Ethereum, where EigenLayer's AllocationManager runs.
+/// WARNING: a BN254 certificate includes a proof for every non-signer, however small its stake. Each non-signer costs
+/// about 105,000 gas once per table, and with more than about 150 a result no longer fits in a transaction. An attacker
+/// who registers that many low-stake operators can halt an open operator set.
 contract WorkflowAVSRegistrar is IWorkflowAVSRegistrar {
     // ── Storage ──────────────────────────────────────────────────────────────────────────────────────
 
@@ -22,17 +23,16 @@ contract WorkflowAVSRegistrar is IWorkflowAVSRegistrar {
     /// @inheritdoc IWorkflowAVSRegistrar
     mapping(address operator => bool) public isAdmitted;
 
-    // ── Set-up ───────────────────────────────────────────────────────────────────────────────────────
+    // ── Constructor ──────────────────────────────────────────────────────────────────────────────────
 
-    /// @dev Requirements:
-    ///      - the allocation manager is a contract.
+    /// @dev Reverts with NoContract if the AllocationManager address has no code.
     constructor(address allocationManager_, address avs_) {
         if (allocationManager_.code.length == 0) revert NoContract(allocationManager_);
         allocationManager = allocationManager_;
         avs = avs_;
     }
 
-    // ── The AVS ──────────────────────────────────────────────────────────────────────────────────────
+    // ── Administration ───────────────────────────────────────────────────────────────────────────────
 
     /// @inheritdoc IWorkflowAVSRegistrar
     function setOpen(bool open) external {
@@ -54,10 +54,10 @@ contract WorkflowAVSRegistrar is IWorkflowAVSRegistrar {
 
     /// @inheritdoc IAVSRegistrar
     /// @dev Requirements:
-    ///      - the caller is the allocation manager;
-    ///      - it is about this AVS;
-    ///      - the door is open, or the operator admitted;
-    ///      - `data` is empty, or a socket as `abi.encode(string)`.
+    /// - the caller is the AllocationManager;
+    /// - `avs_` is this registrar's AVS;
+    /// - registration is open, or the operator is on the allowlist;
+    /// - `data` is empty, or a socket encoded as `abi.encode(string)`.
     function registerOperator(address operator, address avs_, uint32[] calldata, bytes calldata data) external {
         _checkCall(avs_);
         if (!isOpen && !isAdmitted[operator]) revert NotAdmitted(operator);
@@ -65,10 +65,9 @@ contract WorkflowAVSRegistrar is IWorkflowAVSRegistrar {
     }
 
     /// @inheritdoc IAVSRegistrar
-    /// @dev Its socket stays: it may be in other sets still.
-    ///      Requirements:
-    ///      - the caller is the allocation manager;
-    ///      - it is about this AVS.
+    /// @dev Keeps the operator's socket, because the operator may still belong to other operator sets. Requirements:
+    /// - the caller is the AllocationManager;
+    /// - `avs_` is this registrar's AVS.
     function deregisterOperator(address, address avs_, uint32[] calldata) external view {
         _checkCall(avs_);
     }
@@ -87,7 +86,8 @@ contract WorkflowAVSRegistrar is IWorkflowAVSRegistrar {
 
     // ── Internals ────────────────────────────────────────────────────────────────────────────────────
 
-    /// @dev Whoever EigenLayer lets act for the AVS: it may be a contract that can't call this one itself.
+    /// @dev Reverts unless EigenLayer's PermissionController authorizes the caller to act for the AVS. The AVS itself
+    /// may be a contract that cannot call this registrar.
     function _requireAvs() private view {
         bool may = IPermissionControllerHolder(allocationManager).permissionController()
             .canCall(avs, msg.sender, address(this), msg.sig);

@@ -13,9 +13,9 @@ import {PhaseResults} from "./libraries/PhaseResults.sol";
 import {PhaseSets} from "./libraries/PhaseSets.sol";
 import {StakeTables} from "./libraries/StakeTables.sol";
 
-/// @title What both halves of a state machine know: the roles, and how to read what is stored
-/// @notice Roles, pause and reentrancy guard have their own fixed slots, so that both halves, which run on one storage,
-///         obey the same.
+/// @title Roles and storage accessors shared by WorkflowStateMachine and WorkflowRegistry
+/// @notice Roles, the pause flag and the reentrancy guard use fixed slots. Both contracts run on the proxy's storage,
+/// so they share that state.
 abstract contract WorkflowRecords is
     IWorkflowStateMachineErrors,
     WorkflowStateMachineStorage,
@@ -31,14 +31,15 @@ abstract contract WorkflowRecords is
     bytes32 public constant TRIGGER_SOURCE_ROLE = keccak256("TRIGGER_SOURCE_ROLE");
     bytes32 public constant UPGRADER_ROLE = keccak256("UPGRADER_ROLE");
 
-    /// @notice A longer result is stored by its hash alone; its bytes are in PhaseCompleted.
+    /// @notice The longest result that is stored in full. For longer results only the hash is stored, and the bytes are
+    /// in the PhaseCompleted event.
     uint256 public constant MAX_STORED_RESULT_BYTES = PhaseResults.MAX_STORED_BYTES;
 
     uint256 internal constant WORD = PhaseResults.WORD;
-    /// @dev How many slots a PhaseConfig takes.
+    /// @dev The number of storage slots that a PhaseConfig occupies.
     uint256 private constant CONFIG_SLOTS = 6;
 
-    // ── Look-ups ─────────────────────────────────────────────────────────────────────────────────────
+    // ── Lookups ──────────────────────────────────────────────────────────────────────────────────────
 
     function _workflow(bytes32 workflowId) internal view returns (Workflow storage workflow) {
         workflow = _state().workflows[workflowId];
@@ -68,12 +69,12 @@ abstract contract WorkflowRecords is
         return _state().workflows[_workflowIdOf(execution)];
     }
 
-    /// @dev The phases that nobody waits for any longer.
+    /// @dev Returns the bitmask of resolved phases, which no longer block their dependents.
     function _resolvedOf(Execution storage execution) internal view returns (uint64) {
         return execution.resolvedFirst | execution.resolvedMask;
     }
 
-    /// @dev `workflow.phases[index]` without reading the array's length: `index` must be known to be below it.
+    /// @dev Returns `workflow.phases[index]` without a bounds check. The caller must ensure that `index` is in range.
     function _config(Workflow storage workflow, uint32 index) internal view returns (PhaseConfig storage config) {
         PhaseConfig[] storage configs = workflow.phases;
         assembly ("memory-safe") {
@@ -82,13 +83,13 @@ abstract contract WorkflowRecords is
         }
     }
 
-    /// @dev The last second at which any of its phases takes a result; 0: none.
+    /// @dev Returns the execution's overall deadline, or 0 if it has none.
     function _deadlineOf(Workflow storage workflow, Execution storage execution) internal view returns (uint64) {
         uint64 timeout = workflow.executionTimeout;
         return timeout == 0 ? 0 : execution.startedAt + timeout;
     }
 
-    /// @dev The last second of an attempt that starts then.
+    /// @dev Returns the deadline of an attempt that starts at `startedAt`, capped at the execution's overall deadline.
     function _deadlineFrom(
         uint64 startedAt,
         Workflow storage workflow,
@@ -113,7 +114,7 @@ abstract contract WorkflowRecords is
         return config.flags & FLAG_ECDSA != 0;
     }
 
-    /// @dev Whose tables and certificates the phase's operator set has.
+    /// @dev Returns the certificate verifier for the curve of the phase's operator set.
     function _verifierOf(PhaseConfig storage config) internal view returns (ICertificateVerifier) {
         State storage state = _state();
         return ICertificateVerifier(_isEcdsa(config) ? state.ecdsaVerifier : state.verifier);
@@ -123,7 +124,8 @@ abstract contract WorkflowRecords is
         return config.flags & FLAG_ANY_STAKE != 0 ? 0 : config.requiredStake;
     }
 
-    /// @dev The set's newest table, if it holds the stake by keys that count; else the encoded error.
+    /// @dev Returns the operator set's latest table if its curve is still accepted and it has the required stake.
+    /// Otherwise returns the encoded error.
     function _newestTable(
         StakeTables.Weighing memory weighing,
         PhaseConfig storage config,
@@ -134,7 +136,7 @@ abstract contract WorkflowRecords is
         return StakeTables.newest(weighing, _verifierOf(config), operatorSet, _requiredStake(config));
     }
 
-    /// @dev The encoded error, if keys on BN254 count no longer.
+    /// @dev Returns the encoded Bn254Ended error if the BN254 cutoff has passed, and empty bytes otherwise.
     function _bn254Refusal() internal view returns (bytes memory refusal) {
         uint32 lastSecond = _state().bn254End;
         if (lastSecond == 0 || block.timestamp <= lastSecond) return refusal;
@@ -143,7 +145,8 @@ abstract contract WorkflowRecords is
 
     // ── Results and inputs ───────────────────────────────────────────────────────────────────────────
 
-    /// @dev The phase whose result stands for this one's: itself, or who stood in for it in the end.
+    /// @dev Returns the phase that supplies this phase's result: the phase itself or, if it failed, the last fallback
+    /// that ran.
     function _resultBearer(Workflow storage workflow, Execution storage execution, uint32 index)
         internal
         view
@@ -158,13 +161,13 @@ abstract contract WorkflowRecords is
         }
     }
 
-    /// @dev Zero if the phase ended without a result, or has not ended.
+    /// @dev Returns the hash of the phase's result, or zero if the phase has not completed.
     function _resultHashOf(Phase storage phase) internal view returns (bytes32) {
         return phase.status == PhaseStatus.COMPLETED ? phase.hashOf() : bytes32(0);
     }
 
-    /// @dev What the phase computes from. It never changes, and computing it again is cheaper than storing it, unless a
-    ///      trigger's data went into it. Older releases stored more of them.
+    /// @dev Returns the hash of the phase's inputs. The hash is stored only if it includes trigger data; otherwise
+    /// recomputing is cheaper than storing. Older releases also stored it for other phases.
     function _inputsHash(
         Workflow storage workflow,
         Execution storage execution,
@@ -190,10 +193,11 @@ abstract contract WorkflowRecords is
         return PhaseDigests.inputsHash(payloadHash, dependencies, resultHashes);
     }
 
-    /// @dev In the definition's order, which the mask tells where it rises.
+    /// @dev Returns the phase's dependencies in definition order. Ascending lists are derived from the bitmask instead
+    /// of being stored.
     function _dependencies(PhaseConfig storage config) internal view returns (uint32[] memory dependencies) {
         uint64 mask = config.dependencyMask;
-        // Nothing is stored of a single one, nor of none.
+        // A list with fewer than two entries is always ascending, so skip the storage read.
         if (mask.withoutLowest() != 0) dependencies = config.dependencies;
         return dependencies.length != 0 ? dependencies : mask.members();
     }

@@ -15,18 +15,18 @@ import {TickPlans} from "./libraries/TickPlans.sol";
 import {WorkflowDefinitions} from "./libraries/WorkflowDefinitions.sol";
 import {WorkflowOptions} from "./libraries/WorkflowOptions.sol";
 
-/// @title Who may do what, and which workflows there are
-/// @notice The state machine's standing half: set-up, roles, definitions. Nothing here runs. See IWorkflowRegistry for what
-///         each function requires.
-/// @dev A WorkflowStateMachine delegates every call to this one that it does not answer itself, so this is its storage,
-///      its address and its ether. On its own the contract is of no use and does no harm: nobody ever gets a role in it.
+/// @title Configuration, roles and workflow definitions of the state machine
+/// @notice Implements the state machine's functions that do not involve executions. IWorkflowRegistry documents them.
+/// @dev WorkflowStateMachine forwards unknown selectors here with `delegatecall`, so this code runs with the state
+/// machine's storage, address and balance. Calling this contract directly is harmless, because it cannot be initialized
+/// and no account has a role in it.
 contract WorkflowRegistry is IWorkflowRegistry, WorkflowRecords {
     using PhaseSets for uint64;
 
     // ── Constants ────────────────────────────────────────────────────────────────────────────────────
 
     bytes32 public constant WORKFLOW_CREATOR_ROLE = keccak256("WORKFLOW_CREATOR_ROLE");
-    /// @notice Who may administer fees: the fee vault asks.
+    /// @notice The role that may set fee schedules. The fee vault checks this role.
     bytes32 public constant FEE_MANAGER_ROLE = keccak256("FEE_MANAGER_ROLE");
     bytes32 public constant PAUSER_ROLE = keccak256("PAUSER_ROLE");
 
@@ -243,7 +243,7 @@ contract WorkflowRegistry is IWorkflowRegistry, WorkflowRecords {
         return PhaseDigests.workflowId(creator, keccak256(bytes(name)), version_);
     }
 
-    // ── Views: set-up ────────────────────────────────────────────────────────────────────────────────
+    // ── Views: configuration ─────────────────────────────────────────────────────────────────────────
 
     /// @inheritdoc IWorkflowRegistry
     function aggregators() external view returns (address[] memory) {
@@ -311,7 +311,8 @@ contract WorkflowRegistry is IWorkflowRegistry, WorkflowRecords {
         emit AggregatorsSet(aggregators_);
     }
 
-    /// @dev Whether a contract is there that answers as an ECDSA verifier does, and as the BN254 one does not.
+    /// @dev Returns true if the account returns a non-zero EIP-712 domain separator. The ECDSA verifier does; the BN254
+    /// verifier does not.
     function _hasDomain(address account) private view returns (bool) {
         (bool success, bytes memory answer) =
             account.staticcall(abi.encodeCall(IECDSACertificateVerifier.domainSeparator, ()));
@@ -330,7 +331,8 @@ contract WorkflowRegistry is IWorkflowRegistry, WorkflowRecords {
         if (_state().feeVault == address(0) && msg.value != 0) {
             revert UnexpectedValue(msg.value);
         }
-        // The conditions are known to the contract whose storage this is, not to this code.
+        // The TriggerConditions address is an immutable of the state machine, so delegated code must read it with an
+        // external call.
         ITriggerConditions conditions = ITriggerConditions(IWorkflowExecutions(address(this)).triggerConditions());
         WorkflowDefinitions.Graph memory graph =
             WorkflowDefinitions.check(name, phases, options, executionTimeout, conditions);
@@ -437,8 +439,8 @@ contract WorkflowRegistry is IWorkflowRegistry, WorkflowRecords {
         }
     }
 
-    /// @dev Whether the phase's operator set could work it today, and ever for as long as the phase may take. Notes down
-    ///      which verifier is to tell.
+    /// @dev Checks that the phase's operator set has a table with enough stake, and that its staleness period covers
+    /// the phase's timeout. Records which verifier the phase uses.
     function _checkOperatorSet(StakeTables.Weighing memory weighing, Workflow storage workflow, uint32 index) private {
         PhaseConfig storage config = _config(workflow, index);
         OperatorSet memory operatorSet = _operatorSet(workflow, config, index);
@@ -452,8 +454,8 @@ contract WorkflowRegistry is IWorkflowRegistry, WorkflowRecords {
         }
     }
 
-    /// @dev By who has a table of the set. EigenLayer lets an AVS say once which curve its set's keys are on, on its own
-    ///      chain alone; on every chain the tables go to that curve's verifier.
+    /// @dev Returns true if the ECDSA verifier has a table for the operator set. The set's curve is recorded only on
+    /// EigenLayer's own chain, but on every chain its tables go to the verifier for that curve.
     function _hasEcdsaKeys(OperatorSet memory operatorSet) private view returns (bool) {
         State storage state = _state();
         address other = state.ecdsaVerifier;

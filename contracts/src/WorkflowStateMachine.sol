@@ -18,14 +18,14 @@ import {PhaseSets} from "./libraries/PhaseSets.sol";
 import {Quorum} from "./libraries/Quorum.sol";
 import {StakeTables} from "./libraries/StakeTables.sol";
 
-/// @title The state machine of multi-phase workflows
-/// @notice It runs executions of registered workflows: it starts each phase whose dependencies are resolved, pins the
-///         operator table that the phase is decided by, takes a result only with a certificate of a quorum of that table's
-///         stake, and when a phase fails it does what the definition says. See IWorkflowExecutions for what each function
-///         requires. Set-up, roles and definitions are WorkflowRegistry's, to which it delegates.
-/// @dev The verifiers are trusted, as on every chain they are EigenLayer's, and so is the fee vault: they are called without
-///      try/catch, on purpose. A caught failure could not be told from one that the caller provoked by giving too little
-///      gas, and would let anyone fail a phase. What a table weighs is the exception: see StakeTables.
+/// @title State machine that runs multi-phase workflows
+/// @notice Starts each phase once its dependencies are resolved, pins an operator table for it, and accepts its result
+/// only with a certificate from a stake quorum of that table. When a phase fails, its failure policy applies.
+/// IWorkflowExecutions documents the functions. Configuration, roles and workflow definitions are delegated to
+/// WorkflowRegistry.
+/// @dev The certificate verifiers (EigenLayer's) and the fee vault are trusted, and are deliberately called without
+/// try/catch. A caught revert is indistinguishable from an out-of-gas error caused by the caller, so catching would let
+/// anyone fail a phase. The one exception is the lookup of a table's total stake; see StakeTables.
 contract WorkflowStateMachine is ExecutionViews, PhaseTransitions, UUPSUpgradeable {
     using BN254 for BN254.G1Point;
     using BN254 for BN254.G2Point;
@@ -34,31 +34,35 @@ contract WorkflowStateMachine is ExecutionViews, PhaseTransitions, UUPSUpgradeab
 
     // ── Constants ────────────────────────────────────────────────────────────────────────────────────
 
-    /// @notice Storing this much costs 28 million gas where a slot costs 110,000 (EIP-8037).
+    /// @notice The maximum payload size. Storing a payload of this size costs 28 million gas at 110,000 gas per slot
+    /// (EIP-8037).
     uint256 public constant MAX_PAYLOAD_BYTES = 8_192;
-    /// @notice 63 dependencies' results, a payload and a trigger's data fit into one message of a mebibyte.
+    /// @notice The maximum result size, chosen so that 63 dependency results, a payload and trigger data fit in a 1 MiB
+    /// message.
     uint256 public constant MAX_RESULT_BYTES = 16_384;
     uint256 public constant MAX_TRIGGER_DATA_BYTES = 4_096;
-    /// @notice From this round on operators sign a phase before it has started, in one of any type: the certificates of the
-    ///         phases before it tell them how it will. What they sign in vain there leaves the other rounds free.
+    /// @notice The first speculative round. In speculative rounds, operators sign a phase of any type before it has
+    /// started on-chain, based on the certificates of its dependencies. Speculation uses its own rounds so that a
+    /// discarded signature does not block the regular rounds.
     uint32 public constant FIRST_ROUND_AHEAD = 2 ** 31;
-    /// @notice What a submission costs besides what is measured: 21,000 for any transaction, about 6,000 for the calldata of
-    ///         a certificate that everybody signed, and the way in through the proxy. More calldata, for non-signers
-    ///         or for more than a handful of ECDSA signatures, is not made good: what the contract can't measure, padding
-    ///         could inflate.
+    /// @notice The submission gas that the contract cannot measure: 21,000 intrinsic gas, about 6,000 for the calldata
+    /// of a certificate without non-signers, and the proxy's overhead. Additional calldata, for non-signers or many
+    /// ECDSA signatures, is not reimbursed, because a submitter could inflate it with padding.
     uint256 public constant UNMEASURED_GAS = 32_000;
 
-    /// @dev Each aggregator proposes in one speculative round, and WorkflowRegistry lists MAX_AGGREGATORS at most.
+    /// @dev The number of speculative rounds. Each aggregator proposes in one of them, so this equals
+    /// WorkflowRegistry's MAX_AGGREGATORS.
     uint32 private constant ROUNDS_AHEAD = 32;
-    /// @dev For each call of a batch, beside its limit: the way in through the proxy, and telling of its error.
+    /// @dev Gas reserved for each call in a batch on top of its limit, for the proxy's overhead and the
+    /// BatchedCallReverted event.
     uint256 private constant BATCHED_CALL_GAS = 10_000;
-    /// @dev More than any error of this contract has.
+    /// @dev The cap on revert data copied from a batched call. All errors of this contract are shorter.
     uint256 private constant MAX_ERROR_BYTES = 256;
 
     address private immutable REGISTRY;
 
-    /// @param registry_ A WorkflowRegistry of the same release.
-    /// @param triggerConditions_ A TriggerConditions.
+    /// @param registry_ A WorkflowRegistry from the same release.
+    /// @param triggerConditions_ A TriggerConditions contract.
     /// @custom:oz-upgrades-unsafe-allow constructor state-variable-immutable
     constructor(address registry_, address triggerConditions_) PhaseConditions(triggerConditions_) {
         if (registry_.code.length == 0) revert NoContract(registry_);
@@ -66,12 +70,12 @@ contract WorkflowStateMachine is ExecutionViews, PhaseTransitions, UUPSUpgradeab
         _disableInitializers();
     }
 
-    /// @dev Ether comes with a call that takes it, or not at all.
+    /// @dev Rejects plain ether transfers. Only functions that charge a fee accept ether.
     receive() external payable {
         revert UnexpectedValue(msg.value);
     }
 
-    /// @dev Whatever has no function here is the registry's, ether included.
+    /// @dev Delegates all other calls, including their ether, to WorkflowRegistry.
     /// @custom:oz-upgrades-unsafe-allow delegatecall
     fallback() external payable {
         address registry_ = REGISTRY;
@@ -114,7 +118,7 @@ contract WorkflowStateMachine is ExecutionViews, PhaseTransitions, UUPSUpgradeab
         return _state().maxTableAge;
     }
 
-    // ── Beginning and end ────────────────────────────────────────────────────────────────────────────
+    // ── Starting and cancelling executions ───────────────────────────────────────────────────────────
 
     /// @inheritdoc IWorkflowExecutions
     function executeWorkflow(bytes32 workflowId, bytes calldata payload)
@@ -160,7 +164,7 @@ contract WorkflowStateMachine is ExecutionViews, PhaseTransitions, UUPSUpgradeab
         _settleUp(executionId, execution);
     }
 
-    /// @dev With its first execution a workflow gets the next number.
+    /// @dev Returns the workflow's short number, which is assigned on its first execution.
     function _numberOf(Workflow storage workflow, bytes32 workflowId) private returns (uint24 number) {
         number = workflow.number;
         if (number != 0) return number;
@@ -288,13 +292,14 @@ contract WorkflowStateMachine is ExecutionViews, PhaseTransitions, UUPSUpgradeab
     // ── Batches ──────────────────────────────────────────────────────────────────────────────────────
 
     /// @inheritdoc IWorkflowExecutions
-    /// @dev A delegated call of itself keeps `msg.sender`, which fees and roles go by. Each function has its own guards.
+    /// @dev Uses `delegatecall` on this contract to preserve `msg.sender`, on which fees and roles depend. Each called
+    /// function applies its own access, pause and reentrancy checks.
     /// @custom:oz-upgrades-unsafe-allow delegatecall
     function batch(BatchedCall[] calldata calls) external returns (BatchedOutcome[] memory outcomes) {
         uint256 required = 0;
         for (uint256 i = 0; i < calls.length; ++i) {
             uint256 limit = calls[i].gasLimit;
-            // A caller keeps a 64th (EIP-150).
+            // A call forwards at most 63/64 of the remaining gas (EIP-150).
             required += limit + limit / 63 + BATCHED_CALL_GAS;
         }
         if (gasleft() < required) revert BatchGasTooLow(required, gasleft());
@@ -309,7 +314,7 @@ contract WorkflowStateMachine is ExecutionViews, PhaseTransitions, UUPSUpgradeab
 
     function _callSelf(bytes calldata data, uint256 gasLimit) private returns (bool succeeded, bytes memory reason) {
         assembly ("memory-safe") {
-            // Only an error stays in memory.
+            // Use free memory as scratch space, and allocate it only to keep revert data.
             let free := mload(0x40)
             calldatacopy(free, data.offset, data.length)
             succeeded := delegatecall(gasLimit, address(), free, data.length, 0, 0)
@@ -324,7 +329,7 @@ contract WorkflowStateMachine is ExecutionViews, PhaseTransitions, UUPSUpgradeab
         }
     }
 
-    // ── Internals: requirements ──────────────────────────────────────────────────────────────────────
+    // ── Internals: precondition checks ───────────────────────────────────────────────────────────────
 
     function _requireRunning(Execution storage execution) private view {
         if (execution.status != ExecutionStatus.RUNNING) revert ExecutionNotRunning(execution.status);
@@ -339,8 +344,8 @@ contract WorkflowStateMachine is ExecutionViews, PhaseTransitions, UUPSUpgradeab
         if (!_isAmong(msg.sender, workflow.authorizedTriggers)) revert NotATriggerSource(msg.sender);
     }
 
-    /// @dev Every operator set holds what its phases require. Phases of the same set follow each other more often than
-    ///      not, so the set asked last is remembered.
+    /// @dev Reverts unless the operator set of every phase has the phase's required stake. Consecutive phases usually
+    /// share an operator set, so the most recent check is cached.
     function _requireStake(StakeTables.Weighing memory weighing, Workflow storage workflow, uint32 phaseCount)
         private
         view
@@ -359,14 +364,16 @@ contract WorkflowStateMachine is ExecutionViews, PhaseTransitions, UUPSUpgradeab
         }
     }
 
-    /// @dev Phases that proposals decide have regular rounds after round 0. All phases have the speculative rounds.
+    /// @dev Returns true if the phase type allows this round. Only types with proposals have regular rounds after round
+    /// 0. All types have the speculative rounds.
     function _isValidRound(PhaseType phaseType, uint32 round) private pure returns (bool) {
         if (round >= FIRST_ROUND_AHEAD) return round < FIRST_ROUND_AHEAD + ROUNDS_AHEAD;
         return round == 0 || phaseType == PhaseType.COORDINATION || phaseType == PhaseType.CONTINUOUS;
     }
 
-    /// @dev Whether a deadline means that the condition did not hold, in a phase that may go without. Where operators judge
-    ///      what results do not decide, the chain can't tell a condition that did not hold from a quorum that was not found.
+    /// @dev Returns true if a missed deadline should skip the phase because its condition was not met. When operators
+    /// evaluate the condition, the contract cannot distinguish an unmet condition from a missing quorum, so both lead
+    /// to a skip.
     function _isUnmet(
         Workflow storage workflow,
         Execution storage execution,
@@ -388,9 +395,9 @@ contract WorkflowStateMachine is ExecutionViews, PhaseTransitions, UUPSUpgradeab
 
     // ── Internals: results ───────────────────────────────────────────────────────────────────────────
 
-    /// @dev The certificate where it stands in the calldata: it goes on to the verifier unread, but for its head. An offset
-    ///      that leads astray finds zeros or other calldata there, and no certificate of this message. One by ECDSA keys has
-    ///      the same two first words.
+    /// @dev Returns a calldata pointer to the certificate without decoding it. A bogus offset yields zeros or unrelated
+    /// calldata, which fails verification. ECDSA certificates start with the same two words, so the pointer also serves
+    /// to read their timestamp and message hash.
     function _certificateIn(bytes calldata encoded)
         private
         pure
@@ -401,7 +408,8 @@ contract WorkflowStateMachine is ExecutionViews, PhaseTransitions, UUPSUpgradeab
         }
     }
 
-    /// @dev What the verifier leaves to its caller: that the certificate is about this table and this result.
+    /// @dev Reverts unless the certificate is for the expected operator table and message hash. The verifier leaves
+    /// both checks to its caller.
     function _requireAbout(
         IBN254CertificateVerifierTypes.BN254Certificate calldata cert,
         uint32 referenceTimestamp,
@@ -413,7 +421,8 @@ contract WorkflowStateMachine is ExecutionViews, PhaseTransitions, UUPSUpgradeab
         if (cert.messageHash != messageHash) revert InvalidMessageHash(messageHash, cert.messageHash);
     }
 
-    /// @dev And that somebody signed it, by a signature that is a point, without which EigenLayer's verifier burns all gas.
+    /// @dev Reverts if a BN254 certificate has no signers or its signature is not on the curve. EigenLayer's verifier
+    /// would consume all gas on an invalid point.
     function _requireSigned(IBN254CertificateVerifierTypes.BN254Certificate calldata cert) private pure {
         BN254.G1Point memory signature = cert.signature;
         BN254.G2Point memory apk = cert.apk;
@@ -421,8 +430,9 @@ contract WorkflowStateMachine is ExecutionViews, PhaseTransitions, UUPSUpgradeab
         signature.requireOnCurve();
     }
 
-    /// @return weights The stake that signed, per column.
-    /// @return signers The addresses of the keys that signed.
+    /// @dev Verifies an ECDSA certificate.
+    /// @return weights The signed stake for each stake weight type.
+    /// @return signers The addresses of the signing keys.
     function _verifyEcdsa(OperatorSet memory operatorSet, bytes calldata encoded)
         private
         returns (uint256[] memory weights, address[] memory signers)
@@ -435,10 +445,11 @@ contract WorkflowStateMachine is ExecutionViews, PhaseTransitions, UUPSUpgradeab
         return IECDSACertificateVerifier(_state().ecdsaVerifier).verifyCertificate(operatorSet, cert);
     }
 
-    /// @dev The table's age needs no check here: an attempt starts only if its table lasts until its deadline. The required stake
-    ///      does, because a table is not weighed at the start if weighing others took too much gas: see StakeTables.
-    /// @return signed The first column's stake that signed.
-    /// @return total The first column's stake.
+    /// @dev Reverts unless the signed stake is a quorum. The table's age is not checked, because an attempt starts only
+    /// if its table stays valid until the deadline. The required stake is checked again, because StakeTables may have
+    /// skipped that check at the start to save gas.
+    /// @return signed The signed stake, in the first stake weight type.
+    /// @return total The table's total stake, in the first stake weight type.
     function _requireQuorum(
         PhaseConfig storage config,
         OperatorSet memory operatorSet,
@@ -452,7 +463,8 @@ contract WorkflowStateMachine is ExecutionViews, PhaseTransitions, UUPSUpgradeab
 
     // ── Internals: fees ──────────────────────────────────────────────────────────────────────────────
 
-    /// @dev Has the vault take what the execution costs. An execution that costs nothing is none of the vault's business.
+    /// @dev Escrows the execution's fee in the vault and records which vault holds it. Nothing is recorded for a free
+    /// execution.
     function _pay(
         bytes32 executionId,
         Execution storage execution,
@@ -469,7 +481,7 @@ contract WorkflowStateMachine is ExecutionViews, PhaseTransitions, UUPSUpgradeab
         if (number == 0) (execution.paid, execution.feeVault) = (true, vault);
     }
 
-    /// @dev Whom the execution has paid; zero: nobody.
+    /// @dev Returns the vault that holds the execution's fee, or zero if the execution paid no fee.
     function _vaultOf(Execution storage execution) private view returns (address) {
         uint8 number = execution.vaultNumber;
         if (number != 0) return _state().feeVaults[number];
@@ -490,7 +502,7 @@ contract WorkflowStateMachine is ExecutionViews, PhaseTransitions, UUPSUpgradeab
         }
         settlement.avs = operatorSet.avs;
         settlement.operatorSetId = operatorSet.id;
-        // Last, so that the rest counts.
+        // Measure gas last, so that the work above is included.
         settlement.gasUsed = gasAtEntry - gasleft() + UNMEASURED_GAS;
         if (signers.length == 0) vault.settle(executionId, phaseIndex, settlement);
         else vault.settleSigners(executionId, phaseIndex, settlement, signers);
@@ -507,7 +519,7 @@ contract WorkflowStateMachine is ExecutionViews, PhaseTransitions, UUPSUpgradeab
         }
     }
 
-    /// @dev At the end of an execution that has paid, what is left goes back.
+    /// @dev If the execution has ended, refunds the rest of its escrow.
     function _settleUp(bytes32 executionId, Execution storage execution) private {
         if (execution.status == ExecutionStatus.RUNNING) return;
         address vault = _vaultOf(execution);

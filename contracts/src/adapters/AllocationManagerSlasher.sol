@@ -7,22 +7,23 @@ import {OperatorSet} from "../interfaces/ICertificateVerifier.sol";
 import {IAllocationManagerSlashing} from "./IAllocationManagerSlashing.sol";
 import {ISlasher} from "./ISlasher.sol";
 
-/// @title An AVS's slasher: takes stake through EigenLayer's allocation manager, slowly and not much at a time
-/// @notice Set it as the slasher of the AVS's operator sets. What judges evidence gets JUDGE_ROLE; GUARDIAN_ROLE may object
-///         until the window is over; then anybody carries the sentence out.
-/// @dev Slashing can't be undone, and whoever may ask for it may be wrong. So each piece of evidence counts once, each
-///      operator is slashed at the most once in a cool-down, and the terms say how much: a fault in a judge costs so
-///      much and no more before its guardian has seen it.
+/// @title Slashes operators through EigenLayer's AllocationManager, with a veto window and a rate limit
+/// @notice Set this contract as the slasher of the AVS's operator sets. A contract with JUDGE_ROLE proposes a slash. An
+/// account with GUARDIAN_ROLE can veto the slash during the veto window. After the window, anyone can execute it.
+/// @dev Slashing is irreversible and a judge may be faulty. Each piece of evidence therefore counts once, each operator
+/// is slashed at most once per cooldown, and the terms fix the amount. This bounds the loss that a faulty judge can
+/// cause before a guardian reacts.
 contract AllocationManagerSlasher is ISlasher, AccessControl {
     // ── Types ────────────────────────────────────────────────────────────────────────────────────────
 
-    /// @notice What one piece of evidence costs an operator of one operator set.
-    /// @param wads For each strategy: 1e18 is all of the allocated stake.
-    /// @param objectionWindow How many seconds a guardian has; zero slashes at once.
-    /// @param evidenceLifetime How old evidence may be when a sentence is carried out: stake that may have left can't be
-    ///        taken, so no longer than the allocation manager's deallocation delay, and longer than the window. At most
-    ///        MAX_EVIDENCE_LIFETIME.
-    /// @param coolDown How many seconds lie between two slashes of one operator, at the least; no shorter than the window.
+    /// @notice The slashing parameters of an operator set.
+    /// @param wads The fraction of allocated stake to slash for each strategy, where 1e18 is 100 %.
+    /// @param objectionWindow The veto window, in seconds. Zero slashes immediately.
+    /// @param evidenceLifetime The maximum age of evidence when a slash is executed, in seconds. It must exceed the
+    /// veto window and be at most MAX_EVIDENCE_LIFETIME. Keep it within the AllocationManager's deallocation delay,
+    /// because deallocated stake cannot be slashed.
+    /// @param coolDown The minimum time between two slashes of one operator, in seconds. It must be at least the veto
+    /// window.
     struct Terms {
         address[] strategies;
         uint256[] wads;
@@ -49,35 +50,38 @@ contract AllocationManagerSlasher is ISlasher, AccessControl {
 
     // ── Errors ───────────────────────────────────────────────────────────────────────────────────────
 
-    /// @notice The terms take nothing, or more than everything, of a strategy: give each a part of up to 1e18.
+    /// @notice A strategy's slashing fraction is zero or above 100 %. Use a value from 1 to 1e18.
     error WadOutOfRange(address strategy, uint256 wad);
-    /// @notice Not as many parts as strategies: give one for each.
+    /// @notice The numbers of strategies and slashing fractions differ. Pass one fraction per strategy.
     error TermsLengthMismatch(uint256 strategies, uint256 wads);
-    /// @notice The strategies are not in strictly rising order of address: sort them, and name each once.
+    /// @notice The strategies are not in strictly ascending order of address. Sort them and remove duplicates.
     error StrategiesNotAscending(address previous, address next);
-    /// @notice Evidence would be too old whenever its window is over: let it live longer, or shorten the window.
+    /// @notice Evidence would expire before the veto window ends. Increase the evidence lifetime, or shorten the
+    /// window.
     error WindowOutlivesEvidence(uint32 objectionWindow, uint32 evidenceLifetime);
-    /// @notice Operators' journals have forgotten by then what they signed, and can't keep an honest one from signing again: let
-    ///         evidence live for at most `maximum` seconds.
+    /// @notice The evidence lifetime exceeds the retention of operators' journals (slashing-protection databases), so
+    /// an honest operator could sign a pruned slot again. Use at most `maximum` seconds.
     error EvidenceOutlivesJournals(uint32 evidenceLifetime, uint32 maximum);
-    /// @notice An operator could be slashed again before a guardian has looked: cool down for a second or more, and for no
-    ///         less than the objection window.
+    /// @notice The cooldown is too short for a guardian to review the next slash. Use at least one second, and at least
+    /// the veto window.
     error CoolDownTooShort(uint32 coolDown, uint32 objectionWindow);
-    /// @notice Nobody is slashed in this operator set: set its terms first.
+    /// @notice Slashing is not enabled for this operator set. Call `setTerms` first.
     error NoTerms(address avs, uint32 operatorSetId);
-    /// @notice The evidence is too old: the stake may have left. Bring it sooner.
+    /// @notice The evidence is older than the evidence lifetime, so the stake may already be deallocated. Submit
+    /// evidence and execute slashes promptly.
     error EvidenceTooOld(uint256 misbehavedAt, uint256 oldest);
-    /// @notice The evidence is of a time that has not come: bring it when it has happened.
+    /// @notice The evidence has a timestamp in the future. Submit it once that time has passed.
     error EvidenceFromTheFuture(uint256 misbehavedAt, uint256 now_);
-    /// @notice This evidence has been brought before: nobody is slashed twice for it.
+    /// @notice This evidence has already been submitted. Each piece of evidence counts only once.
     error AlreadyBrought(bytes32 evidenceId);
-    /// @notice The sentence is not waiting: it does not exist, was vetoed, or has been carried out.
+    /// @notice The slash is not pending: it does not exist, was vetoed, or has been executed.
     error NotWaiting(bytes32 evidenceId, Stage stage);
-    /// @notice A guardian may still object: carry the sentence out later.
+    /// @notice The veto window is still open. Execute the slash at or after `executableAt`.
     error WindowOpen(uint256 executableAt, uint256 now_);
-    /// @notice The time for objections is over, as the sentence may be carried out already: it stands.
+    /// @notice The veto window has closed and the slash is executable, so it can no longer be vetoed. Anyone can
+    /// execute it.
     error WindowClosed(uint256 executableAt, uint256 now_);
-    /// @notice The operator was slashed a moment ago: carry the sentence out when its cool-down is over.
+    /// @notice The operator was slashed recently. Execute the slash after the operator's cooldown ends.
     error CoolingDown(address operator, uint256 until);
 
     // ── Events ───────────────────────────────────────────────────────────────────────────────────────
@@ -97,7 +101,7 @@ contract AllocationManagerSlasher is ISlasher, AccessControl {
 
     bytes32 public constant JUDGE_ROLE = keccak256("JUDGE_ROLE");
     bytes32 public constant GUARDIAN_ROLE = keccak256("GUARDIAN_ROLE");
-    /// @notice For so long an operator's journal keeps what was signed, and with it the proof to itself that it has.
+    /// @notice The maximum evidence lifetime. It equals the time for which an operator's journal retains signed slots.
     uint32 public constant MAX_EVIDENCE_LIFETIME = 30 days;
     uint256 private constant WAD = 1e18;
     uint256 private constant AVS_SHIFT = 96;
@@ -106,7 +110,7 @@ contract AllocationManagerSlasher is ISlasher, AccessControl {
 
     mapping(bytes32 operatorSetKey => Terms) private _terms;
     mapping(bytes32 evidenceId => Sentence) private _sentences;
-    /// @notice Until when nobody may slash the operator in this operator set again.
+    /// @notice The timestamp at which the operator's cooldown in this operator set ends.
     mapping(bytes32 operatorSetKey => mapping(address operator => uint256)) public coolsUntil;
 
     constructor(IAllocationManagerSlashing allocationManager_, address admin) {
@@ -116,9 +120,10 @@ contract AllocationManagerSlasher is ISlasher, AccessControl {
 
     // ── Terms ────────────────────────────────────────────────────────────────────────────────────────
 
-    /// @notice Sets what a piece of evidence costs in an operator set; without strategies, nobody is slashed there.
-    /// Requirements: the caller is an admin; strategies in strictly rising order, each with a part of up to 1e18; evidence
-    /// that outlives its window and no journal; and a cool-down no shorter than the window.
+    /// @notice Sets the slashing parameters of an operator set. An empty list of strategies disables slashing.
+    /// Requirements: the caller has DEFAULT_ADMIN_ROLE; strategies are in strictly ascending order, each with a
+    /// fraction from 1 to 1e18; the evidence lifetime exceeds the veto window and is at most MAX_EVIDENCE_LIFETIME; the
+    /// cooldown is positive and at least the veto window.
     function setTerms(OperatorSet calldata operatorSet, Terms calldata terms) external onlyRole(DEFAULT_ADMIN_ROLE) {
         if (terms.strategies.length != terms.wads.length) {
             revert TermsLengthMismatch(terms.strategies.length, terms.wads.length);
@@ -144,11 +149,11 @@ contract AllocationManagerSlasher is ISlasher, AccessControl {
         emit TermsSet(operatorSet, terms);
     }
 
-    // ── Sentences ────────────────────────────────────────────────────────────────────────────────────
+    // ── Slashing ─────────────────────────────────────────────────────────────────────────────────────
 
     /// @inheritdoc ISlasher
-    /// @dev Requirements: the caller is a judge; the operator set has terms; the evidence is new, and neither too old nor
-    ///      from the future.
+    /// @dev Requirements: the caller has JUDGE_ROLE; the operator set has terms; the evidence has not been submitted
+    /// before, has not expired, and is not dated in the future.
     function slash(
         OperatorSet calldata operatorSet,
         address operator,
@@ -168,8 +173,9 @@ contract AllocationManagerSlasher is ISlasher, AccessControl {
         if (terms.objectionWindow == 0) _execute(evidenceId);
     }
 
-    /// @notice Objects to a sentence, for ever: the same evidence can't be brought again.
-    /// Requirements: the caller is a guardian; the sentence waits, for its window or for its operator's cool-down.
+    /// @notice Permanently vetoes a pending slash. The same evidence cannot be submitted again.
+    /// Requirements: the caller has GUARDIAN_ROLE; the slash is pending; its veto window or the operator's cooldown has
+    /// not ended.
     function veto(bytes32 evidenceId) external onlyRole(GUARDIAN_ROLE) {
         Sentence storage sentence = _waiting(evidenceId);
         uint256 executableAt = coolsUntil[_keyOf(sentence.operatorSet)][sentence.operator];
@@ -179,9 +185,9 @@ contract AllocationManagerSlasher is ISlasher, AccessControl {
         emit SlashVetoed(evidenceId, msg.sender);
     }
 
-    /// @notice Carries a sentence out; for anybody.
-    /// Requirements: the sentence waits, its window is over, its evidence still fresh, the operator's cool-down over; and
-    /// the allocation manager agrees.
+    /// @notice Executes a pending slash. Anyone may call this function.
+    /// Requirements: the slash is pending; its veto window and the operator's cooldown have ended; the evidence has not
+    /// expired; the AllocationManager accepts the slash.
     function execute(bytes32 evidenceId) external {
         Sentence storage sentence = _waiting(evidenceId);
         if (block.timestamp < sentence.executableAt) revert WindowOpen(sentence.executableAt, block.timestamp);

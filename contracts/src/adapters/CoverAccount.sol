@@ -8,17 +8,18 @@ import {SafeERC20} from "@openzeppelin/contracts/token/ERC20/utils/SafeERC20.sol
 import {IFeeVault} from "../interfaces/IFeeVault.sol";
 import {IWorkflowStateMachine} from "../interfaces/IWorkflowStateMachine.sol";
 
-/// @title The account that starts one buyer's covered executions
-/// @notice ExecutionCover makes one for each buyer. It acts for nobody else, so that consumers can trust it as they trust the buyer
-///         (`Deliveries.setStarter`).
+/// @title Proxy account that starts the insured executions of one buyer
+/// @notice ExecutionCover creates one account per buyer. The account acts only for that buyer, so a workflow's creator
+/// can trust it as a starter (`Deliveries.setStarter`) to the same extent as the buyer.
 contract CoverAccount {
     using SafeERC20 for IERC20;
 
-    /// @notice Only `expected` may call this: the buyer, or for `execute` the cover contract.
+    /// @notice The caller is not authorized. Only ExecutionCover may call `execute`, and only the buyer may call the
+    /// other functions.
     error NotAllowed(address expected, address actual);
 
     IWorkflowStateMachine public immutable machine;
-    /// @notice The ExecutionCover that made it.
+    /// @notice The ExecutionCover contract that created this account.
     address public immutable cover;
 
     modifier only(address expected) {
@@ -26,24 +27,26 @@ contract CoverAccount {
         _;
     }
 
-    /// @param machine_ The state machine, at its proxy's address.
+    /// @param machine_ The address of the state machine's proxy.
     constructor(IWorkflowStateMachine machine_) {
         (machine, cover) = (machine_, msg.sender);
     }
 
-    /// @notice Ends a covered execution; nothing is paid out for it then.
+    /// @notice Cancels an insured execution, which forfeits its insurance payout. Only the buyer may call this
+    /// function.
     function cancel(bytes32 executionId) external only(buyer()) {
         machine.cancelExecution(executionId);
     }
 
-    /// @notice Sends the buyer the fees that a vault gives back for covered executions. It may be a replaced vault.
-    /// @param token Zero: ether.
+    /// @notice Sends this account's fee refunds from a vault to the buyer. The vault may be one that the state machine
+    /// no longer uses.
+    /// @param token The ERC-20 token, or zero for ether.
     function collect(address vault, address token) external only(buyer()) {
         IFeeVault(vault).withdrawTo(token, msg.sender);
     }
 
-    /// @notice Starts an execution. The ether that comes with the call is its fee; a fee in a token is taken from the buyer, who has
-    ///         approved this account for it.
+    /// @notice Starts an execution. The ether sent with the call pays the fee. A token fee is pulled from the buyer,
+    /// who must have approved this account.
     function execute(bytes32 workflowId, bytes calldata payload)
         external
         payable
@@ -55,7 +58,7 @@ contract CoverAccount {
         return machine.executeWorkflow{value: msg.value}(workflowId, payload);
     }
 
-    /// @notice The account acts for this buyer alone.
+    /// @notice Returns the buyer for which this account acts.
     function buyer() public view returns (address) {
         return address(bytes20(Clones.fetchCloneArgs(address(this))));
     }

@@ -14,20 +14,20 @@ import {BN254} from "../libraries/BN254.sol";
 import {PhaseDigests} from "../libraries/PhaseDigests.sol";
 import {ISlasher} from "./ISlasher.sol";
 
-/// @title Slashes operators for double-signing
-/// @notice Anybody may submit two conflicting signatures. The judge rebuilds both digests from the slot, verifies both
-///         signatures against one key, and asks the key registrar whether that is the operator's key for the phase's operator
-///         set: software of other AVSs may sign anything with the operator's other keys.
-///         `judge` convicts for two digests in one slot, which no signer of any release produces.
-///         `judgeAcrossRounds` convicts for two results in rounds that share one result. Signers of earlier releases can
-///         sign such a pair honestly, so it convicts only operators that have called `commit`.
-/// @dev Guilt depends on signed fields and on the commitment alone. It does not depend on the phase's type or start, which a
-///      reorg, a false RPC response or an upgrade of the state machine could change after an operator has signed.
+/// @title Slashes operators for equivocation (double-signing)
+/// @notice Anyone may submit two conflicting signatures. The contract rebuilds both digests from the slot, verifies
+/// both signatures against one key, and checks with the key registrar that the operator uses this key for the phase's
+/// operator set. Other keys do not count, because the software of other AVSs may sign anything with them. `judge`
+/// slashes for two different digests in one slot, which no release of the signer produces. `judgeAcrossRounds` slashes
+/// for different results in rounds that must share one result. Earlier releases of the signer can produce such a pair
+/// honestly, so that function applies only to operators that have called `commit`.
+/// @dev The verdict depends only on the signed fields and the commitment. It does not depend on the phase's type or
+/// start, which a reorg, a false RPC response or a state machine upgrade could change after an operator has signed.
 contract EquivocationJudge {
     // ── Types ────────────────────────────────────────────────────────────────────────────────────────
 
-    /// @notice One signature, with all that its digest is made of beside the slot.
-    /// @param signature Of BN254 64 bytes, X then Y; of ECDSA 65 bytes, r, s and v.
+    /// @notice A signature, with the fields that make up its digest apart from the slot.
+    /// @param signature For BN254, 64 bytes (X, then Y). For ECDSA, 65 bytes (r, s and v).
     struct Statement {
         uint32 referenceTimestamp;
         bytes32 inputsHash;
@@ -35,7 +35,7 @@ contract EquivocationJudge {
         bytes signature;
     }
 
-    /// @dev Two verified signatures of one operator.
+    /// @dev The outcome of verifying two signatures by the same operator.
     struct Finding {
         OperatorSet operatorSet;
         address operator;
@@ -46,37 +46,42 @@ contract EquivocationJudge {
 
     // ── Errors ───────────────────────────────────────────────────────────────────────────────────────
 
-    /// @notice The phase never had this attempt: name one that it had.
+    /// @notice The phase has not had this attempt. Pass an attempt from 1 to `latest`.
     error NoSuchAttempt(uint32 attempt, uint32 latest);
-    /// @notice Both statements have the same digest: the same result, signed twice, is no misbehaviour. Bring two.
+    /// @notice Both statements have the same digest. Signing the same message twice is not equivocation.
     error SameDigest(bytes32 digest);
-    /// @notice A signature is not this key's over what it is said to be over: check every field of its statement.
+    /// @notice A signature does not verify against this key and the rebuilt digest. Check every field of that
+    /// statement.
     error SignatureNotTheKeys(uint256 statement);
-    /// @notice The key has another length than the operator set's curve has: give 192 bytes of BN254, an address of ECDSA.
+    /// @notice The key's length does not match the operator set's curve. Pass 192 bytes for BN254, or a 20-byte address
+    /// for ECDSA.
     error KeyLengthMismatch(uint256 expected, uint256 actual);
-    /// @notice Nobody has registered this key for the phase's operator set: give the one that the operator signs with there.
+    /// @notice No operator has registered this key for the phase's operator set. Pass the operator's signing key for
+    /// that set.
     error KeyUnknown();
-    /// @notice The state machine named no verifier of ECDSA keys yet when this judge was deployed: deploy another one.
+    /// @notice The state machine had no ECDSA verifier when this judge was deployed. Deploy a new judge.
     error EcdsaVerifierUnknown();
-    /// @notice The operator has been judged for this slot before: nobody is slashed twice for one.
+    /// @notice Evidence against this operator for this slot has already been accepted. Each slot counts only once.
     error AlreadyJudged(bytes32 evidenceId);
-    /// @notice An operator may sign different results in these rounds: submit two different rounds of a tick, or two of a
-    ///         phase's round 0 and speculative rounds. For a single round call `judge`.
+    /// @notice An operator may sign different results in these rounds. Submit two different rounds of a tick, or two
+    /// rounds from a phase's round 0 and speculative rounds. For a single round, call `judge`.
     error RoundsIndependent(uint32 firstRound, uint32 secondRound);
-    /// @notice The statements do not conflict: submit two with the same inputs and operator table, and different results.
+    /// @notice The statements do not conflict. Submit two statements with the same inputs and operator table but
+    /// different results.
     error NoConflict();
-    /// @notice The operator had not committed before this operator table (`committedAt` is zero if it never has), so an honest
-    ///         signer of an earlier release may have signed both: only evidence under a later table counts.
+    /// @notice The operator had not called `commit` before this operator table was published (`committedAt` is zero if
+    /// it never has). An honest signer of an earlier release may have signed both statements, so only evidence under a
+    /// later table counts.
     error NotCommitted(address operator, uint64 committedAt, uint32 referenceTimestamp);
-    /// @notice The caller has committed before, and a commitment is permanent: there is nothing to do.
+    /// @notice The caller has already called `commit`, and the commitment is permanent. No further action is needed.
     error AlreadyCommitted(uint64 committedAt);
 
     // ── Events ───────────────────────────────────────────────────────────────────────────────────────
 
-    /// @notice An operator accepted slashing for conflicting results across rounds.
+    /// @notice Emitted when an operator opts in to slashing for conflicting results across rounds.
     event Committed(address indexed operator);
 
-    /// @notice An operator was convicted for two conflicting signatures.
+    /// @notice Emitted when an operator is proven to have signed two conflicting messages.
     event Equivocated(
         bytes32 indexed evidenceId,
         address indexed operator,
@@ -92,24 +97,25 @@ contract EquivocationJudge {
     uint256 private constant G1_BYTES = 64;
     uint256 private constant ECDSA_KEY_BYTES = 20;
     uint256 private constant BN254_SIGNATURE_BYTES = 64;
-    /// @dev The first speculative round; the state machine has the same constant.
+    /// @dev The first speculative round. Must equal the state machine's constant of the same name.
     uint32 private constant FIRST_ROUND_AHEAD = 2 ** 31;
     string private constant IN_ONE_SLOT = "two digests in one slot";
     string private constant ACROSS_ROUNDS = "two results across rounds";
 
     IWorkflowStateMachine public immutable stateMachine;
-    /// @notice The state machine's two verifiers, as it named them when this judge was deployed; zero: none.
-    /// @dev Not asked for again: whoever can have it name another one could have anything that an honest operator has signed
-    ///      pass for a digest of any slot.
+    /// @notice The state machine's BN254 verifier when this judge was deployed. `ecdsaVerifier` is its ECDSA
+    /// counterpart, or zero if there was none.
+    /// @dev Both are immutable. Otherwise, whoever can replace a verifier could make any signature of an honest
+    /// operator pass as a signature for any slot.
     ICertificateVerifier public immutable verifier;
     ICertificateVerifier public immutable ecdsaVerifier;
     IKeyRegistrar public immutable keyRegistrar;
     ISlasher public immutable slasher;
 
-    /// @notice True if an operator has been judged for a slot. A conviction in any of the rounds that share one result also
-    ///         marks round 0, which stands for all of them.
+    /// @notice True if evidence with this ID has been accepted. Evidence from any of the rounds that share one result
+    /// also marks the ID of round 0, which represents all those rounds.
     mapping(bytes32 evidenceId => bool) public judged;
-    /// @notice The time of an operator's `commit`; zero if it has not committed.
+    /// @notice The timestamp at which an operator called `commit`, or zero if it has not.
     mapping(address operator => uint64) public committedAt;
 
     constructor(IWorkflowStateMachine stateMachine_, IKeyRegistrar keyRegistrar_, ISlasher slasher_) {
@@ -118,10 +124,11 @@ contract EquivocationJudge {
         ecdsaVerifier = ICertificateVerifier(stateMachine_.ecdsaVerifier());
     }
 
-    // ── Judging ──────────────────────────────────────────────────────────────────────────────────────
+    // ── Evidence submission ──────────────────────────────────────────────────────────────────────────
 
-    /// @notice Makes the caller slashable by `judgeAcrossRounds`, permanently, for what it signs under operator tables with a
-    ///         later reference timestamp. Call it only once the operator's signer refuses such signatures.
+    /// @notice Permanently opts the caller in to slashing by `judgeAcrossRounds`, for signatures under operator tables
+    /// with a later reference timestamp. Call this function only after the operator's signer refuses to make such
+    /// signatures.
     /// Requirements: the caller has not committed before.
     function commit() external {
         if (committedAt[msg.sender] != 0) revert AlreadyCommitted(committedAt[msg.sender]);
@@ -129,12 +136,13 @@ contract EquivocationJudge {
         emit Committed(msg.sender);
     }
 
-    /// @notice Has whoever owns the key slashed, if it signed both statements in this slot.
-    /// Requirements: the state machine knows the execution, and the phase had the attempt; the statements have different
-    /// digests; both signatures are the key's, on a curve whose signatures count (Bn254Ended); its operator has it registered for the phase's operator set; the operator was
-    /// not judged for this slot before, nor for a round that shares its result; and the slasher agrees.
-    /// @param key Of BN254 abi.encode(g1X, g1Y, g2X[0], g2X[1], g2Y[0], g2Y[1]), imaginary parts first; of ECDSA the key's
-    ///        address, packed.
+    /// @notice Slashes the key's operator for signing two different digests in one slot.
+    /// Requirements: the execution and the attempt exist; the statements have different digests; both signatures verify
+    /// against the key, on a curve that is still accepted (Bn254Ended); the key is the operator's registered key for
+    /// the phase's operator set; no evidence has been accepted against the operator for this slot or for a round that
+    /// shares its result; the slasher accepts the slash.
+    /// @param key For BN254, abi.encode(g1X, g1Y, g2X[0], g2X[1], g2Y[0], g2Y[1]), imaginary parts first. For ECDSA,
+    /// the key's packed address.
     function judge(
         PhaseDigests.PhaseSlot calldata slot,
         bytes calldata key,
@@ -147,14 +155,15 @@ contract EquivocationJudge {
         _convict(slot, finding, evidenceId, IN_ONE_SLOT);
     }
 
-    /// @notice Slashes the key's owner for two results under the same inputs and operator table, in two rounds that share one
-    ///         result: any rounds of a tick, or round 0 and the speculative rounds (from 2^31) of a whole phase.
-    /// Requirements: those of `judge`; the rounds differ and share one result; the statements differ in their results alone;
-    /// and the operator committed before the table's reference timestamp.
+    /// @notice Slashes the key's operator for signing different results, with the same inputs and operator table, in
+    /// two rounds that must share one result. Those are all rounds of a tick or, for a whole phase, round 0 and the
+    /// speculative rounds (from 2^31).
+    /// Requirements: as for `judge`; the rounds differ and must share one result; the statements differ only in their
+    /// results; the operator called `commit` before the table's reference timestamp.
     /// @param slot The slot of `first`.
     /// @param secondRound The round of `second`, whose slot is otherwise the same.
-    /// @param key As for `judge`.
-    /// @return evidenceId The id of round 0, whichever rounds prove the offence.
+    /// @param key The operator's key, encoded as for `judge`.
+    /// @return evidenceId The evidence ID of round 0, regardless of which rounds were submitted.
     function judgeAcrossRounds(
         PhaseDigests.PhaseSlot calldata slot,
         uint32 secondRound,
@@ -179,7 +188,7 @@ contract EquivocationJudge {
 
     // ── Views ────────────────────────────────────────────────────────────────────────────────────────
 
-    /// @notice What names an operator's misbehaviour in a slot.
+    /// @notice Returns the ID that identifies an operator's equivocation in a slot.
     function evidenceIdOf(PhaseDigests.PhaseSlot memory slot, address operator) public view returns (bytes32) {
         return keccak256(abi.encode(block.chainid, stateMachine, slot, operator));
     }
@@ -205,7 +214,7 @@ contract EquivocationJudge {
         _requireSigned(ecdsa, key, finding.firstDigest, first.signature, 0);
         _requireSigned(ecdsa, key, finding.secondDigest, second.signature, 1);
         finding.operator = _operatorOf(finding.operatorSet, ecdsa, key);
-        // Of an attempt that is over only the execution's start is still known, which is no later.
+        // The start time of an earlier attempt is not stored, so use the execution's start as a lower bound.
         finding.misbehavedAt =
             slot.attempt == phase.attempt ? phase.startedAt : stateMachine.getExecution(slot.executionId).startedAt;
     }
@@ -228,16 +237,17 @@ contract EquivocationJudge {
         judged[evidenceId] = true;
     }
 
-    /// @dev Nobody signs under an operator table before its reference timestamp, so a later table proves that both signatures
-    ///      were made after the commitment.
+    /// @dev Reverts unless the operator committed before the table's reference timestamp. Operators cannot sign under a
+    /// table before it exists, so a later table proves that both signatures were made after the commitment.
     function _requireCommitted(address operator, uint32 referenceTimestamp) private view {
         uint64 since = committedAt[operator];
         if (since != 0 && referenceTimestamp > since) return;
         revert NotCommitted(operator, since, referenceTimestamp);
     }
 
-    /// @dev Must match `shares_result` in hourglass/certificate/slots.py, which signers enforce. The other rounds of a whole
-    ///      phase stay independent, so that a failed proposal cannot block the phase.
+    /// @dev Returns true if this round must have the same result as the other rounds for which the function returns
+    /// true. Must match `shares_result` in hourglass/certificate/slots.py, which signers enforce. The other rounds of a
+    /// whole phase are independent, so that a failed proposal cannot block the phase.
     function _sharesResult(uint32 tick, uint32 round) private pure returns (bool) {
         return tick != 0 || round == 0 || round >= FIRST_ROUND_AHEAD;
     }
@@ -254,7 +264,8 @@ contract EquivocationJudge {
         return PhaseDigests.PhaseSlot(slot.executionId, slot.phaseIndex, slot.attempt, slot.tick, round);
     }
 
-    /// @dev An AVS leaves a curve when others might forge its operators' signatures.
+    /// @dev Reverts after the BN254 cutoff. An AVS retires a curve when signatures on it may be forgeable, so they no
+    /// longer prove anything.
     function _requireBn254() private view {
         uint32 lastSecond = stateMachine.bn254End();
         if (lastSecond == 0 || block.timestamp <= lastSecond) return;
@@ -282,7 +293,8 @@ contract EquivocationJudge {
         return (ecdsa ? ecdsaVerifier : verifier).calculateCertificateDigest(statement.referenceTimestamp, messageHash);
     }
 
-    /// @dev The registrar knows whose a key is whatever set it was registered for, so it is asked for the set's as well.
+    /// @dev Returns the key's operator. The registrar resolves keys from any operator set, so this function also checks
+    /// that the key is registered for this set.
     function _operatorOf(OperatorSet memory operatorSet, bool ecdsa, bytes calldata key)
         private
         view
@@ -303,7 +315,7 @@ contract EquivocationJudge {
 
     function _ecdsaSigned(bytes calldata key, bytes32 digest, bytes calldata signature) private pure returns (bool) {
         if (key.length != ECDSA_KEY_BYTES) revert KeyLengthMismatch(ECDSA_KEY_BYTES, key.length);
-        // A signature with a high s, or none at all, recovers to nobody.
+        // `tryRecover` reports an error for malformed and high-s signatures.
         (address signer, ECDSA.RecoverError problem,) = ECDSA.tryRecover(digest, signature);
         return problem == ECDSA.RecoverError.NoError && signer == address(bytes20(key));
     }

@@ -10,23 +10,24 @@ import {ITriggerConditionsTypes as Triggers} from "../interfaces/ITriggerConditi
 import {IWorkflowStateMachine, IWorkflowStateMachineTypes as Types} from "../interfaces/IWorkflowStateMachine.sol";
 import {CoverAccount} from "./CoverAccount.sol";
 
-/// @title Cover for executions that fail
-/// @notice An underwriter deposits ether for a workflow and one payload. Cover is sold by starting an execution: if it fails, or
-///         is not over by its deadline, the contract pays out by itself. It locks the covered amount, so that the payout is
-///         always there.
-/// @dev WARNING: operators can make an execution fail, and so can anybody who controls the data that handlers read. Cover only
-///      workflows whose code you have read, by operators that you trust. A premium of zero lets anybody lock `most` for gas
-///      alone.
+/// @title Insurance against failed executions
+/// @notice An underwriter deposits ether to insure executions of one workflow with one payload. A buyer takes out
+/// insurance when starting an execution, and the contract locks the insured amount. If the execution fails or misses
+/// its deadline, `settle` credits that amount to the buyer.
+/// @dev WARNING: operators can make an execution fail, and so can anyone who controls the data that handlers read.
+/// Insure only workflows whose code you have reviewed and whose operators you trust. With a zero premium, anyone can
+/// lock up to `most` for only the cost of gas.
 contract ExecutionCover is ReentrancyGuardTransient {
     // ── Types ────────────────────────────────────────────────────────────────────────────────────────
 
-    /// @param free What can still be covered, or taken out.
-    /// @param most The most that is covered at a time.
-    /// @param premiumBps Of what is covered, in basis points.
-    /// @param covered The part that is locked for executions.
-    /// @param rests Whether something was paid out since the underwriter last renewed the offer. It covers nothing new then, so that
-    ///        an outage costs at most `most`.
-    /// @param payloadHash keccak256 of the payload that covered executions have.
+    /// @notice An underwriter's insurance offer.
+    /// @param free The unlocked capital, which can back new insurance or be withdrawn.
+    /// @param most The maximum total amount insured at any time.
+    /// @param premiumBps The premium, in basis points of the insured amount.
+    /// @param covered The capital that is locked for insured executions.
+    /// @param rests True if the offer has paid out since the underwriter last renewed it. The offer is then suspended,
+    /// so that one outage costs at most `most`.
+    /// @param payloadHash The keccak256 hash of the payload that insured executions must use.
     struct Offer {
         address underwriter;
         uint96 free;
@@ -39,40 +40,39 @@ contract ExecutionCover is ReentrancyGuardTransient {
     }
 
     struct Cover {
-        uint96 amount; // zero once it is settled
-        uint160 offerNumber; // from 1, so that zero says that there never was any cover
+        uint96 amount; // the insured amount; zero once settled
+        uint160 offerNumber; // offer ID + 1, so that zero means the execution was never insured
     }
 
     // ── Errors ───────────────────────────────────────────────────────────────────────────────────────
 
-    /// @notice Only who made the offer may: ask `expected`.
+    /// @notice Only the offer's underwriter may call this function. Call from `expected`.
     error NotTheUnderwriter(address expected, address actual);
-    /// @notice An execution of this workflow never has a deadline: cover one whose definition has a timeout.
+    /// @notice The workflow has no execution timeout. Only workflows with an overall deadline can be insured.
     error NoDeadline(bytes32 workflowId);
-    /// @notice The phase waits for more than the results before it, or fails by them, so that a buyer could foresee or cause a
-    ///         failure: cover a workflow whose conditions compare results alone, and skip their phases if they do not hold.
+    /// @notice A buyer could predict or cause the failure of this conditional phase. A workflow can be insured only if
+    /// its conditions just compare dependency results, are evaluated by operators, and skip their phase when unmet.
     error ConditionNotCovered(bytes32 workflowId, uint32 phaseIndex);
-    /// @notice Cover for an execution that runs is not sold any more: call `start`, which starts the execution under cover.
+    /// @notice A running execution cannot be insured. Call `start`, which starts and insures an execution together.
     error SoldAtTheStartOnly();
-    /// @notice The offer is for another workflow than the one named: look the offer up again, a reorganisation may have changed
-    ///         its number.
+    /// @notice The offer is for a different workflow. Look up the offer again, because a reorg may have changed its ID.
     error OtherWorkflow(bytes32 expected, bytes32 actual);
-    /// @notice The offer is for another payload: start with that one, or ask the underwriter for an offer for yours.
+    /// @notice The offer is for a different payload. Use the offer's payload, or ask the underwriter for another offer.
     error OtherPayload(bytes32 expected, bytes32 actual);
-    /// @notice The offer has paid out: take another one, or wait until its underwriter calls `renew`.
+    /// @notice The offer is suspended after a payout. Use another offer, or wait until the underwriter calls `renew`.
     error OfferRests(uint256 offerId);
-    /// @notice Operators of the phase may be unable to work until the deadline, since their keys or stake count up to `lastSecond`:
-    ///         wait for their next table, or cover a workflow for other keys.
+    /// @notice The phase's operator table or key type is valid only until `lastSecond`, before the execution's
+    /// deadline. Wait for the next operator table, or insure a workflow that uses another key type.
     error OperatorsEndEarly(uint32 phaseIndex, uint256 lastSecond, uint256 deadline);
-    /// @notice The offer covers `available` at most.
+    /// @notice The amount is zero or exceeds what is `available`.
     error TooMuch(uint256 available, uint256 wanted);
-    /// @notice Send the premium, and with it the fee for the execution.
+    /// @notice The ether sent is less than the premium. Send the premium plus the execution's fee.
     error OtherPremium(uint256 expected, uint256 actual);
-    /// @notice The execution still runs, and its deadline has not passed.
+    /// @notice The execution is still running and its deadline has not passed. Settle it after it ends.
     error NotOver(uint64 deadline);
-    /// @notice There is no cover, or it has been settled.
+    /// @notice The execution is not insured, or its insurance has already been settled.
     error NothingCovered(bytes32 executionId);
-    /// @notice The account takes no ether: withdraw from one that does.
+    /// @notice The caller rejected the ether transfer. The caller must be able to receive ether.
     error EtherRefused(address account);
 
     // ── Events ───────────────────────────────────────────────────────────────────────────────────────
@@ -81,12 +81,15 @@ contract ExecutionCover is ReentrancyGuardTransient {
         uint256 indexed offerId, bytes32 indexed workflowId, address underwriter, uint96 most, uint16 premiumBps
     );
     event Covered(bytes32 indexed executionId, uint256 indexed offerId, address buyer, uint96 amount);
-    /// @param paidOut Whether the buyer got it; else it is the underwriter's again.
+    /// @notice Emitted when an execution's insurance is settled.
+    /// @param paidOut True if the buyer was credited with the insured amount, false if the amount returned to the
+    /// offer.
     event Settled(bytes32 indexed executionId, uint256 indexed offerId, bool paidOut);
 
     // ── Constants and storage ────────────────────────────────────────────────────────────────────────
 
-    /// @notice How many seconds after its start an execution can still be covered.
+    /// @notice The number of seconds after its start in which an execution can still be insured. Zero, because
+    /// insurance is sold only at the start.
     uint64 public constant BUY_WITHIN = 0;
     uint256 private constant BASIS_POINTS = 10_000;
 
@@ -97,7 +100,7 @@ contract ExecutionCover is ReentrancyGuardTransient {
     mapping(bytes32 executionId => Cover) private _covers;
     mapping(address account => uint256) public owed;
 
-    /// @param machine_ The state machine, at its proxy's address.
+    /// @param machine_ The address of the state machine's proxy.
     constructor(IWorkflowStateMachine machine_) {
         machine = machine_;
         ACCOUNT = address(new CoverAccount(machine_));
@@ -105,15 +108,20 @@ contract ExecutionCover is ReentrancyGuardTransient {
 
     // ── Underwriters ─────────────────────────────────────────────────────────────────────────────────
 
-    /// @notice As `offerFor`, for executions without a payload.
+    /// @notice Creates an offer like `offerFor`, for executions with an empty payload.
     function offer(bytes32 workflowId, uint96 most, uint16 premiumBps) external payable returns (uint256 offerId) {
         return offerFor(workflowId, keccak256(""), most, premiumBps);
     }
 
-    /// @notice Covers executions of a workflow and payload with the ether that comes with the call.
-    /// Requirements: its executions have a deadline (NoDeadline); no phase can fail by its condition (ConditionNotCovered).
-    /// @param payloadHash keccak256 of the payload. A buyer who chose it freely could choose one on which handlers fail.
-    /// @param most The most that is covered at a time, and so the most that is lost until the offer is renewed.
+    /// @notice Creates an offer to insure executions of a workflow with a fixed payload. The ether sent with the call
+    /// is the offer's capital.
+    /// Requirements: the workflow has an execution timeout (NoDeadline); no phase can fail because of its condition
+    /// (ConditionNotCovered).
+    /// @param payloadHash The keccak256 hash of the payload. The payload is fixed so that a buyer cannot choose one
+    /// that makes handlers fail.
+    /// @param most The maximum total amount insured at any time, which is also the maximum loss until the offer is
+    /// renewed.
+    /// @param premiumBps The premium, in basis points of the insured amount.
     function offerFor(bytes32 workflowId, bytes32 payloadHash, uint96 most, uint16 premiumBps)
         public
         payable
@@ -128,19 +136,19 @@ contract ExecutionCover is ReentrancyGuardTransient {
         emit Offered(offerId, workflowId, msg.sender, most, premiumBps);
     }
 
-    /// @notice Adds to an offer.
+    /// @notice Adds the ether sent with the call to an offer's capital.
     function deposit(uint256 offerId) external payable {
         offers[offerId].free = _plusValue(offers[offerId].free);
     }
 
-    /// @notice Lets an offer that has paid out cover executions again.
-    /// Requirements: the caller made the offer (NotTheUnderwriter).
+    /// @notice Reactivates an offer that was suspended after a payout.
+    /// Requirements: the caller is the offer's underwriter (NotTheUnderwriter).
     function renew(uint256 offerId) external {
         _offerOfCaller(offerId).rests = false;
     }
 
-    /// @notice Takes out what covers nothing, to `withdraw`.
-    /// Requirements: the caller made the offer (NotTheUnderwriter); so much is free (TooMuch).
+    /// @notice Moves unlocked capital from an offer to the underwriter's balance, which `withdraw` pays out.
+    /// Requirements: the caller is the offer's underwriter (NotTheUnderwriter); the amount is unlocked (TooMuch).
     function reduce(uint256 offerId, uint96 amount) external {
         Offer storage made = _offerOfCaller(offerId);
         if (amount > made.free) revert TooMuch(made.free, amount);
@@ -150,11 +158,13 @@ contract ExecutionCover is ReentrancyGuardTransient {
 
     // ── Buyers ───────────────────────────────────────────────────────────────────────────────────────
 
-    /// @notice Starts an execution under cover, from the caller's account here (`accountOf`), which is made with the first. The
-    ///         premium is the underwriter's; all other ether goes to the fee vault, where any excess is the account's credit.
-    /// Requirements: the payload is the offer's (OtherPayload); the offer does not rest (OfferRests) and covers so much (TooMuch);
-    /// the premium has come with the call (OtherPremium); all operators can work until the deadline (OperatorsEndEarly); and what
-    /// the state machine requires, such as that it is not paused.
+    /// @notice Starts an insured execution from the caller's CoverAccount (`accountOf`), which is created on first use.
+    /// The premium is credited to the underwriter. The remaining ether goes to the fee vault, which credits any excess
+    /// to the CoverAccount.
+    /// Requirements: the payload matches the offer (OtherPayload); the offer is not suspended (OfferRests) and has
+    /// enough capacity (TooMuch); the ether sent covers the premium (OtherPremium); every phase's operator table stays
+    /// valid until the deadline (OperatorsEndEarly); the requirements of `executeWorkflow` are met.
+    /// @param amount The amount to insure, in wei.
     function start(uint256 offerId, uint96 amount, bytes calldata payload)
         public
         payable
@@ -177,7 +187,8 @@ contract ExecutionCover is ReentrancyGuardTransient {
         emit Covered(executionId, offerId, msg.sender, amount);
     }
 
-    /// @notice As `start`, but only if the offer is for this workflow: an offer's number may change in a reorganisation of the chain.
+    /// @notice Starts an insured execution like `start`, but reverts unless the offer is for `workflowId`. This guards
+    /// against a reorg that changes offer IDs.
     function startOnly(bytes32 workflowId, uint256 offerId, uint96 amount, bytes calldata payload)
         external
         payable
@@ -188,27 +199,30 @@ contract ExecutionCover is ReentrancyGuardTransient {
         return start(offerId, amount, payload);
     }
 
-    /// @notice Always reverts: buyers would cover running executions only once these are about to fail.
+    /// @notice Always reverts. If running executions could be insured, buyers would insure only those that are about to
+    /// fail.
     function buy(uint256, bytes32, uint96) external payable {
         revert SoldAtTheStartOnly();
     }
 
-    /// @notice The account that starts this buyer's covered executions. It cancels them for the buyer, and collects fees that come
-    ///         back (CoverAccount). A fee in a token needs the buyer's approval for it.
+    /// @notice Returns the address of the CoverAccount that starts this buyer's insured executions. The buyer uses that
+    /// account to cancel executions and collect fee refunds, and must approve it to pay token fees.
     function accountOf(address buyer) public view returns (address) {
         return Clones.predictDeterministicAddressWithImmutableArgs(ACCOUNT, abi.encodePacked(buyer), 0);
     }
 
-    // ── Everybody ────────────────────────────────────────────────────────────────────────────────────
+    // ── Settlement and withdrawals ───────────────────────────────────────────────────────────────────
 
-    /// @notice Pays out for an execution that has failed or missed its deadline, and frees what covered any other that is over.
-    /// Requirements: it has cover (NothingCovered) and is over (NotOver).
+    /// @notice Settles an execution's insurance. If the execution failed or missed its deadline, credits the buyer and
+    /// suspends the offer. Otherwise unlocks the underwriter's capital. Anyone may call this function.
+    /// Requirements: the execution has unsettled insurance (NothingCovered), and has ended or passed its deadline
+    /// (NotOver).
     function settle(bytes32 executionId) external {
         (address buyer, uint96 amount, uint256 offerId) = covers(executionId);
         if (amount == 0) revert NothingCovered(executionId);
         Types.ExecutionView memory execution = machine.getExecution(executionId);
         bool runs = execution.status == Types.ExecutionStatus.RUNNING;
-        // A result may still come in the deadline's own second.
+        // The deadline is inclusive: a result is still accepted at that exact timestamp.
         if (runs && block.timestamp <= execution.deadline) revert NotOver(execution.deadline);
         bool failed = runs || execution.status == Types.ExecutionStatus.FAILED;
         Offer storage made = offers[offerId];
@@ -223,7 +237,8 @@ contract ExecutionCover is ReentrancyGuardTransient {
         emit Settled(executionId, offerId, failed);
     }
 
-    /// @notice Up to `count` offers from this number on, the first having number 0: anybody may make any number of them.
+    /// @notice Returns up to `count` offers, starting at ID `first`. IDs start at 0. The list is paginated because
+    /// anyone can add offers.
     function offersFrom(uint256 first, uint256 count) external view returns (Offer[] memory found) {
         uint256 end = Math.min(first + count, offers.length);
         if (first >= end) return found;
@@ -233,7 +248,8 @@ contract ExecutionCover is ReentrancyGuardTransient {
         }
     }
 
-    /// @notice An execution's buyer of cover, the offer, and the amount that is locked: zero once it is settled.
+    /// @notice Returns the buyer, locked amount and offer ID of an execution's insurance. The amount is zero after
+    /// settlement.
     function covers(bytes32 executionId) public view returns (address buyer, uint96 amount, uint256 offerId) {
         Cover memory cover = _covers[executionId];
         if (cover.offerNumber == 0) return (address(0), 0, 0);
@@ -241,7 +257,7 @@ contract ExecutionCover is ReentrancyGuardTransient {
         return (buyer, cover.amount, cover.offerNumber - 1);
     }
 
-    /// @notice Sends the caller what is owed to it.
+    /// @notice Sends the caller its entire balance of premiums, payouts and released capital.
     function withdraw() external {
         uint256 amount = owed[msg.sender];
         owed[msg.sender] = 0;
@@ -269,7 +285,8 @@ contract ExecutionCover is ReentrancyGuardTransient {
         }
     }
 
-    /// @dev Triggers and approvals can be withheld, events and prices foreseen.
+    /// @dev Reverts if a conditional phase could fail the execution. A buyer could withhold triggers and approvals, or
+    /// predict events and prices.
     function _requireNothingAwaited(bytes32 workflowId) private view {
         Types.PhaseDefinition[] memory phases = machine.getWorkflowPhases(workflowId);
         Types.PhaseOptions[] memory options = machine.getWorkflowOptions(workflowId);
@@ -280,7 +297,7 @@ contract ExecutionCover is ReentrancyGuardTransient {
         }
     }
 
-    /// @dev Whether the state machine decides the condition by the results before the phase, and nobody has to be asked.
+    /// @dev Returns true if the state machine can decide the condition from dependency results alone.
     function _comparesResults(bytes memory condition) private pure returns (bool) {
         (Triggers.TriggerConditionType kind, bytes memory params) =
             abi.decode(condition, (Triggers.TriggerConditionType, bytes));
@@ -296,8 +313,8 @@ contract ExecutionCover is ReentrancyGuardTransient {
         return true;
     }
 
-    /// @dev The state machine checks this of the phases that start at once. Another one fails if it starts too late, which a buyer
-    ///      could foresee.
+    /// @dev Reverts unless every phase's operator table stays valid until the execution's deadline. The state machine
+    /// checks only the initial phases, and a buyer could predict that a later phase will fail on an expired table.
     function _requireOperatorsUntilDeadline(bytes32 executionId) private view {
         Types.ExecutionView memory execution = machine.getExecution(executionId);
         for (uint32 i = 0; i < execution.phaseCount; ++i) {
@@ -306,7 +323,8 @@ contract ExecutionCover is ReentrancyGuardTransient {
         }
     }
 
-    /// @dev Until when the newest table of the phase's operators can be used, and their keys count.
+    /// @dev Returns the last timestamp at which the phase's latest operator table is within its staleness period and
+    /// its curve is accepted.
     function _lastSecondOf(Types.PhaseView memory phase) private view returns (uint256 lastSecond) {
         bool ecdsa = phase.curve == Types.CurveType.ECDSA;
         ICertificateVerifier verifier = ICertificateVerifier(ecdsa ? machine.ecdsaVerifier() : machine.verifier());

@@ -1,11 +1,12 @@
 // SPDX-License-Identifier: MIT
 pragma solidity ^0.8.30;
 
-/// @title What a slasher calls of EigenLayer's allocation manager
-/// @notice Written from its ABI. The caller must be the operator set's slasher, or act for the AVS.
+/// @title The slashing function of EigenLayer's AllocationManager
+/// @notice Derived from EigenLayer's ABI. The caller must be the operator set's slasher, or be authorized to act for
+/// the AVS.
 interface IAllocationManagerSlashing {
-    /// @param strategies In rising order of address.
-    /// @param wadsToSlash For each strategy, the part of the allocated stake: 1e18 is all of it.
+    /// @param strategies The strategies to slash, in ascending order of address.
+    /// @param wadsToSlash The fraction of allocated stake to slash for each strategy, where 1e18 is 100 %.
     struct SlashingParams {
         address operator;
         uint32 operatorSetId;

@@ -5,8 +5,9 @@ import {IERC20} from "@openzeppelin/contracts/token/ERC20/IERC20.sol";
 
 import {OperatorSet} from "../interfaces/ICertificateVerifier.sol";
 
-/// @title What is called of EigenLayer's rewards coordinator: rewards that name each operator's amount
-/// @notice Written from its ABI. The caller must act for the AVS; the coordinator takes the tokens from the caller.
+/// @title The operator-directed rewards functions of EigenLayer's RewardsCoordinator
+/// @notice Derived from EigenLayer's ABI. The caller must be authorized to act for the AVS. The coordinator pulls the
+/// tokens from the caller.
 interface IRewardsCoordinatorDirected {
     struct StrategyAndMultiplier {
         address strategy;
@@ -18,10 +19,10 @@ interface IRewardsCoordinatorDirected {
         uint256 amount;
     }
 
-    /// @param strategiesAndMultipliers In rising order of strategy.
-    /// @param operatorRewards In rising order of operator, each more than zero.
-    /// @param startTimestamp A multiple of the coordinator's calculation interval.
-    /// @param duration A multiple of it, too; what is rewarded lies in the past.
+    /// @param strategiesAndMultipliers The strategies, in ascending order of address.
+    /// @param operatorRewards The rewards, in ascending order of operator address. Each amount must be positive.
+    /// @param startTimestamp The start of the reward period, a multiple of the coordinator's calculation interval.
+    /// @param duration The length of the period, also a multiple of that interval. The period must have ended.
     struct OperatorDirectedRewardsSubmission {
         StrategyAndMultiplier[] strategiesAndMultipliers;
         IERC20 token;

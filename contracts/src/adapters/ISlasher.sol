@@ -3,13 +3,13 @@ pragma solidity ^0.8.30;
 
 import {OperatorSet} from "../interfaces/ICertificateVerifier.sol";
 
-/// @title Whoever takes stake from an operator that is proven to have misbehaved
-/// @notice What judges evidence calls; what holds stake is behind it.
+/// @title Interface through which a judge contract slashes an operator for proven misbehaviour
+/// @notice The judge verifies the evidence. The implementation of this interface controls the stake.
 interface ISlasher {
-    /// @notice Takes an operator's stake for one piece of evidence, at once or after a time for objections.
-    /// @param evidenceId What names the evidence against this operator: it counts once, so evidence against two operators
-    ///        needs two ids.
-    /// @param misbehavedAt When, by the chain's clock: stake may have left since.
+    /// @notice Slashes an operator for one piece of evidence, either immediately or after a veto window.
+    /// @param evidenceId The unique ID of the evidence. Each ID counts once, so evidence against two operators needs
+    /// two IDs.
+    /// @param misbehavedAt The block timestamp of the misbehaviour. The stake may have been deallocated since then.
     function slash(
         OperatorSet calldata operatorSet,
         address operator,

@@ -6,25 +6,24 @@ import {Math} from "@openzeppelin/contracts/utils/math/Math.sol";
 import {IFeePricer} from "../interfaces/IFeePricer.sol";
 import {IFeeVault} from "../interfaces/IFeeVault.sol";
 
-/// @title Prices executions by how busy the operators are, and by the price of gas
-/// @notice The load is the least that the vault has held for open phases during the last ten to twenty minutes. With it the price
-///         of a phase rises from a floor to a ceiling, and falls again as they complete. It never falls below what submitting a
-///         result costs, ceiling aside.
-/// @dev Stateless: whatever happens, the next price follows from the vault and the block alone. To raise it, somebody must leave
-///      that much ether or tokens in the vault for at least ten minutes, and gets back all that operators have not earned. Payers
-///      that can't accept the ceiling name a limit (`hourglass workflow execute --max-fee`). With an earlier vault,
-///      which has no `lastingEscrow`, there is no load.
+/// @title Prices executions by network load and gas price
+/// @notice The load is the vault's minimum escrow over the last 10 to 20 minutes. The price per phase rises linearly
+/// with the load, from a floor to a ceiling. Up to the ceiling, the price always covers the gas of submitting a result.
+/// @dev The pricer is stateless: the price depends only on the vault and the current block. To raise the price, an
+/// attacker must keep funds in escrow for at least ten minutes, and is refunded whatever operators have not earned.
+/// Payers can cap their fee with `hourglass workflow execute --max-fee`. With an older vault that lacks
+/// `lastingEscrow`, the load is zero.
 contract LoadPricer is IFeePricer {
-    /// @notice The ceiling must not be below the floor, and some load must be the full one.
+    /// @notice The ceiling is below the floor, or `fullLoad` is zero.
     error BoundsOutOfOrder(uint96 floor, uint96 ceiling, uint128 fullLoad);
 
     IFeeVault public immutable vault;
-    /// @notice For a phase while nothing runs, and the most that is ever asked. In the fee's token.
+    /// @notice The price per phase at zero load, in the fee token. `ceiling` is the maximum price per phase.
     uint96 public immutable floor;
     uint96 public immutable ceiling;
-    /// @notice The price reaches its ceiling when the vault holds so much for phases that have not completed.
+    /// @notice The escrow total at which the price reaches the ceiling.
     uint128 public immutable fullLoad;
-    /// @notice Gas of a phase's submission that the price covers.
+    /// @notice The gas per result submission that the price must cover.
     uint32 public immutable gasPerPhase;
 
     constructor(IFeeVault vault_, uint96 floor_, uint96 ceiling_, uint128 fullLoad_, uint32 gasPerPhase_) {
@@ -37,7 +36,7 @@ contract LoadPricer is IFeePricer {
         return perPhase() * phaseCount;
     }
 
-    /// @notice What a phase costs now.
+    /// @notice Returns the current price per phase.
     function perPhase() public view returns (uint256) {
         IFeeVault.FeeSchedule memory schedule = vault.schedule();
         uint256 load = Math.min(_loadIn(schedule.token), fullLoad);

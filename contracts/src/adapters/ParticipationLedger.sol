@@ -5,29 +5,34 @@ import {IBN254CertificateVerifier, IBN254CertificateVerifierTypes} from "../inte
 import {OperatorSet} from "../interfaces/ICertificateVerifier.sol";
 import {IWorkflowStateMachine, IWorkflowStateMachineTypes} from "../interfaces/IWorkflowStateMachine.sol";
 
-/// @title Who has worked: which operators signed which completed phases
-/// @notice Anybody reports a completed phase with a certificate for its result, and nobody has to be trusted: the state
-///         machine knows the result and what is signed for it, the verifier who signed. Counted per operator table.
-/// @dev A certificate lists who did *not* sign, so a report writes one word, and one for each operator missing. The verifier
-///      takes a certificate by anybody, even by nobody, and anybody may be first to report: so a further certificate credits
-///      those whom the ones before lacked, and the order of reports takes nothing from anybody. That is also how whoever
-///      signed too late for the certificate on-chain is counted.
+/// @title Records which operators signed which completed phases
+/// @notice Anyone can report a completed phase with a certificate for its result. Reporters need no trust: the state
+/// machine supplies the result and message hash, and the verifier checks the signers. Counts are kept per operator
+/// table.
+/// @dev A certificate lists its non-signers, so a report writes one counter for the phase and one for each non-signer.
+/// The verifier accepts certificates with any subset of signers, even none, and anyone can report first. Each further
+/// certificate therefore credits the signers that earlier ones lacked, which makes the order of reports irrelevant.
+/// This also credits operators that signed too late for the on-chain certificate.
 contract ParticipationLedger {
     // ── Errors ───────────────────────────────────────────────────────────────────────────────────────
 
-    /// @notice The phase has no result: report it when it has completed.
+    /// @notice The phase has not completed. Report it once it has a result.
     error PhaseNotCompleted(bytes32 executionId, uint32 phaseIndex);
-    /// @notice Everybody in the certificate is in the books for this phase: report a certificate by somebody who is not.
+    /// @notice All signers of this certificate are already credited for the phase. Report a certificate with an
+    /// additional signer.
     error AlreadyReported(bytes32 executionId, uint32 phaseIndex);
-    /// @notice That is not the phase's result: report with the bytes that its event has.
+    /// @notice The bytes passed differ from the phase's result. Take the result from the PhaseCompleted event.
     error OtherResult(bytes32 expected, bytes32 actual);
-    /// @notice The certificate is about something else: make one for this phase's result.
+    /// @notice The certificate's message hash does not match the phase's result and the given round. Pass the round in
+    /// which the certificate was signed.
     error OtherMessage(bytes32 expected, bytes32 actual);
-    /// @notice The certificate is by another table than the phase's: make one by the pinned table.
+    /// @notice The certificate uses a different operator table than the one pinned for the phase. Use the table with
+    /// the `expected` reference timestamp.
     error OtherTable(uint32 expected, uint32 actual);
-    /// @notice The certificate names a place beyond the table's end: name operators that are in it.
+    /// @notice A non-signer index in the certificate is outside the operator table. Rebuild the certificate from the
+    /// phase's table.
     error NoSuchOperator(uint256 operatorIndex, uint256 count);
-    /// @notice The phase's operators have keys on another curve: this ledger reads BN254 certificates.
+    /// @notice The phase's operator set does not use BN254 keys. This ledger supports only BN254 certificates.
     error OtherCurve(IWorkflowStateMachineTypes.CurveType curve);
 
     // ── Events ───────────────────────────────────────────────────────────────────────────────────────
@@ -44,11 +49,12 @@ contract ParticipationLedger {
     IBN254CertificateVerifier public immutable verifier;
 
     mapping(bytes32 executionId => mapping(uint32 phaseIndex => bool)) public isReported;
-    /// @notice Of a reported phase, whom no certificate has had so far: bit i of word w is the operator 256 w + i.
+    /// @notice Bitmap of the operators that no reported certificate of the phase includes. Bit i of word w is operator
+    /// 256 · w + i.
     mapping(bytes32 executionId => mapping(uint32 phaseIndex => mapping(uint256 word => uint256))) public missing;
-    /// @notice How many phases were reported that this table's operators worked.
+    /// @notice The number of reported phases that used this operator table.
     mapping(bytes32 tableKey => uint256) public phasesOf;
-    /// @notice How many of them an operator, by its index in the table, did not sign.
+    /// @notice The number of reported phases that the operator at this table index did not sign.
     mapping(bytes32 tableKey => mapping(uint32 operatorIndex => uint256)) public missedBy;
 
     constructor(IWorkflowStateMachine machine_) {
@@ -58,10 +64,11 @@ contract ParticipationLedger {
 
     // ── Reporting ────────────────────────────────────────────────────────────────────────────────────
 
-    /// @notice Reports a completed phase, or who else has signed it; for anybody.
-    /// Requirements: the phase has completed with this result; the certificate is about that result, by the phase's table,
-    /// and the verifier takes it; and somebody in it is not in the books.
-    /// @param round The round in which the certificate's operators signed.
+    /// @notice Records the signers of a completed phase, or adds signers to a phase that is already reported. Anyone
+    /// may call this function.
+    /// Requirements: the phase completed with this result; the certificate is valid for that result and the phase's
+    /// operator table; a repeated report adds at least one signer.
+    /// @param round The round in which the certificate was signed.
     function report(
         bytes32 executionId,
         uint32 phaseIndex,
@@ -91,14 +98,15 @@ contract ParticipationLedger {
             revert AlreadyReported(executionId, phaseIndex);
         }
         emit PhaseReported(executionId, phaseIndex, key, cert.nonSignerWitnesses.length);
-        // Last, though it is the check: the verifier is the state machine's own and calls nobody, and it remembers
-        // non-signers, so it is no view.
+        // Verify last, to follow checks-effects-interactions: the call is not a view, because the verifier caches
+        // non-signers. An invalid certificate reverts all changes above.
         verifier.verifyCertificate(operatorSet, cert);
     }
 
     // ── Views ────────────────────────────────────────────────────────────────────────────────────────
 
-    /// @notice How many reported phases an operator of this table signed. Ask for places that the table has.
+    /// @notice Returns the number of reported phases that an operator signed under this table. `operatorIndex` is not
+    /// range-checked.
     function signedBy(OperatorSet calldata operatorSet, uint32 referenceTimestamp, uint32 operatorIndex)
         external
         view
@@ -108,7 +116,7 @@ contract ParticipationLedger {
         return phasesOf[key] - missedBy[key][operatorIndex];
     }
 
-    /// @notice What names a table: its operator set and reference timestamp.
+    /// @notice Returns the key that identifies an operator table: the hash of its operator set and reference timestamp.
     function tableKeyOf(OperatorSet memory operatorSet, uint32 referenceTimestamp) public pure returns (bytes32) {
         return keccak256(abi.encode(operatorSet.avs, operatorSet.id, referenceTimestamp));
     }
@@ -131,7 +139,8 @@ contract ParticipationLedger {
         }
     }
 
-    /// @return anybody Whether somebody has signed whom the phase's certificates lacked so far.
+    /// @dev Credits the signers that earlier certificates for the phase lacked.
+    /// @return anybody True if at least one signer was credited.
     function _credit(bytes32 executionId, uint32 phaseIndex, bytes32 key, uint256[] memory absent)
         private
         returns (bool anybody)

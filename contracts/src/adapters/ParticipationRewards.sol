@@ -12,22 +12,22 @@ import {OperatorInfoTree} from "../libraries/OperatorInfoTree.sol";
 import {IRewardsCoordinatorDirected} from "./IRewardsCoordinatorDirected.sol";
 import {ParticipationLedger} from "./ParticipationLedger.sol";
 
-/// @title Rewards by participation: what operators signed becomes a rewards submission to EigenLayer
-/// @notice An AVS lets this contract act for it towards the rewards coordinator and gives it the tokens. Each phase that an
-///         operator signed is worth its stake weight times the rate, once.
+/// @title Submits EigenLayer rewards to operators in proportion to the phases that they signed
+/// @notice The AVS authorizes this contract to call the RewardsCoordinator on its behalf, and funds it with tokens.
+/// Each signed phase is rewarded once, with the operator's stake weight multiplied by the rate.
 contract ParticipationRewards is AccessControl {
     using SafeERC20 for IERC20;
 
     // ── Types ────────────────────────────────────────────────────────────────────────────────────────
 
-    /// @notice One operator of a table, proven by the root that the verifier holds.
+    /// @notice An operator's table entry, with a Merkle proof against the root stored in the verifier.
     struct Row {
         uint32 operatorIndex;
         IBN254CertificateVerifierTypes.BN254OperatorInfo info;
         bytes proof;
     }
 
-    /// @notice Which time the coordinator is told that the rewards are for, and by which stake stakers share in them.
+    /// @notice The reward period reported to the coordinator, and the strategies by which stakers share the rewards.
     struct Period {
         uint32 startTimestamp;
         uint32 duration;
@@ -37,21 +37,23 @@ contract ParticipationRewards is AccessControl {
 
     // ── Errors ───────────────────────────────────────────────────────────────────────────────────────
 
-    /// @notice The row is not in the table: prove it against the table's root.
+    /// @notice The Merkle proof for this entry does not match the operator table's root. Rebuild the proof from that
+    /// table.
     error InvalidOperatorProof(uint32 operatorIndex);
-    /// @notice The key registrar knows nobody with this key: ask the operator under which address it is registered.
+    /// @notice The key registrar has no operator for this key. Check the operator's key registration.
     error UnknownSigningKey(uint256 x, uint256 y);
-    /// @notice The operator has signed nothing that has not been rewarded, or its reward is none: leave it out.
+    /// @notice The operator has no unrewarded phases, or its reward rounds to zero. Remove its row.
     error NothingToReward(uint32 operatorIndex);
-    /// @notice The operators are not in strictly rising order of address: sort the rows.
+    /// @notice The rows are not in strictly ascending order of operator address. Sort them.
     error OperatorsNotAscending(address previous, address next);
-    /// @notice There are no rows: name at least one operator.
+    /// @notice The list of rows is empty. Pass at least one operator.
     error NobodyToReward();
-    /// @notice A time is no multiple of the coordinator's interval: round it.
+    /// @notice The period's start or duration is not a multiple of the coordinator's interval, or the duration is zero.
+    /// Align the period to `interval`.
     error NotAMultiple(uint256 interval, uint256 given);
-    /// @notice The time is not over: reward what lies in the past.
+    /// @notice The reward period has not ended. Use a period in the past.
     error PeriodNotOver(uint256 end, uint256 now_);
-    /// @notice The tokens don't suffice: send more before.
+    /// @notice The contract's token balance does not cover the rewards. Transfer more tokens to it.
     error TooLittleHeld(uint256 needed, uint256 held);
 
     // ── Events ───────────────────────────────────────────────────────────────────────────────────────
@@ -70,9 +72,9 @@ contract ParticipationRewards is AccessControl {
     IRewardsCoordinatorDirected public immutable coordinator;
     IERC20 public immutable token;
 
-    /// @notice How many of the token's units one signed phase is worth for each 1e18 of stake weight, as stake has 18 decimals.
+    /// @notice The reward per signed phase, in token units per 1e18 of stake weight.
     uint256 public rate;
-    /// @notice How many of an operator's signed phases have been rewarded.
+    /// @notice The number of an operator's signed phases that have already been rewarded.
     mapping(bytes32 tableKey => mapping(uint32 operatorIndex => uint256)) public rewardedPhases;
 
     constructor(
@@ -97,17 +99,17 @@ contract ParticipationRewards is AccessControl {
         emit RateSet(rate_);
     }
 
-    /// @notice Takes tokens out that were given for rewards.
+    /// @notice Withdraws reward tokens from this contract. Only an admin may call this function.
     function withdraw(address to, uint256 amount) external onlyRole(DEFAULT_ADMIN_ROLE) {
         token.safeTransfer(to, amount);
     }
 
     // ── Rewards ──────────────────────────────────────────────────────────────────────────────────────
 
-    /// @notice Submits rewards for what these operators of a table have signed and not been rewarded for.
-    /// Requirements: the caller is a reporter; the period is a whole number of the coordinator's intervals, and over; the
-    /// rows are proven and in strictly rising order of their operators' addresses; each has something to be rewarded; the
-    /// tokens suffice; and the coordinator agrees.
+    /// @notice Submits rewards for the given operators' signed, unrewarded phases under one operator table.
+    /// Requirements: the caller has REPORTER_ROLE; the period is aligned to the coordinator's interval and has ended;
+    /// the rows have valid proofs and are in strictly ascending order of operator address; each operator has a non-zero
+    /// reward; the token balance covers the total; the coordinator accepts the submission.
     function reward(
         OperatorSet calldata operatorSet,
         uint32 referenceTimestamp,
@@ -139,7 +141,7 @@ contract ParticipationRewards is AccessControl {
 
     // ── Internals ────────────────────────────────────────────────────────────────────────────────────
 
-    /// @dev What the row's operator gets, which counts as rewarded from now on.
+    /// @dev Computes an operator's outstanding reward and marks those phases as rewarded.
     function _earned(OperatorSet calldata operatorSet, uint32 referenceTimestamp, Row calldata row, address operator)
         private
         returns (uint256 amount)

@@ -3,10 +3,10 @@ pragma solidity ^0.8.30;
 
 import {FixedCall} from "./FixedCall.sol";
 
-/// @title A guard on another chain than its workflow's, where an account stands in for the workflow's creator
-/// @notice In all else a FixedCall. A creator that is a contract may not have its address here.
+/// @title FixedCall for a destination chain, with a separate account in the role of the workflow's creator
+/// @notice A creator that is a contract may not control the same address on the destination chain.
 contract RemoteFixedCall is FixedCall {
-    /// @notice Who may call `ignoreEarlier`.
+    /// @notice The account on this chain that may call `ignoreEarlier`.
     address public immutable creatorHere;
 
     constructor(

@@ -4,10 +4,10 @@ pragma solidity ^0.8.30;
 import {IWorkflowExecutions} from "../interfaces/IWorkflowStateMachine.sol";
 import {WorkflowStarter} from "./WorkflowStarter.sol";
 
-/// @title A starter on another chain than the workflow's whose results it takes, where an account stands in for its creator
-/// @notice In all else a WorkflowStarter. A creator that is a contract may not have its address here.
+/// @title WorkflowStarter for a destination chain, with a separate account in the role of the workflow's creator
+/// @notice A creator that is a contract may not control the same address on the destination chain.
 contract RemoteWorkflowStarter is WorkflowStarter {
-    /// @notice Who may call `ignoreEarlier` and `setFee`, and gets back what is not spent.
+    /// @notice The account on this chain that may call `ignoreEarlier` and `setFee`, and that receives unspent funds.
     address public immutable creatorHere;
 
     constructor(

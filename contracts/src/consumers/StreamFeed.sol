@@ -8,32 +8,33 @@ import {IPriceById} from "../interfaces/IPriceById.sol";
 import {Quorum} from "../libraries/Quorum.sol";
 import {StreamProofs} from "../libraries/StreamProofs.sol";
 
-/// @title A price feed whose latest answer is a stream's: whoever needs a newer one brings it
-/// @notice Anybody may. Nobody is paid for it, and nobody can bring anything but what the operators have signed, nor go back in time.
-///         Readers of Chainlink's feeds and of Pyth's contract need no change. All that it trusts is fixed when it is deployed.
-///         This constructor derives the minimum stake and the maximum table age; StreamFeedWithLimits takes them as an argument.
+/// @title Pull oracle that stores the latest value of a stream
+/// @notice Anyone can update the feed with a newer value signed by a quorum of operators. Updates are not reimbursed.
+/// The feed implements Chainlink's and Pyth's read interfaces. All trust settings are immutable. This contract derives
+/// its minimum stake and maximum table age; StreamFeedWithLimits takes them as an argument.
 contract StreamFeed is IAggregatorV3, IAggregator, IPriceById {
-    /// @notice The value is not one word, or a number beyond 192 bits: have the phase return an int.
+    /// @notice The value is not a 32-byte integer that fits in an int192. Return an `int` from the phase.
     error NotAPrice(bytes value);
-    /// @notice The value is of a second that is still to come: bring it later, or have operators set their clocks.
+    /// @notice The value's timestamp is too far in the future. Retry later, or have the operators check their clocks.
     error TooEarly(uint256 time);
-    /// @notice The value is older than this feed takes: bring a newer one.
+    /// @notice The value is older than the feed's `maxAge`. Submit a newer value.
     error TooOld(uint256 time);
-    /// @notice The workflow has a newer version: bring a value of an execution of that one.
+    /// @notice The feed has moved to a newer workflow version. Submit a value from an execution of that version.
     error OldVersion(uint32 latest, uint32 actual);
-    /// @notice Only the latest answer is kept: ask for its round.
+    /// @notice The feed stores only the latest round. Use `latestRoundData`.
     error NoRound(uint80 roundId);
-    /// @notice A price in Pyth's form has 64 bits: read it by `latestRoundData`.
+    /// @notice The price does not fit in the 64 bits of Pyth's format. Use `latestRoundData`.
     error PriceTooLarge(int256 answer);
 
     event AnswerUpdated(int256 indexed current, uint256 indexed roundId, uint256 updatedAt);
 
-    /// @dev How far a value may be ahead of the newest block. Operators do not wait for blocks, and gas is estimated by an old one.
+    /// @dev The number of seconds by which a value may be ahead of the block timestamp. Operators sign between blocks,
+    /// and gas estimation runs against an older block.
     uint256 private constant LEAD = 60;
-    /// @dev The minimum time for which the latest answer's version excludes earlier versions.
+    /// @dev The minimum time for which the latest value's workflow version locks out earlier versions.
     uint256 private constant VERSION_HOLD = 1 days;
 
-    // Immutables, since each word read from storage costs 2,100 gas.
+    // These are immutables because each storage read costs 2,100 gas.
     uint256 public immutable homeChain;
     address public immutable stateMachine;
     address public immutable workflowCreator;
@@ -46,25 +47,28 @@ contract StreamFeed is IAggregatorV3, IAggregator, IPriceById {
     bool public immutable isEcdsa;
     uint16 public immutable threshold;
     uint32 public immutable tableOverlap;
-    /// @notice The oldest value that is taken, in seconds.
+    /// @notice The maximum age of a submitted value, in seconds.
     uint32 public immutable maxAge;
     uint8 public immutable decimals;
-    /// @notice The id under which readers of Pyth's contract ask for the price.
+    /// @notice The price ID for the Pyth-compatible functions.
     bytes32 public immutable priceId;
-    /// @notice The earliest version of the workflow that ever counts.
+    /// @notice The lowest workflow version that the feed ever accepts.
     uint32 public immutable firstVersion;
     uint256 private immutable DEFAULT_MIN_STAKE;
     string public description;
 
-    /// @dev One slot: it is written with each update.
+    /// @dev The latest value. It shares one slot with its timestamp and version, so an update writes a single slot.
     int192 private _answer;
     uint32 private _time;
-    /// @notice The workflow version of the latest answer. It excludes earlier versions, whose code may have been corrected since,
-    ///         until the feed has had no update for a day and a newer operator table exists. The feed cannot check that a version
-    ///         is registered, so a permanent floor would let one false value block it for ever.
+    /// @notice The workflow version of the latest value. Earlier versions, whose code may have had bugs, are rejected
+    /// until the feed has had no update for a day and a newer operator table exists. The lockout is temporary because
+    /// the feed cannot check that a version is registered, so one forged value could otherwise block the feed
+    /// permanently.
     uint32 public workflowVersion;
 
-    /// @param version_ The first version of the workflow that counts.
+    /// @param source The stream and operator set that the feed trusts.
+    /// @param version_ The lowest workflow version to accept.
+    /// @param maxAge_ The maximum age of a submitted value, in seconds.
     constructor(
         StreamProofs.Source memory source,
         uint32 version_,
@@ -87,14 +91,16 @@ contract StreamFeed is IAggregatorV3, IAggregator, IPriceById {
         DEFAULT_MIN_STAKE = _defaultMinStake(source);
     }
 
-    // ── What happens ─────────────────────────────────────────────────────────────────────────────────
+    // ── Updates ──────────────────────────────────────────────────────────────────────────────────────
 
-    /// @notice Takes a stream's value, as an aggregator's API gives its proof. Anybody may, in the transaction that reads it.
-    /// Requirements: the value is a number (NotAPrice), no older than `maxAge` (TooOld) and not of the future (TooEarly); a quorum of
-    /// the operator set has signed it for this stream (StreamProofs' errors, and the verifier's), under a table that holds `minStake`
-    /// (RequiredStakeNotMet) and is no older than `maxTableAge` (TableExpired); `workflowVersion` does not exclude its version
-    /// (OldVersion).
-    /// One that is no newer than the latest has no effect: somebody was quicker, and whoever needed it can go on.
+    /// @notice Verifies and stores a stream value. Anyone may call this function, typically in the transaction that
+    /// reads the price. A value that is not newer than the stored one is ignored without reverting, so concurrent
+    /// updates do not fail.
+    /// @param proof The encoded proof from an aggregator's API.
+    /// Requirements: the value is an integer (NotAPrice), no older than `maxAge` (TooOld) and not from the future
+    /// (TooEarly); a quorum of the operator set signed it for this stream (errors of StreamProofs and the verifier);
+    /// the operator table holds `minStake` (RequiredStakeNotMet) and is no older than `maxTableAge` (TableExpired); the
+    /// workflow version is not locked out (OldVersion).
     function update(bytes calldata proof) public {
         StreamProofs.Proof memory told = abi.decode(proof, (StreamProofs.Proof));
         if (told.time <= _time) return;
@@ -110,7 +116,7 @@ contract StreamFeed is IAggregatorV3, IAggregator, IPriceById {
         emit AnswerUpdated(answer, told.time, told.time);
     }
 
-    /// @notice `update`, as readers of Pyth's contract call it. It takes no fee.
+    /// @notice Calls `update` for each proof. This is the Pyth-compatible entry point, and it charges no fee.
     function updatePriceFeeds(bytes[] calldata updateData) external {
         for (uint256 i = 0; i < updateData.length; ++i) {
             update(updateData[i]);
@@ -119,18 +125,19 @@ contract StreamFeed is IAggregatorV3, IAggregator, IPriceById {
 
     // ── Limits ───────────────────────────────────────────────────────────────────────────────────────
 
-    /// @notice The stake that an operator table must hold in its first weight column. By default, half of the operator set's
-    ///         stake at deployment.
+    /// @notice Returns the minimum total stake of an operator table, in the first stake weight type. Defaults to half
+    /// of the operator set's stake at deployment.
     function minStake() public view virtual returns (uint256) {
         return DEFAULT_MIN_STAKE;
     }
 
-    /// @notice Seconds after its reference timestamp for which an operator table counts. By default, 10 days.
+    /// @notice Returns the number of seconds after its reference timestamp for which an operator table is accepted.
+    /// Defaults to 10 days.
     function maxTableAge() public view virtual returns (uint32) {
         return Quorum.DEFAULT_TABLE_AGE;
     }
 
-    // ── Chainlink's readers ──────────────────────────────────────────────────────────────────────────
+    // ── Chainlink-compatible getters ─────────────────────────────────────────────────────────────────
 
     /// @inheritdoc IAggregatorV3
     function version() external pure returns (uint256) {
@@ -142,7 +149,8 @@ contract StreamFeed is IAggregatorV3, IAggregator, IPriceById {
         return getRoundData(uint80(_time));
     }
 
-    /// @notice A round's number is the second that its answer is of.
+    /// @notice Returns the latest round, and reverts with NoRound for any other. A round's ID is the timestamp of its
+    /// value.
     function getRoundData(uint80 roundId) public view returns (uint80, int256, uint256, uint256, uint80) {
         if (roundId == 0 || roundId != _time) revert NoRound(roundId);
         uint256 updatedAt = latestTimestamp();
@@ -154,7 +162,8 @@ contract StreamFeed is IAggregatorV3, IAggregator, IPriceById {
         return _answer;
     }
 
-    /// @notice When the latest answer is of; never after the block, so that readers can subtract.
+    /// @notice Returns the timestamp of the latest value, capped at the block timestamp so that age calculations cannot
+    /// underflow.
     function latestTimestamp() public view returns (uint256) {
         return _time < block.timestamp ? _time : block.timestamp;
     }
@@ -164,7 +173,7 @@ contract StreamFeed is IAggregatorV3, IAggregator, IPriceById {
         return _time;
     }
 
-    // ── Pyth's readers ───────────────────────────────────────────────────────────────────────────────
+    // ── Pyth-compatible getters ──────────────────────────────────────────────────────────────────────
 
     /// @inheritdoc IPriceById
     function getUpdateFee(bytes[] calldata) external pure returns (uint256) {
@@ -190,8 +199,9 @@ contract StreamFeed is IAggregatorV3, IAggregator, IPriceById {
         return Quorum.defaultLimits(source.verifier, source.operatorSet).minStake;
     }
 
-    /// @dev A first attempt under a table newer than the latest answer started after that answer. So an execution of an earlier
-    ///      version that is still running can never take the feed back, although a retry pins the newest table.
+    /// @dev Returns true if a value from an earlier workflow version may replace the latest value. A first attempt
+    /// under a table that is newer than the latest value must have started after that value. An old execution that is
+    /// still running therefore cannot roll the feed back, even though its retries pin the latest table.
     function _mayRollBack(StreamProofs.Proof memory proof, uint32 referenceTimestamp) private view returns (bool) {
         return proof.version >= firstVersion && proof.attempt == 1 && referenceTimestamp > _time
             && proof.time > _time + VERSION_HOLD;

@@ -6,14 +6,14 @@ import {CertifiedResult} from "../interfaces/IResultConsumer.sol";
 import {IWorkflowExecutions, IWorkflowRegistry} from "../interfaces/IWorkflowStateMachine.sol";
 import {ResultConsumer} from "./ResultConsumer.sol";
 
-/// @title Starts another workflow with each result as its payload
-/// @notice Also one of another AVS, on its own state machine. This contract is the execution's initiator. Each start costs `fee`
-///         in ether, which the contract must hold; send it some. If the price rises above `fee`, nothing starts until `setFee`.
-///
-///         Each result starts an execution, in the order in which somebody delivers them: the latest execution need not have the latest
-///         result. Where only the latest counts, override `_takesOldResults`.
+/// @title Consumer that starts another workflow with each result as the payload
+/// @notice The next workflow may belong to another AVS and state machine. This contract is the initiator of the new
+/// executions, and pays `fee` in ether for each, so it must be funded. If the price rises above `fee`, deliveries
+/// revert until the creator calls `setFee`.
+/// Executions start in delivery order, so the latest execution may not carry the latest result. Override
+/// `_takesOldResults` if only the latest result matters.
 contract WorkflowStarter is ResultConsumer {
-    /// @notice The workflow's creator is a contract that takes no ether. What is here can only be spent on executions.
+    /// @notice The workflow's creator rejected the ether transfer. The balance can only be spent on executions.
     error CreatorTakesNoEther();
 
     IWorkflowExecutions public immutable next;
@@ -33,21 +33,23 @@ contract WorkflowStarter is ResultConsumer {
 
     receive() external payable {}
 
-    /// @notice Changes what the contract pays for an execution. What the price is below it becomes this contract's credit at the fee
-    ///         vault: see `giveBackFees`.
+    /// @notice Sets the ether sent with each execution. Any excess over the price becomes this contract's credit in the
+    /// fee vault; see `giveBackFees`. Only the workflow's creator may call this function.
     function setFee(uint256 fee_) external onlyCreator {
         fee = fee_;
     }
 
-    /// @notice Gives the workflow's creator back what is not spent.
+    /// @notice Sends this contract's entire ether balance to the workflow's creator. Only the creator may call this
+    /// function.
     function giveBack() external onlyCreator {
         (bool taken,) = _creatorHere().call{value: address(this).balance}("");
         if (!taken) revert CreatorTakesNoEther();
     }
 
-    /// @notice Has a fee vault pay the workflow's creator what was paid for phases that did not complete. Anybody may at the state
-    ///         machine's own vault, and the creator at any, such as one that was replaced.
-    /// @param token Zero: ether.
+    /// @notice Sends this contract's refunds and overpayments from a fee vault to the workflow's creator. Anyone may
+    /// call this function for the state machine's current vault. Only the creator may pass another vault, such as a
+    /// replaced one.
+    /// @param token The ERC-20 token, or zero for ether.
     function giveBackFees(IFeeVault vault, address token) external {
         bool isCurrent = address(vault) == IWorkflowRegistry(address(next)).feeVault();
         if (!isCurrent && msg.sender != _creatorHere()) revert NotTheCreator(_creatorHere(), msg.sender);
@@ -58,7 +60,7 @@ contract WorkflowStarter is ResultConsumer {
         next.executeWorkflow{value: fee}(nextWorkflow, certified.result);
     }
 
-    /// @dev Each result is a payload of its own.
+    /// @dev Accepts results in any order, because each result starts its own execution.
     function _takesOldResults() internal view virtual override returns (bool) {
         return true;
     }

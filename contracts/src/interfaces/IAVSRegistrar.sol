@@ -1,57 +1,60 @@
 // SPDX-License-Identifier: MIT
 pragma solidity ^0.8.30;
 
-/// @title What EigenLayer's allocation manager asks of an AVS
-/// @notice Written from its ABI.
+/// @title Callbacks that EigenLayer's AllocationManager makes to an AVS
+/// @notice Derived from EigenLayer's ABI.
 interface IAVSRegistrar {
-    /// @notice An operator joins operator sets. A revert keeps it out.
-    /// @param data Whatever the AVS wants to know of it.
+    /// @notice Called when an operator registers for operator sets. A revert rejects the registration.
+    /// @param data AVS-specific registration data.
     function registerOperator(address operator, address avs, uint32[] calldata operatorSetIds, bytes calldata data)
         external;
 
-    /// @notice An operator has left operator sets. It has left, whether this reverts or not.
+    /// @notice Called when an operator deregisters from operator sets. A revert does not prevent the deregistration.
     function deregisterOperator(address operator, address avs, uint32[] calldata operatorSetIds) external;
 
-    /// @return supported Whether this registrar is for that AVS. EigenLayer takes no registrar that says no.
+    /// @notice Returns true if this registrar serves the given AVS. EigenLayer rejects a registrar that returns false.
     function supportsAVS(address avs) external view returns (bool supported);
 }
 
-/// @title What a workflow AVS's registrar adds
+/// @title AVS registrar with an optional operator allowlist and a socket directory
 interface IWorkflowAVSRegistrar is IAVSRegistrar {
-    /// @notice An operator said where it may be reached. Empty: it does not say any more.
+    /// @notice Emitted when an operator sets its socket (network address). An empty string clears the socket.
     event OperatorSocketSet(address indexed operator, string socket);
-    /// @notice Everybody may join from now on, or only whom the AVS has admitted.
+    /// @notice Emitted when registration is opened to all operators or restricted to the allowlist.
     event DoorSet(bool open);
-    /// @notice An operator may join though the door is closed, or no longer.
+    /// @notice Emitted when an operator is added to or removed from the allowlist.
     event OperatorAdmitted(address indexed operator, bool admitted);
 
-    /// @notice Only EigenLayer's allocation manager tells of registrations: register there.
+    /// @notice The caller is not EigenLayer's AllocationManager. Register through the AllocationManager.
     error OnlyAllocationManager(address caller);
-    /// @notice This registrar is for another AVS: deploy one for this AVS, and name that one to the allocation manager.
+    /// @notice This registrar serves a different AVS. Deploy a registrar for your AVS and set it in the
+    /// AllocationManager.
     error AvsNotSupported(address avs);
-    /// @notice There is no contract at this address: deploy it first, or correct the address.
+    /// @notice There is no contract at this address. Deploy the contract first, or correct the address.
     error NoContract(address account);
-    /// @notice The door is closed, and the AVS has not admitted this operator: ask the AVS.
+    /// @notice Registration is restricted and the operator is not on the allowlist. Ask the AVS to add the operator.
     error NotAdmitted(address operator);
-    /// @notice Only who acts for the AVS decides who may join: call as the AVS, or be appointed for this in EigenLayer's
-    ///         permission controller.
+    /// @notice The caller is not authorized to act for the AVS. Call from the AVS's account, or from an admin or
+    /// appointee in EigenLayer's PermissionController.
     error OnlyAvs(address caller);
 
-    /// @notice Opens the door to everybody, or closes it. Whoever is in stays in: the AVS puts operators out by the
-    ///         allocation manager's `deregisterFromOperatorSets`.
-    /// Requirements: the caller may act for the AVS (OnlyAvs).
+    /// @notice Opens registration to all operators, or restricts it to the allowlist. Registered operators are not
+    /// affected: remove them with the AllocationManager's `deregisterFromOperatorSets`.
+    /// Requirements: the caller is authorized to act for the AVS (OnlyAvs).
     function setOpen(bool open) external;
 
-    /// @notice Lets these operators join though the door is closed, or no longer.
-    /// Requirements: the caller may act for the AVS (OnlyAvs).
+    /// @notice Adds operators to the allowlist, or removes them. The allowlist applies while registration is
+    /// restricted.
+    /// Requirements: the caller is authorized to act for the AVS (OnlyAvs).
     function setAdmitted(address[] calldata operators, bool admitted) external;
 
-    /// @return open Whether everybody may join. So it is at first.
+    /// @notice Returns true if any operator may register, which is the default.
     function isOpen() external view returns (bool open);
 
+    /// @notice Returns true if the operator is on the allowlist.
     function isAdmitted(address operator) external view returns (bool admitted);
 
-    /// @return socket Where an operator may be reached, as it said when it last registered with data. Our nodes meet on
-    ///         a bus and need none; who reads operators from the chain may.
+    /// @notice Returns the socket (network address) from the operator's most recent registration that included data.
+    /// Hourglass nodes communicate over a message bus and do not use sockets; third-party tools may.
     function getOperatorSocket(address operator) external view returns (string memory socket);
 }

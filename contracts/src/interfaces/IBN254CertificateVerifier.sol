@@ -10,25 +10,25 @@ import {
     OperatorSet
 } from "./ICertificateVerifier.sol";
 
-/// @title What EigenLayer's BN254 certificate verifier takes and keeps
+/// @title Data types of EigenLayer's BN254 certificate verifier
 interface IBN254CertificateVerifierTypes is ICertificateVerifierTypes {
-    /// @notice One operator as the table's Merkle tree commits to it.
+    /// @notice An operator's public key and stake weights: a leaf of the operator table's Merkle tree.
     struct BN254OperatorInfo {
         BN254.G1Point pubkey;
         uint256[] weights;
     }
 
-    /// @notice An operator that did not sign, proven to be in the table. Once the verifier has seen it, later
-    ///         certificates may leave `operatorInfoProof` and `operatorInfo` empty.
+    /// @notice A non-signing operator, with a Merkle proof of its membership in the operator table. Once the verifier
+    /// has cached the operator, later certificates may leave `operatorInfoProof` and `operatorInfo` empty.
     struct BN254OperatorInfoWitness {
         uint32 operatorIndex;
         bytes operatorInfoProof;
         BN254OperatorInfo operatorInfo;
     }
 
-    /// @notice A statement that everybody in the table signed, save for the witnesses.
-    /// @param apk The signers' aggregate key in G2, imaginary parts first.
-    /// @param nonSignerWitnesses In strictly rising order of index.
+    /// @notice An aggregate BLS signature by all operators in the table except the listed non-signers.
+    /// @param apk The signers' aggregate public key in G2, imaginary parts first.
+    /// @param nonSignerWitnesses The non-signers, in strictly ascending order of operator index.
     struct BN254Certificate {
         uint32 referenceTimestamp;
         bytes32 messageHash;
@@ -37,7 +37,7 @@ interface IBN254CertificateVerifierTypes is ICertificateVerifierTypes {
         BN254OperatorInfoWitness[] nonSignerWitnesses;
     }
 
-    /// @notice An operator table: what certificates at one reference timestamp are checked against.
+    /// @notice Summary of an operator table, against which certificates with its reference timestamp are verified.
     struct BN254OperatorSetInfo {
         bytes32 operatorInfoTreeRoot;
         uint256 numOperators;
@@ -46,41 +46,42 @@ interface IBN254CertificateVerifierTypes is ICertificateVerifierTypes {
     }
 }
 
-/// @title What EigenLayer's BN254 certificate verifier refuses
+/// @title Errors of EigenLayer's BN254 certificate verifier
 interface IBN254CertificateVerifierErrors is ICertificateVerifierErrors {
-    /// @notice Two points could not be added, since one is not on the curve: check every point that you pass.
+    /// @notice Point addition failed because a point is not on the curve. Check every point that you pass.
     error ECAddFailed();
-    /// @notice A point could not be multiplied, since it is not on the curve: check every point that you pass.
+    /// @notice Scalar multiplication failed because the point is not on the curve. Check every point that you pass.
     error ECMulFailed();
-    /// @notice The pairing could not be computed, since a point is not on its curve: check every point that you pass.
+    /// @notice The pairing failed because a point is not on its curve. Check every point that you pass.
     error ECPairingFailed();
-    /// @notice The Merkle root that the table is proven against is zero: wait until it has been posted.
+    /// @notice The Merkle root for the operator table proof is zero. Wait until the root has been posted.
     error EmptyRoot();
-    /// @notice A power could not be computed: give the call more gas.
+    /// @notice The modular exponentiation precompile failed. Give the call more gas.
     error ExpModFailed();
-    /// @notice A Merkle proof is for an index beyond its tree: correct the index.
+    /// @notice The index in a Merkle proof is outside the tree. Correct the index.
     error InvalidIndex();
-    /// @notice A non-signer's index is beyond the table's last operator: rebuild the certificate from this very table.
+    /// @notice A non-signer's index is outside the operator table. Rebuild the certificate from the referenced table.
     error InvalidOperatorIndex();
-    /// @notice A Merkle proof is not as long as its tree is high: rebuild it from this very table.
+    /// @notice The length of a Merkle proof does not match the tree's height. Rebuild the proof from the referenced
+    /// table.
     error InvalidProofLength();
-    /// @notice The non-signers are not in strictly rising order of index: sort them, and name each once.
+    /// @notice The non-signers are not in strictly ascending order of index. Sort them and remove duplicates.
     error NonSignerIndicesNotSorted();
 }
 
-/// @title What EigenLayer's BN254 certificate verifier says happened
+/// @title Events of EigenLayer's BN254 certificate verifier
 interface IBN254CertificateVerifierEvents is ICertificateVerifierEvents, IBN254CertificateVerifierTypes {
     event TableUpdated(OperatorSet operatorSet, uint32 referenceTimestamp, BN254OperatorSetInfo operatorSetInfo);
 }
 
 /// @title EigenLayer's BN254 certificate verifier
-/// @notice The public interface of the contract that EigenLayer deploys on every chain it transports stake to,
-///         written from its ABI.
-/// @dev WARNING, three things that a caller must know:
-///      - a certificate's digest binds neither chain nor operator set: the message hash has to;
-///      - a certificate that nobody signed (zero signature, zero key, everybody a non-signer) verifies, with weight
-///        zero: call `verifyCertificate` and look at the weights;
-///      - `verifyCertificateProportion` rounds the threshold down.
+/// @notice Interface of the verifier that EigenLayer deploys on every chain to which it transports stake tables.
+/// Derived from EigenLayer's ABI.
+/// @dev WARNING: callers must handle three pitfalls.
+/// - The certificate digest includes neither the chain ID nor the operator set, so the message hash must bind both.
+/// - A certificate without signers (zero signature, zero key, all operators listed as non-signers) verifies with zero
+///   weight. Call `verifyCertificate` and check the returned weights.
+/// - `verifyCertificateProportion` rounds the threshold down.
 interface IBN254CertificateVerifier is
     ICertificateVerifier,
     IBN254CertificateVerifierErrors,
@@ -88,29 +89,29 @@ interface IBN254CertificateVerifier is
 {
     // ── Verification ─────────────────────────────────────────────────────────────────────────────────
 
-    /// @notice Verifies a certificate and remembers its non-signers.
-    /// @return signedStakes The stake that signed, per weight column.
+    /// @notice Verifies a certificate and caches its non-signers.
+    /// @return signedStakes The signed stake for each stake weight type.
     function verifyCertificate(OperatorSet calldata operatorSet, BN254Certificate calldata cert)
         external
         returns (uint256[] memory signedStakes);
 
-    /// @notice Whether the stake that signed reaches floor(total · bps / 10,000) in every column.
+    /// @notice Returns true if the signed stake reaches floor(total · bps / 10,000) for every stake weight type.
     function verifyCertificateProportion(
         OperatorSet calldata operatorSet,
         BN254Certificate calldata cert,
         uint16[] calldata totalStakeProportionThresholds
     ) external returns (bool);
 
-    /// @notice Whether the stake that signed reaches these amounts, column by column.
+    /// @notice Returns true if the signed stake reaches the given amount for every stake weight type.
     function verifyCertificateNominal(
         OperatorSet calldata operatorSet,
         BN254Certificate calldata cert,
         uint256[] calldata totalStakeNominalThresholds
     ) external returns (bool);
 
-    /// @notice Checks one signature.
-    /// @dev The results stand in the order in which EigenLayer's deployed code returns them; its own ABI names them the
-    ///      other way round.
+    /// @notice Verifies a single BLS signature.
+    /// @dev The return values are in the order that EigenLayer's deployed code uses. EigenLayer's ABI names them in the
+    /// opposite order.
     function trySignatureVerification(
         bytes32 msgHash,
         BN254.G1Point calldata aggPubkey,
@@ -118,9 +119,9 @@ interface IBN254CertificateVerifier is
         BN254.G1Point calldata signature
     ) external view returns (bool signatureValid, bool pairingSuccessful);
 
-    // ── Tables ───────────────────────────────────────────────────────────────────────────────────────
+    // ── Operator tables ──────────────────────────────────────────────────────────────────────────────
 
-    /// @notice Installs a table; only for the table updater.
+    /// @notice Stores an operator table. Only the table updater may call this function.
     function updateOperatorTable(
         OperatorSet calldata operatorSet,
         uint32 referenceTimestamp,
@@ -133,7 +134,7 @@ interface IBN254CertificateVerifier is
         view
         returns (BN254OperatorSetInfo memory);
 
-    // ── Non-signers seen before ──────────────────────────────────────────────────────────────────────
+    // ── Non-signer cache ─────────────────────────────────────────────────────────────────────────────
 
     function isNonsignerCached(OperatorSet calldata operatorSet, uint32 referenceTimestamp, uint256 operatorIndex)
         external
@@ -146,7 +147,7 @@ interface IBN254CertificateVerifier is
         uint256 operatorIndex
     ) external view returns (BN254OperatorInfo memory);
 
-    // ── Formats ──────────────────────────────────────────────────────────────────────────────────────
+    // ── Encodings ────────────────────────────────────────────────────────────────────────────────────
 
     function calculateOperatorInfoLeaf(BN254OperatorInfo calldata operatorInfo) external pure returns (bytes32);
 

@@ -1,13 +1,13 @@
 // SPDX-License-Identifier: MIT
 pragma solidity ^0.8.30;
 
-/// @notice An operator set: its AVS and its number within that AVS.
+/// @notice Identifies an operator set by its AVS and its ID within that AVS.
 struct OperatorSet {
     address avs;
     uint32 id;
 }
 
-/// @title What EigenLayer's certificate verifiers have in common to keep, whatever the keys' curve
+/// @title Data types shared by EigenLayer's BN254 and ECDSA certificate verifiers
 interface ICertificateVerifierTypes {
     struct OperatorSetConfig {
         address owner;
@@ -15,37 +15,37 @@ interface ICertificateVerifierTypes {
     }
 }
 
-/// @title What EigenLayer's certificate verifiers refuse alike
+/// @title Errors shared by EigenLayer's BN254 and ECDSA certificate verifiers
 interface ICertificateVerifierErrors {
-    /// @notice Not as many thresholds as the table has weight columns: pass one for each.
+    /// @notice The number of thresholds differs from the number of stake weight types. Pass one threshold per type.
     error ArrayLengthMismatch();
-    /// @notice The certificate's table is older than the operator set allows: certify by a newer one.
+    /// @notice The certificate's operator table is older than the operator set's staleness period. Use a newer table.
     error CertificateStale();
-    /// @notice Only the table updater installs tables: publish by way of it.
+    /// @notice The caller is not the table updater. Publish operator tables through the table updater.
     error OnlyTableUpdater();
-    /// @notice There is no table of this time: certify by one that was published.
+    /// @notice No operator table has this reference timestamp. Use a table that has been published.
     error ReferenceTimestampDoesNotExist();
-    /// @notice The root that the table was proven against has been disabled: certify by another table.
+    /// @notice The Merkle root that this operator table was proven against has been disabled. Use another table.
     error RootDisabled();
-    /// @notice There is a newer table already: publish a later one.
+    /// @notice The operator table is not newer than the latest one. Publish a table with a later timestamp.
     error TableUpdateStale();
-    /// @notice A signature is not of the table's operators, or a non-signer is not in the table: rebuild the certificate
-    ///         from this very table.
+    /// @notice The signature does not match the table's operators, or a non-signer is not in the table. Rebuild the
+    /// certificate from the referenced table.
     error VerificationFailed();
 }
 
-/// @title What EigenLayer's certificate verifiers say happened alike
+/// @title Events shared by EigenLayer's BN254 and ECDSA certificate verifiers
 interface ICertificateVerifierEvents is ICertificateVerifierTypes {
     event OperatorSetOwnerUpdated(OperatorSet operatorSet, address owner);
     event MaxStalenessPeriodUpdated(OperatorSet operatorSet, uint32 maxStalenessPeriod);
 }
 
-/// @title What EigenLayer's certificate verifiers answer alike, whatever the keys' curve
-/// @notice An operator set's keys are all on one curve, which its AVS sets once: it has tables with one verifier only.
+/// @title Functions shared by EigenLayer's BN254 and ECDSA certificate verifiers
+/// @notice An AVS chooses the curve of an operator set once, so only one of the two verifiers has tables for that set.
 interface ICertificateVerifier is ICertificateVerifierErrors, ICertificateVerifierEvents {
     function operatorTableUpdater() external view returns (address);
 
-    /// @notice The newest table's timestamp, zero if the set has none.
+    /// @notice Returns the reference timestamp of the latest operator table, or zero if the operator set has no table.
     function latestReferenceTimestamp(OperatorSet calldata operatorSet) external view returns (uint32);
 
     function isReferenceTimestampSet(OperatorSet calldata operatorSet, uint32 referenceTimestamp)
@@ -63,12 +63,13 @@ interface ICertificateVerifier is ICertificateVerifierErrors, ICertificateVerifi
         view
         returns (uint256);
 
-    /// @notice Zero until the set's first table has arrived.
+    /// @notice Returns the operator set's owner, or zero until the set's first table has been stored.
     function getOperatorSetOwner(OperatorSet calldata operatorSet) external view returns (address);
 
-    /// @notice How many seconds a table may be used; zero means for ever.
+    /// @notice Returns the number of seconds for which an operator table stays valid. Zero means that tables never
+    /// expire.
     function maxOperatorTableStaleness(OperatorSet calldata operatorSet) external view returns (uint32);
 
-    /// @notice What operators sign for a message, by one table.
+    /// @notice Returns the digest that operators sign for a message hash and a reference timestamp.
     function calculateCertificateDigest(uint32 referenceTimestamp, bytes32 messageHash) external view returns (bytes32);
 }

@@ -3,51 +3,52 @@ pragma solidity ^0.8.30;
 
 import {ICertificateVerifier, ICertificateVerifierTypes, OperatorSet} from "./ICertificateVerifier.sol";
 
-/// @title What EigenLayer's ECDSA certificate verifier takes and keeps
+/// @title Data types of EigenLayer's ECDSA certificate verifier
 interface IECDSACertificateVerifierTypes is ICertificateVerifierTypes {
-    /// @notice A statement of those who signed it.
-    /// @param sig 65 bytes r ‖ s ‖ v for each signer, in strictly rising order of the signers' addresses.
+    /// @notice A message hash with the ECDSA signatures of the operators that signed it.
+    /// @param sig The concatenated 65-byte signatures (r ‖ s ‖ v), in strictly ascending order of signer address.
     struct ECDSACertificate {
         uint32 referenceTimestamp;
         bytes32 messageHash;
         bytes sig;
     }
 
-    /// @notice One operator of a table.
-    /// @param pubkey The address of its key for this operator set, which need not be the operator's own.
+    /// @notice An operator's entry in an operator table.
+    /// @param pubkey The address of the operator's signing key for this operator set. It may differ from the operator's
+    /// address.
     struct ECDSAOperatorInfo {
         address pubkey;
         uint256[] weights;
     }
 }
 
-/// @title What EigenLayer's ECDSA certificate verifier refuses beside what every verifier does
+/// @title Errors specific to EigenLayer's ECDSA certificate verifier
 interface IECDSACertificateVerifierErrors {
-    /// @notice The table has no operator of this index: count from 0.
+    /// @notice The operator index is outside the table. Indices start at 0.
     error IndexOutOfBounds();
-    /// @notice A signature is none, or has a large s: sign again, with s in the lower half and v 27 or 28.
+    /// @notice A signature is invalid or has a high `s` value. Sign again with a low `s` and a `v` of 27 or 28.
     error InvalidSignature();
-    /// @notice There is no signature, or one is not of 65 bytes: put them together again.
+    /// @notice The signature data is empty or not a multiple of 65 bytes. Concatenate 65-byte signatures.
     error InvalidSignatureLength();
-    /// @notice The table has no operator: wait until one that has is published.
+    /// @notice The operator table is empty. Wait until a table with operators is published.
     error OperatorCountZero();
-    /// @notice The signers are not in strictly rising order of address: sort them, and name each once.
+    /// @notice The signers are not in strictly ascending order of address. Sort them and remove duplicates.
     error SignersNotOrdered();
 }
 
-/// @title What EigenLayer's ECDSA certificate verifier says happened beside what every verifier does
+/// @title Events specific to EigenLayer's ECDSA certificate verifier
 interface IECDSACertificateVerifierEvents is IECDSACertificateVerifierTypes {
     event TableUpdated(OperatorSet operatorSet, uint32 referenceTimestamp, ECDSAOperatorInfo[] operatorInfos);
 }
 
 /// @title EigenLayer's ECDSA certificate verifier
-/// @notice The public interface of the contract that EigenLayer deploys beside the BN254 verifier, for operator sets whose
-///         keys are on secp256k1, written from its ABI.
-/// @dev Verifying changes nothing in what this was written from; the functions are not said to be views all the same, so
-///      that a caller does not depend on it. Three things that a caller must know:
-///      - the digest is EIP-712 data in a domain without a chain: the message hash has to bind chain and operator set;
-///      - the signers are the certificate's alone, who might weigh nothing: look at the weights;
-///      - `verifyCertificateProportion` rounds the threshold down.
+/// @notice Interface of the verifier that EigenLayer deploys for operator sets with secp256k1 keys. Derived from
+/// EigenLayer's ABI.
+/// @dev Verification changes no state in EigenLayer's implementation, but the functions are not declared `view`, so
+/// that callers do not depend on that. Callers must handle three pitfalls.
+/// - The EIP-712 domain has no chain ID, so the message hash must bind the chain and the operator set.
+/// - A valid certificate may have signers with zero weight. Check the returned weights.
+/// - `verifyCertificateProportion` rounds the threshold down.
 interface IECDSACertificateVerifier is
     ICertificateVerifier,
     IECDSACertificateVerifierErrors,
@@ -56,29 +57,29 @@ interface IECDSACertificateVerifier is
     // ── Verification ─────────────────────────────────────────────────────────────────────────────────
 
     /// @notice Verifies a certificate.
-    /// @return signedStakes The stake that signed, per weight column.
-    /// @return signers The addresses of the keys that signed, in rising order.
+    /// @return signedStakes The signed stake for each stake weight type.
+    /// @return signers The addresses of the signing keys, in ascending order.
     function verifyCertificate(OperatorSet calldata operatorSet, ECDSACertificate calldata cert)
         external
         returns (uint256[] memory signedStakes, address[] memory signers);
 
-    /// @notice Whether the stake that signed reaches floor(total · bps / 10,000) in every column.
+    /// @notice Checks that the signed stake reaches floor(total · bps / 10,000) for every stake weight type.
     function verifyCertificateProportion(
         OperatorSet calldata operatorSet,
         ECDSACertificate calldata cert,
         uint16[] calldata totalStakeProportionThresholds
     ) external returns (bool reached, address[] memory signers);
 
-    /// @notice Whether the stake that signed reaches these amounts, column by column.
+    /// @notice Checks that the signed stake reaches the given amount for every stake weight type.
     function verifyCertificateNominal(
         OperatorSet calldata operatorSet,
         ECDSACertificate calldata cert,
         uint256[] calldata totalStakeNominalThresholds
     ) external returns (bool reached, address[] memory signers);
 
-    // ── Tables ───────────────────────────────────────────────────────────────────────────────────────
+    // ── Operator tables ──────────────────────────────────────────────────────────────────────────────
 
-    /// @notice Installs a table; only for the table updater.
+    /// @notice Stores an operator table. Only the table updater may call this function.
     function updateOperatorTable(
         OperatorSet calldata operatorSet,
         uint32 referenceTimestamp,
@@ -86,7 +87,7 @@ interface IECDSACertificateVerifier is
         OperatorSetConfig calldata operatorSetConfig
     ) external;
 
-    /// @notice The whole table, in its order; empty if there is none of this time.
+    /// @notice Returns all entries of an operator table in index order, or an empty array if the table does not exist.
     function getOperatorInfos(OperatorSet calldata operatorSet, uint32 referenceTimestamp)
         external
         view
@@ -97,15 +98,16 @@ interface IECDSACertificateVerifier is
         view
         returns (ECDSAOperatorInfo memory);
 
-    // ── Formats ──────────────────────────────────────────────────────────────────────────────────────
+    // ── Encodings ────────────────────────────────────────────────────────────────────────────────────
 
-    /// @notice What the certificate's digest is the hash of: 0x1901, the domain separator, the struct's hash.
+    /// @notice Returns the preimage of the certificate digest: 0x1901, the domain separator and the struct hash.
     function calculateCertificateDigestBytes(uint32 referenceTimestamp, bytes32 messageHash)
         external
         view
         returns (bytes memory);
 
-    /// @notice Of EIP712Domain(string name,string version,address verifyingContract): there is no chain in it.
+    /// @notice Returns the separator of EIP712Domain(string name,string version,address verifyingContract). The domain
+    /// has no chain ID.
     function domainSeparator() external view returns (bytes32);
 
     function version() external view returns (string memory);

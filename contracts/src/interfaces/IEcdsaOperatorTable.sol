@@ -5,12 +5,12 @@ import {OperatorSet} from "./ICertificateVerifier.sol";
 import {IECDSACertificateVerifier} from "./IECDSACertificateVerifier.sol";
 import {IKeyRegistrar} from "./IKeyRegistrar.sol";
 
-/// @title An ECDSA certificate verifier that is told its tables: what local networks have in EigenLayer's place
+/// @title Replacement for EigenLayer's ECDSA certificate verifier on local networks, with owner-published tables
 interface IEcdsaOperatorTable is IECDSACertificateVerifier, IKeyRegistrar {
     // ── Types ────────────────────────────────────────────────────────────────────────────────────────
 
-    /// @notice One row of a table.
-    /// @param key The address of the operator's key for this set; it may be the operator's own.
+    /// @notice An operator's entry in an operator table.
+    /// @param key The address of the operator's signing key for this operator set. It may equal the operator's address.
     struct EcdsaOperatorEntry {
         address operator;
         address key;
@@ -19,38 +19,40 @@ interface IEcdsaOperatorTable is IECDSACertificateVerifier, IKeyRegistrar {
 
     // ── Errors ───────────────────────────────────────────────────────────────────────────────────────
 
-    /// @notice A key's data is the key's address, packed, and nothing else: pass so many bytes.
+    /// @notice The key data has the wrong length. Pass the key's address as 20 packed bytes.
     error InvalidLength(uint256 expected, uint256 actual);
-    /// @notice The key is another operator's, in this table or an older one: give each operator keys of its own.
+    /// @notice The key belongs to another operator in this table or an earlier one. Give each operator its own keys.
     error KeyAlreadyRegistered(address operator);
-    /// @notice The table has no operator, or more than it can hold: publish 1 to `maximum`.
+    /// @notice The table is empty or too large. Publish between 1 and `maximum` operators.
     error OperatorCountOutOfRange(uint256 maximum, uint256 actual);
-    /// @notice The operator set is not known here: configure it first.
+    /// @notice The operator set is unknown. Call `configureOperatorSet` first.
     error OperatorSetNotConfigured(address avs, uint32 operatorSetId);
-    /// @notice An operator or a key is in the table twice: name each once.
+    /// @notice An operator or key appears twice in the table. Remove the duplicate.
     error RepeatedInTable(address account);
-    /// @notice An operator has another number of weights than the first: give each as many, and at least one.
+    /// @notice An operator has no weights, or a different number of weights than the first operator. Give all operators
+    /// the same, non-zero number of weights.
     error WeightColumnsMismatch(uint256 expected, uint256 actual);
-    /// @notice An operator or a key is zero: name both.
+    /// @notice An operator address or key address is zero. Pass both addresses.
     error ZeroAddress();
 
     // ── Functions ────────────────────────────────────────────────────────────────────────────────────
 
-    /// @notice Makes an operator set known, or changes its staleness. Requirements: the caller is the owner.
-    /// @param maxStaleness How many seconds a table may be used; zero means for ever.
+    /// @notice Creates an operator set, or changes its staleness period.
+    /// Requirements: the caller is the owner.
+    /// @param maxStaleness Seconds for which an operator table stays valid. Zero means that tables never expire.
     function configureOperatorSet(OperatorSet calldata operatorSet, uint32 maxStaleness) external;
 
-    /// @notice Publishes a table, as of now.
-    /// Requirements: the caller is the owner; the set is configured (OperatorSetNotConfigured); the newest table is older
-    /// (TableUpdateStale); 1 to MAX_OPERATORS rows (OperatorCountOutOfRange), none with a zero (ZeroAddress), with a key
-    /// or operator that another row has (RepeatedInTable), with a key that ever was another operator's
-    /// (KeyAlreadyRegistered), or with more or less weights than the first (WeightColumnsMismatch).
+    /// @notice Publishes an operator table with the current block's timestamp as its reference timestamp.
+    /// Requirements: the caller is the owner; the operator set is configured (OperatorSetNotConfigured); the latest
+    /// table is older (TableUpdateStale); there are 1 to MAX_OPERATORS entries (OperatorCountOutOfRange); no address is
+    /// zero (ZeroAddress); no key or operator repeats (RepeatedInTable); no key has ever belonged to another operator
+    /// (KeyAlreadyRegistered); all entries have the same number of weights (WeightColumnsMismatch).
     function publishTable(OperatorSet calldata operatorSet, EcdsaOperatorEntry[] calldata entries)
         external
         returns (uint32 referenceTimestamp);
 
-    /// @notice A table's rows with their operators, in the table's order.
-    /// Requirements: there is such a table (ReferenceTimestampDoesNotExist).
+    /// @notice Returns the entries of an operator table, including operator addresses, in index order.
+    /// Requirements: the table exists (ReferenceTimestampDoesNotExist).
     function getOperatorTable(OperatorSet calldata operatorSet, uint32 referenceTimestamp)
         external
         view

@@ -1,47 +1,50 @@
 // SPDX-License-Identifier: MIT
 pragma solidity ^0.8.30;
 
-/// @title Credit that others may spend
-/// @notice Somebody puts ether into a fee vault and lets contracts spend some of it each day: for gas, which they pay back to
-///         whoever did their work, and for fees.
-/// @dev A contract that pays for gas: see the library GasPayments.
+/// @title Prepaid ether credit with daily spending allowances
+/// @notice An account deposits ether in the fee vault and grants contracts a daily allowance. Those contracts use the
+/// allowance to pay fees and to reimburse the gas of their callers.
+/// @dev Contracts that reimburse gas should use the GasPayments library.
 interface IFeeCredits {
-    // ── Whoever pays ─────────────────────────────────────────────────────────────────────────────────
+    // ── Payers ───────────────────────────────────────────────────────────────────────────────────────
 
-    /// @notice Adds the ether that comes with the call to the caller's credit.
+    /// @notice Adds the ether sent with the call to the caller's credit.
     function deposit() external payable;
 
-    /// @notice Adds it to somebody else's.
+    /// @notice Adds the ether sent with the call to another account's credit.
     /// Requirements: the account is neither zero nor the vault (InvalidRecipient).
     function depositTo(address account) external payable;
 
-    /// @notice Lets a contract spend the caller's ether credit, up to `perDay` wei in each day of the chain's clock (UTC). Zero:
-    ///         nothing any longer. What it has spent today counts also when the limit changes.
-    /// @dev WARNING: what it is spent on is for that contract to decide. Allow only what you have read.
+    /// @notice Allows a contract to spend up to `perDay` wei of the caller's ether credit per UTC day, by block time.
+    /// Zero revokes the allowance. Changing the limit does not reset the amount already spent today.
+    /// @dev WARNING: the spender alone decides what the ether is spent on. Allow only contracts that you have reviewed.
     function allow(address spender, uint96 perDay) external;
 
     // ── Spenders ─────────────────────────────────────────────────────────────────────────────────────
 
-    /// @notice Credits the recipient with what gas has cost, out of the payer's credit: at the transaction's price, but no more
-    ///         than the block's base fee with a small tip (GasPrices) and the schedule's `maxGasPrice`, and at most what is
-    ///         available. It never reverts.
-    /// @param gasUsed What the caller has measured. The vault adds its own work.
-    /// @param paidBefore `gasPaidBack()` when the caller began to measure: what was paid since is not paid again.
-    /// @return amount What was paid, in wei.
+    /// @notice Reimburses gas by moving ether credit from `payer` to `recipient`. The gas price is the transaction's,
+    /// capped at the base fee plus a small tip (see GasPrices) and at the fee schedule's `maxGasPrice`. The payment is
+    /// capped at the caller's available allowance. Never reverts.
+    /// @param gasUsed The gas that the caller measured. The vault adds its own gas use.
+    /// @param paidBefore The value of `gasPaidBack()` when the caller began to measure. Gas reimbursed since then is
+    /// not paid twice.
+    /// @return amount The amount paid, in wei.
     function payGas(address payer, address recipient, uint256 gasUsed, uint256 paidBefore)
         external
         returns (uint256 amount);
 
-    /// @notice Sends the caller ether out of the payer's credit, for fees.
-    /// Requirements: so much is available (AllowanceExceeded); the caller takes ether (EtherRefused).
+    /// @notice Sends ether from the payer's credit to the caller, so that the caller can pay fees.
+    /// Requirements: the amount is within the caller's available allowance (AllowanceExceeded); the caller accepts
+    /// ether (EtherRefused).
     function draw(address payer, uint256 amount) external;
 
     // ── Views ────────────────────────────────────────────────────────────────────────────────────────
 
-    /// @notice What a contract may spend of an account's credit in a day, and what it can spend now: the rest of today's, or all
-    ///         the credit if that is less.
+    /// @notice Returns a spender's allowance on an account's ether credit.
+    /// @return perDay The daily limit, in wei.
+    /// @return available The unspent part of today's limit, capped at the account's credit.
     function allowanceOf(address account, address spender) external view returns (uint256 perDay, uint256 available);
 
-    /// @notice The gas that this vault has paid back in the running transaction.
+    /// @notice Returns the amount of gas that this vault has reimbursed in the current transaction.
     function gasPaidBack() external view returns (uint256);
 }

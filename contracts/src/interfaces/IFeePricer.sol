@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: MIT
 pragma solidity ^0.8.30;
 
-/// @title What a fee schedule may ask in place of one price for every phase
-/// @dev Asked with a static call, so it can't change anything. While it reverts, no execution starts; executions that
-///      have begun are out of its reach.
+/// @title Dynamic pricing hook that a fee schedule can use instead of a fixed fee per phase
+/// @dev The vault calls the pricer with `staticcall`. While the pricer reverts, no execution can start. Executions that
+/// have already started are not affected.
 interface IFeePricer {
-    /// @notice What this execution costs, in the schedule's token. It is charged by the phase: `total / phaseCount`,
-    ///         rounded down, for each.
+    /// @notice Returns the price of an execution in the fee schedule's token. The vault charges `total / phaseCount`,
+    /// rounded down, for each phase.
     function priceOf(bytes32 workflowId, address initiator, bytes calldata payload, uint32 phaseCount)
         external
         view

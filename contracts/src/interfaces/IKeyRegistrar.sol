@@ -3,21 +3,22 @@ pragma solidity ^0.8.30;
 
 import {OperatorSet} from "./ICertificateVerifier.sol";
 
-/// @title What is asked of EigenLayer's key registrar: whose key it is, and which one an operator has in a set
-/// @notice Written from its ABI. EigenLayer deploys it on Ethereum alone: elsewhere the answer needs another contract.
+/// @title The lookups of EigenLayer's KeyRegistrar that map between operators and signing keys
+/// @notice Derived from EigenLayer's ABI. EigenLayer deploys the KeyRegistrar only on Ethereum, so other chains need a
+/// substitute contract.
 interface IKeyRegistrar {
-    /// @notice Whose key this is, in whatever operator set of whatever AVS it was registered.
-    /// @param keyData Of a set on BN254: abi.encode(g1X, g1Y), with or without the key's half in G2 after it. On secp256k1:
-    ///        the key's address, packed.
-    /// @return operator Zero if nobody ever registered the key. It stays the answer when the operator has deregistered.
-    /// @return registered Whether that operator has a key registered for this set now.
+    /// @notice Returns the operator that registered a key, in any operator set of any AVS.
+    /// @param keyData For BN254, abi.encode(g1X, g1Y), optionally followed by the G2 key. For secp256k1, the key's
+    /// packed address.
+    /// @return operator Zero if the key was never registered. The mapping persists after the operator deregisters.
+    /// @return registered True if that operator currently has a key registered for this operator set.
     function getOperatorFromSigningKey(OperatorSet calldata operatorSet, bytes calldata keyData)
         external
         view
         returns (address operator, bool registered);
 
-    /// @notice The hash of the one key that the operator has registered for this set; zero if it has none. It can't be
-    ///         withdrawn as long as the operator can be slashed there.
-    /// @return keyHash Of a set on BN254: over the key's half in G1, X then Y. On secp256k1: over the key's address.
+    /// @notice Returns the hash of the operator's key for this operator set, or zero if there is none. An operator
+    /// cannot deregister its key while it is slashable in the set.
+    /// @return keyHash For BN254, the hash of the G1 key (X, then Y). For secp256k1, the hash of the key's address.
     function getKeyHash(OperatorSet calldata operatorSet, address operator) external view returns (bytes32 keyHash);
 }

@@ -6,11 +6,12 @@ import {BN254} from "../libraries/BN254.sol";
 import {IBN254CertificateVerifier, OperatorSet} from "./IBN254CertificateVerifier.sol";
 import {IKeyRegistrar} from "./IKeyRegistrar.sol";
 
-/// @title A certificate verifier that keeps its own operators: what local networks have in EigenLayer's place
+/// @title Replacement for EigenLayer's BN254 certificate verifier on local networks, with its own operator registry
 interface IOperatorTable is IBN254CertificateVerifier, IKeyRegistrar, ISlasher {
     // ── Types ────────────────────────────────────────────────────────────────────────────────────────
 
-    /// @notice One row of a published table, complete: from these rows a client rebuilds tree and aggregate key.
+    /// @notice A complete entry of a published operator table. Clients rebuild the Merkle tree and the aggregate key
+    /// from these entries.
     struct OperatorEntry {
         address operator;
         BN254.G1Point pubkeyG1;
@@ -30,9 +31,9 @@ interface IOperatorTable is IBN254CertificateVerifier, IKeyRegistrar, ISlasher {
     error TooManyOperators(uint256 maximum);
     error WeightColumnsMismatch(uint256 expected, uint256 actual);
     error ZeroAddress();
-    /// @notice Only the judge has operators slashed: send it the evidence.
+    /// @notice Only the judge contract may slash operators. Submit the evidence to the judge.
     error NotTheJudge(address caller);
-    /// @notice The operator has lost its stake for this evidence already.
+    /// @notice The operator has already been slashed for this evidence.
     error AlreadySlashed(bytes32 evidenceId);
 
     // ── Events ───────────────────────────────────────────────────────────────────────────────────────
@@ -49,16 +50,17 @@ interface IOperatorTable is IBN254CertificateVerifier, IKeyRegistrar, ISlasher {
 
     // ── Functions ────────────────────────────────────────────────────────────────────────────────────
 
-    /// @notice Creates the operator set or changes how many seconds its tables may be used (0: for ever).
+    /// @notice Creates an operator set, or changes the number of seconds for which its tables stay valid (0: no
+    /// expiry).
     /// Requirements: the caller is the owner.
     function configureOperatorSet(OperatorSet calldata operatorSet, uint32 maxStaleness) external;
 
-    /// @notice Adds an operator to a set. It counts from the next `publishTable` on.
-    /// Requirements: the caller is the owner; the set is configured; the operator is not in it; the key was never
-    /// registered before, by anybody, in any set; the signature is the key's over `calculateKeyRegistrationDigest`;
-    /// there are as many weights as the set's other operators have.
+    /// @notice Adds an operator to an operator set. The change takes effect with the next `publishTable`.
+    /// Requirements: the caller is the owner; the set is configured; the operator is not a member yet; the key has
+    /// never been registered in any set; `signature` is the key's signature of `calculateKeyRegistrationDigest`; the
+    /// operator has the same number of weights as the other members.
     /// @param keyData abi.encode(g1X, g1Y, g2X[0], g2X[1], g2Y[0], g2Y[1]), imaginary parts first.
-    /// @param signature 64 bytes, X then Y.
+    /// @param signature The proof of possession: 64 bytes, X then Y.
     function registerOperator(
         OperatorSet calldata operatorSet,
         address operator,
@@ -67,38 +69,42 @@ interface IOperatorTable is IBN254CertificateVerifier, IKeyRegistrar, ISlasher {
         uint256[] calldata weights
     ) external;
 
-    /// @notice Changes an operator's weights from the next `publishTable` on.
-    /// Requirements: the caller is the owner; the operator is in the set.
+    /// @notice Changes an operator's stake weights. The change takes effect with the next `publishTable`.
+    /// Requirements: the caller is the owner; the operator is a member of the set.
     function setWeights(OperatorSet calldata operatorSet, address operator, uint256[] calldata weights) external;
 
-    /// @notice Takes an operator out of the set from the next `publishTable` on. Its key stays used up.
-    /// Requirements: the caller is the owner; the operator is in the set.
+    /// @notice Removes an operator from the set with the next `publishTable`. The operator's key cannot be registered
+    /// again.
+    /// Requirements: the caller is the owner; the operator is a member of the set.
     function deregisterOperator(OperatorSet calldata operatorSet, address operator) external;
 
-    /// @notice Names whose word takes an operator's stake; zero: nobody's.
+    /// @notice Sets the judge, the contract that may slash operators. Zero removes the judge.
     /// Requirements: the caller is the owner.
     function setJudge(address judge) external;
 
-    /// @notice Publishes the set's operators that have any weight as the table of this block's timestamp, for ever.
-    /// Requirements: the caller is the owner; somebody has weight; no table of this timestamp exists.
+    /// @notice Publishes an immutable operator table of all members with non-zero weight. The reference timestamp is
+    /// the current block's timestamp.
+    /// Requirements: the caller is the owner; at least one operator has weight; no table with this timestamp exists.
     function publishTable(OperatorSet calldata operatorSet) external returns (uint32 referenceTimestamp);
 
-    /// @notice A published table's rows in index order. Reverts ReferenceTimestampDoesNotExist if there is none.
+    /// @notice Returns the entries of a published table in index order. Reverts with ReferenceTimestampDoesNotExist if
+    /// there is no such table.
     function getOperatorTable(OperatorSet calldata operatorSet, uint32 referenceTimestamp)
         external
         view
         returns (OperatorEntry[] memory);
 
-    /// @notice Whose word takes an operator's stake, beside the owner's; zero: nobody's.
+    /// @notice Returns the contract that may slash operators, or zero if there is none.
     function judge() external view returns (address);
 
-    /// @notice The set's operators of now, in the order in which the next table lists them.
+    /// @notice Returns the current members of the operator set, in the order that the next table will use.
     function getOperators(OperatorSet calldata operatorSet) external view returns (address[] memory);
 
-    /// @notice An operator's weights of now.
+    /// @notice Returns an operator's current stake weights.
     function getWeights(OperatorSet calldata operatorSet, address operator) external view returns (uint256[] memory);
 
-    /// @notice What a key signs to be registered: EigenLayer's KeyRegistrar digest with this contract in its place.
+    /// @notice Returns the digest that a key signs to register. It follows EigenLayer's KeyRegistrar, with this
+    /// contract's address in the domain.
     function calculateKeyRegistrationDigest(OperatorSet calldata operatorSet, address operator, bytes calldata keyData)
         external
         view

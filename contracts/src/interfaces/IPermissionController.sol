@@ -1,15 +1,16 @@
 // SPDX-License-Identifier: MIT
 pragma solidity ^0.8.30;
 
-/// @title Who may act for whom in EigenLayer
-/// @notice Written from its ABI.
+/// @title EigenLayer's PermissionController, which records who may act for an account
+/// @notice Derived from EigenLayer's ABI.
 interface IPermissionController {
-    /// @return Whether the caller may call this function of the target for the account: the account itself, as long as it
-    ///         has named no admins, its admins, and whom they have appointed for it.
+    /// @notice Returns true if `caller` may call the function `selector` of `target` on behalf of `account`. Authorized
+    /// callers are the account's admins, their appointees for that function, and the account itself if it has no
+    /// admins.
     function canCall(address account, address caller, address target, bytes4 selector) external view returns (bool);
 }
 
-/// @title What knows the permission controller: the allocation manager, among others
+/// @title An EigenLayer contract, such as the AllocationManager, that exposes the PermissionController's address
 interface IPermissionControllerHolder {
     function permissionController() external view returns (IPermissionController);
 }

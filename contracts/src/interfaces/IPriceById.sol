@@ -1,16 +1,17 @@
 // SPDX-License-Identifier: MIT
 pragma solidity ^0.8.30;
 
-/// @title How prices are read that a reader brings along: what Pyth's contracts answer
+/// @title Pyth-compatible pull oracle interface, in which the reader submits price updates
 interface IPriceById {
-    /// @notice There is no price of this id here: ask for the contract's own `priceId`.
+    /// @notice The contract has no price with this ID. Use the contract's `priceId`.
     error PriceFeedNotFound();
-    /// @notice The latest price is older than the reader takes: bring a newer one first.
+    /// @notice The latest price is older than the requested maximum age. Submit a newer price first.
     error StalePrice();
 
-    /// @param price The price is `price` · 10^`expo`.
-    /// @param conf How far off it may be. Zero: the operators agreed on one value.
-    /// @param publishTime The second that the price is of.
+    /// @notice A price in Pyth's format.
+    /// @param price The mantissa. The value is `price` · 10^`expo`.
+    /// @param conf The confidence interval. Always zero, because the operators agree on a single value.
+    /// @param publishTime The Unix timestamp of the price.
     struct Price {
         int64 price;
         uint64 conf;
@@ -18,16 +19,16 @@ interface IPriceById {
         uint256 publishTime;
     }
 
-    /// @notice What an update costs beside its gas.
+    /// @notice Returns the fee for an update, in addition to gas.
     function getUpdateFee(bytes[] calldata updateData) external view returns (uint256 fee);
 
-    /// @notice Takes newer prices, each with its proof.
-    /// @dev Payable there, so that it can take a fee.
+    /// @notice Verifies and stores newer prices. Each element of `updateData` holds a price with its proof.
+    /// @dev Pyth's version of this function is payable because it charges a fee.
     function updatePriceFeeds(bytes[] calldata updateData) external;
 
-    /// @notice The latest price, however old it is.
+    /// @notice Returns the latest price, regardless of its age.
     function getPriceUnsafe(bytes32 id) external view returns (Price memory);
 
-    /// @notice The latest price, if it is of the last `age` seconds.
+    /// @notice Returns the latest price. Reverts with StalePrice if the price is more than `age` seconds old.
     function getPriceNoOlderThan(bytes32 id, uint256 age) external view returns (Price memory);
 }

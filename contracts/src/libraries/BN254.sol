@@ -1,41 +1,41 @@
 // SPDX-License-Identifier: MIT
 pragma solidity ^0.8.30;
 
-/// @title BN254 (alt_bn128) as EigenLayer signs with it
-/// @notice Signatures are in G1, public keys in G1 and G2, over the EVM's precompiles 0x05 to 0x08 (EIP-196,
-///         EIP-197, EIP-198).
-/// @dev A precompile that is handed an invalid point fails and keeps all the gas it was given. Every G1 point from
-///      outside is therefore checked here before a precompile sees it, and the pairing runs under a gas cap.
+/// @title BN254 (alt_bn128) curve operations for EigenLayer's BLS signatures
+/// @notice Signatures are in G1, and public keys in both G1 and G2. Uses the precompiles 0x05 to 0x08 (EIP-196,
+/// EIP-197, EIP-198).
+/// @dev A precompile consumes all forwarded gas when it receives an invalid point. Untrusted G1 points are therefore
+/// validated first, and the pairing runs with a gas cap.
 library BN254 {
     struct G1Point {
         uint256 X;
         uint256 Y;
     }
 
-    /// @dev Imaginary part first: `X[0]` is the coefficient of i.
+    /// @dev A point in G2. The imaginary part comes first: `X[0]` is the coefficient of i.
     struct G2Point {
         uint256[2] X;
         uint256[2] Y;
     }
 
-    /// @notice A G1 point is off the curve, or one of its coordinates is not reduced: check every point that you pass.
+    /// @notice A G1 point is not on the curve, or a coordinate is not reduced. Check every point that you pass.
     error InvalidPoint(uint256 x, uint256 y);
-    /// @notice Two points could not be added: give the call more gas.
+    /// @notice The point addition precompile failed. Give the call more gas.
     error ECAddFailed();
-    /// @notice A point could not be multiplied: give the call more gas.
+    /// @notice The scalar multiplication precompile failed. Give the call more gas.
     error ECMulFailed();
-    /// @notice A power could not be computed: give the call more gas.
+    /// @notice The modular exponentiation precompile failed. Give the call more gas.
     error ExpModFailed();
 
-    /// @notice The order of the field that coordinates are in.
+    /// @notice The order of the base field.
     uint256 internal constant FIELD_ORDER =
         21_888_242_871_839_275_222_246_405_745_257_275_088_696_311_157_297_823_662_689_037_894_645_226_208_583;
-    /// @notice The order of the groups; private keys are in 1 to this minus 1.
+    /// @notice The order of G1 and G2. Private keys range from 1 to GROUP_ORDER - 1.
     uint256 internal constant GROUP_ORDER =
         21_888_242_871_839_275_222_246_405_745_257_275_088_548_364_400_416_034_343_698_204_186_575_808_495_617;
 
     uint256 private constant CURVE_B = 3;
-    /// @dev (FIELD_ORDER + 1) / 4: raising a square to it gives a root, since FIELD_ORDER = 3 mod 4.
+    /// @dev (FIELD_ORDER + 1) / 4. Raising a square to this power gives its square root, because FIELD_ORDER = 3 mod 4.
     uint256 private constant ROOT_EXPONENT = 0xc19139cb84c680a6e14116da060561765e05aa45a1c72a34f082305b61f3f52;
 
     uint256 private constant NEGATED_G2_X1 =
@@ -52,14 +52,15 @@ library BN254 {
     address private constant EC_MUL = address(7);
     address private constant EC_PAIRING = address(8);
 
-    /// @dev Two pairings cost 113,000 gas; the rest is what an invalid G2 point may burn. EigenLayer's own cap.
+    /// @dev The gas cap for the pairing precompile, the same as EigenLayer's. Two pairings cost 113,000 gas; the cap
+    /// limits the loss from an invalid G2 point.
     uint256 private constant PAIRING_GAS = 400_000;
 
     function generatorG1() internal pure returns (G1Point memory) {
         return G1Point(1, 2);
     }
 
-    /// @notice The negated generator of G2: the fixed side of every signature check.
+    /// @notice Returns the negated generator of G2, which every signature check pairs with the signature.
     function negatedGeneratorG2() internal pure returns (G2Point memory) {
         return G2Point([NEGATED_G2_X1, NEGATED_G2_X0], [NEGATED_G2_Y1, NEGATED_G2_Y0]);
     }
@@ -72,15 +73,16 @@ library BN254 {
         return point.X[0] == 0 && point.X[1] == 0 && point.Y[0] == 0 && point.Y[1] == 0;
     }
 
-    /// @notice Whether the point is the identity or satisfies y² = x³ + 3 with reduced coordinates. G1's cofactor is
-    ///         1, so every such point is in the group.
+    /// @notice Returns true if the point is the identity, or has reduced coordinates that satisfy y² = x³ + 3. G1 has
+    /// cofactor 1, so no subgroup check is needed.
     function isOnCurve(G1Point memory point) internal pure returns (bool) {
         if (isIdentity(point)) return true;
         if (point.X >= FIELD_ORDER || point.Y >= FIELD_ORDER) return false;
         return mulmod(point.Y, point.Y, FIELD_ORDER) == _curveAt(point.X);
     }
 
-    /// @notice Refuses a point that a precompile would burn all gas on.
+    /// @notice Reverts with InvalidPoint unless the point is on the curve. A precompile would consume all gas on an
+    /// invalid point.
     function requireOnCurve(G1Point memory point) internal pure {
         if (!isOnCurve(point)) revert InvalidPoint(point.X, point.Y);
     }
@@ -90,7 +92,7 @@ library BN254 {
         return G1Point(point.X, FIELD_ORDER - (point.Y % FIELD_ORDER));
     }
 
-    /// @notice The sum of two points, both of which must be on the curve.
+    /// @notice Returns the sum of two points. Reverts if either point is not on the curve.
     function add(G1Point memory a, G1Point memory b) internal view returns (G1Point memory sum) {
         requireOnCurve(a);
         requireOnCurve(b);
@@ -99,7 +101,7 @@ library BN254 {
         return abi.decode(output, (G1Point));
     }
 
-    /// @notice `scalar` times the point, which must be on the curve.
+    /// @notice Multiplies a point by a scalar. Reverts if the point is not on the curve.
     function mul(G1Point memory point, uint256 scalar) internal view returns (G1Point memory product) {
         requireOnCurve(point);
         (bool success, bytes memory output) = EC_MUL.staticcall(abi.encode(point, scalar));
@@ -107,9 +109,10 @@ library BN254 {
         return abi.decode(output, (G1Point));
     }
 
-    /// @notice Whether e(a1, a2) · e(b1, b2) is 1.
-    /// @return computed False if a point was invalid: off its curve, or in G2 outside the group.
-    /// @return isOne False as well if `computed` is.
+    /// @notice Checks the pairing equation e(a1, a2) · e(b1, b2) = 1.
+    /// @return computed False if the precompile failed, for example on a point that is off its curve or outside the G2
+    /// subgroup.
+    /// @return isOne True if the pairing was computed and the equation holds.
     function pairing(G1Point memory a1, G2Point memory a2, G1Point memory b1, G2Point memory b2)
         internal
         view
@@ -120,7 +123,8 @@ library BN254 {
         isOne = computed && output.length == 32 && abi.decode(output, (uint256)) == 1;
     }
 
-    /// @notice The first point at or after x = digest mod p: try-and-increment, no sign normalisation.
+    /// @notice Hashes a digest to G1 by try-and-increment, starting at x = digest mod p. The sign of y is not
+    /// normalized.
     function hashToG1(bytes32 digest) internal view returns (G1Point memory) {
         uint256 x = uint256(digest) % FIELD_ORDER;
         while (true) {
@@ -129,14 +133,14 @@ library BN254 {
             if (mulmod(y, y, FIELD_ORDER) == square) return G1Point(x, y);
             x = addmod(x, 1, FIELD_ORDER);
         }
-        revert ExpModFailed(); // Unreachable: half of all x have a point.
+        revert ExpModFailed(); // Unreachable: the loop exits only by returning.
     }
 
-    /// @notice Checks a BLS signature and, in the same pairing, that the two halves of the public key belong together.
-    /// @dev γ is drawn from everything that is checked, so that neither equation can be traded against the other:
-    ///      e(sig + γ·pkG1, -G2) · e(H(digest) + γ·G1, pkG2) = 1.
-    /// @return valid Whether the signature verifies.
-    /// @return computed Whether the pairing could be computed; false for an invalid `publicKeyG2`.
+    /// @notice Verifies a BLS signature and, in the same pairing, that the G1 and G2 public keys match.
+    /// @dev The two equations are combined with a Fiat-Shamir challenge γ, derived from all inputs, so that errors in
+    /// them cannot cancel out: e(sig + γ·pkG1, -G2) · e(H(digest) + γ·G1, pkG2) = 1.
+    /// @return valid True if the signature is valid.
+    /// @return computed False if the pairing failed, as it does for an invalid `publicKeyG2`.
     function verifySignature(
         bytes32 digest,
         G1Point memory publicKeyG1,
@@ -166,7 +170,7 @@ library BN254 {
         );
     }
 
-    /// @dev x³ + 3.
+    /// @dev Returns x³ + 3, the right-hand side of the curve equation.
     function _curveAt(uint256 x) private pure returns (uint256) {
         return addmod(mulmod(mulmod(x, x, FIELD_ORDER), x, FIELD_ORDER), CURVE_B, FIELD_ORDER);
     }

@@ -3,11 +3,12 @@ pragma solidity ^0.8.30;
 
 import {Math} from "@openzeppelin/contracts/utils/math/Math.sol";
 
-/// @notice Which minutes a cron expression names, in UTC: bit i of a mask stands for i.
-/// @param daysOfMonth Bits 1 to 31. Bit 0 stands for the month's last day.
+/// @notice A parsed cron expression in UTC. Each field is a bitmask in which bit i selects the value i.
+/// @param daysOfMonth Bits 1 to 31. Bit 0 selects the last day of the month.
 /// @param months Bits 1 to 12.
-/// @param daysOfWeek Bits 0 to 6, Sunday first.
-/// @param eitherDay Whether a day need be in one of the two masks only, as cron has it where an expression limits both.
+/// @param daysOfWeek Bits 0 to 6, starting with Sunday.
+/// @param eitherDay True if a day needs to match only one of the two day masks, as in cron when both fields are
+/// restricted.
 struct Cron {
     uint64 minutesOfHour;
     uint32 hoursOfDay;
@@ -17,25 +18,25 @@ struct Cron {
     bool eitherDay;
 }
 
-/// @title When a cron expression comes round, in Unix seconds
+/// @title Finds the Unix timestamps that match a cron expression
 library Calendar {
     uint256 private constant MINUTE = 60;
     uint256 private constant DAY = 1440;
-    /// @dev No 29 February is further from the next one, and any day that exists falls on each day of the week within
-    ///      40 years. Whoever names a day that does not exist waits for nothing.
+    /// @dev The search horizon. Every date, including 29 February, falls on every day of the week within 40 years, so
+    /// an expression without a match by then never matches.
     uint256 private constant MAX_DAYS = 366 * 40;
 
-    /// @notice The first such minute after this second; 0 if there is none.
+    /// @notice Returns the first matching minute after `timestamp`, or 0 if there is none.
     function next(Cron memory cron, uint256 timestamp) internal pure returns (uint256) {
         return _search(cron, timestamp / MINUTE + 1, true);
     }
 
-    /// @notice The last such minute up to this second; 0 if there is none.
+    /// @notice Returns the last matching minute at or before `timestamp`, or 0 if there is none.
     function latest(Cron memory cron, uint256 timestamp) internal pure returns (uint256) {
         return _search(cron, timestamp / MINUTE, false);
     }
 
-    /// @dev From this minute since 1970 on, forward or back.
+    /// @dev Searches forward or backward for a match, starting at `minute`, which counts from the Unix epoch.
     function _search(Cron memory cron, uint256 minute, bool forward) private pure returns (uint256) {
         (uint256 day, uint256 inDay) = (minute / DAY, minute % DAY);
         for (uint256 last = forward ? day + MAX_DAYS : 31; forward ? day <= last : day > last;) {
@@ -61,7 +62,8 @@ library Calendar {
         return cron.eitherDay ? byMonth || byWeek : byMonth && byWeek;
     }
 
-    /// @dev The first minute of the day from this one on, or the last up to it.
+    /// @dev Returns the nearest matching minute of the day at or after `minute`, or at or before it when searching
+    /// backward.
     function _inDay(Cron memory cron, uint256 minute, bool forward) private pure returns (bool, uint256) {
         uint256 hour = minute / MINUTE;
         if (_has(cron.hoursOfDay, hour)) {
@@ -75,7 +77,7 @@ library Calendar {
         return (any, nearest * MINUTE + edge);
     }
 
-    /// @dev The lowest bit from this one on, or the highest up to it.
+    /// @dev Returns the nearest set bit at or above `bit`, or at or below it when searching backward.
     function _nearest(uint256 mask, uint256 bit, bool forward) private pure returns (bool, uint256) {
         uint256 left = forward ? mask >> bit << bit : mask & ((1 << bit + 1) - 1);
         if (left == 0) return (false, 0);
@@ -86,8 +88,8 @@ library Calendar {
         return mask >> bit & 1 == 1;
     }
 
-    /// @dev Years are counted from March, so that a leap day is a year's last: 400 of them have 146,097 days, and five months
-    ///      from March, or August, have 153.
+    /// @dev Converts days since the Unix epoch to a calendar date. Years start in March, which puts the leap day last.
+    /// 400 years have 146,097 days, and the five months from March or from August have 153 days.
     function _dateOf(uint256 day) private pure returns (uint256 month, uint256 dayOfMonth, uint256 daysInMonth) {
         uint256 inEra = (day + 719_468) % 146_097;
         uint256 year = (inEra - inEra / 1460 + inEra / 36_524 - inEra / 146_096) / 365;
@@ -96,7 +98,7 @@ library Calendar {
         dayOfMonth = inYear - (153 * fromMarch + 2) / 5 + 1;
         month = fromMarch < 10 ? fromMarch + 3 : fromMarch - 9;
         if (month != 2) return (month, dayOfMonth, (153 * (fromMarch + 1) + 2) / 5 - (153 * fromMarch + 2) / 5);
-        // This February ends the year that began in March before.
+        // `year` starts in March, so its February belongs to the next calendar year.
         uint256 ending = year + 1;
         bool isLeap = ending % 4 == 0 && (ending % 100 != 0 || ending % 400 == 0);
         return (month, dayOfMonth, isLeap ? 29 : 28);

@@ -4,27 +4,30 @@ pragma solidity ^0.8.30;
 import {IFeeCredits} from "../interfaces/IFeeCredits.sol";
 import {IWorkflowRegistry} from "../interfaces/IWorkflowStateMachine.sol";
 
-/// @title Pays whoever does a contract's work for the gas, out of somebody's credit at the state machine's fee vault
-/// @notice A function of the contract begins with `start` and ends with `payBack`. Whoever is to pay has allowed the contract to
-///         spend their credit (IFeeCredits). Without a vault, or with one that can't do this, nobody is paid.
-/// @dev Neither reverts nor takes gas that the function needs: whether its work is done does not depend on the payment.
+/// @title Reimburses a caller's gas from a payer's credit in the state machine's fee vault
+/// @notice Call `start` at the beginning of a function and `payBack` at the end. The payer must have granted the
+/// calling contract an allowance (IFeeCredits). If there is no vault, or the vault does not support reimbursement,
+/// nothing is paid.
+/// @dev A failed reimbursement does not revert, so the function's own work never depends on the payment.
 library GasPayments {
     struct Meter {
-        address vault; // zero: nobody is paid
+        address vault; // zero if there is no reimbursement
         uint256 paidBefore;
         uint256 gasAtStart;
     }
 
-    /// @dev What any transaction costs at least (EIP-2780; 21,000 before it), and a selector and five words of which one is a hash.
+    /// @dev The minimum intrinsic gas of a transaction (EIP-2780; 21,000 before it), plus calldata gas for a selector
+    /// and five words, one of which is a hash.
     uint256 private constant TRANSACTION_GAS = 15_000 + 1_000;
     uint256 private constant ZERO_BYTE_GAS = 4;
     uint256 private constant OTHER_BYTE_GAS = 16;
-    /// @dev For the little that follows the payment.
+    /// @dev Gas reserved for the code that runs after the payment.
     uint256 private constant REST_GAS = 2_000;
 
-    /// @param machine The state machine, at its proxy's address.
-    /// @param data What the call had to bring along, beside some words. A transaction's own part and its data are paid only if
-    ///             the call is all that there is to the transaction: else they may have been paid for, or have cost nothing.
+    /// @notice Starts measuring gas. Intrinsic and calldata gas are included only if an EOA calls the contract
+    /// directly. In other cases, that gas may already have been reimbursed or may not have been paid.
+    /// @param machine The address of the state machine's proxy.
+    /// @param data The variable-length part of the calldata.
     function start(address machine, bytes calldata data) internal view returns (Meter memory meter) {
         meter.gasAtStart = gasleft();
         (bool known, uint256 vault) = _ask(machine, IWorkflowRegistry.feeVault.selector);
@@ -37,7 +40,7 @@ library GasPayments {
         }
     }
 
-    /// @notice Credits the caller with what has been spent since the start.
+    /// @notice Credits `msg.sender` for the gas used since `start`, at the payer's expense.
     function payBack(Meter memory meter, address payer) internal {
         address vault = meter.vault;
         if (vault == address(0)) return;
@@ -58,7 +61,7 @@ library GasPayments {
         if (answers) word = abi.decode(answer, (uint256));
     }
 
-    /// @dev What a transaction pays for this data.
+    /// @dev Returns the calldata gas of `data`.
     function _priceOf(bytes calldata data) private pure returns (uint256) {
         uint256 others = 0;
         for (uint256 i = 0; i < data.length; i += 32) {
@@ -68,11 +71,11 @@ library GasPayments {
     }
 
     function _nonZeroBytes(uint256 word) private pure returns (uint256) {
-        uint256 ones = type(uint256).max / 0xFF; // in each byte
+        uint256 ones = type(uint256).max / 0xFF; // 0x01 in each byte
         uint256 low = ones * 0x7F;
         unchecked {
-            // The highest bit of each byte says whether the byte is zero. No byte carries into the next, but for the product,
-            // whose first byte is the sum of all.
+            // Set the top bit of each non-zero byte, without carries between bytes. The multiplication then sums those
+            // bits into the most significant byte.
             uint256 highest = ((word & low) + low | word) & ones << 7;
             return (highest >> 7) * ones >> 248;
         }

@@ -3,16 +3,17 @@ pragma solidity ^0.8.30;
 
 import {IBN254CertificateVerifierTypes} from "../interfaces/IBN254CertificateVerifier.sol";
 
-/// @title The Merkle tree over an operator table
-/// @notice keccak256 of pairs, over the leaves in index order, padded with zero words to the next power of two. A proof
-///         is the siblings' concatenation from the leaf up; a tree of one leaf is that leaf, and its proof is empty.
+/// @title Merkle tree over the entries of an operator table
+/// @notice Leaves are in index order, padded with zero words to the next power of two. Each parent is the keccak256
+/// hash of its two children. A proof is the concatenation of sibling hashes from the leaf up. A tree with one leaf has
+/// that leaf as its root and an empty proof.
 library OperatorInfoTree {
-    /// @notice A proof is not made of whole words: it is the siblings' concatenation.
+    /// @notice The proof's length is not a multiple of 32 bytes. Concatenate the sibling hashes.
     error InvalidProofLength();
-    /// @notice A tree needs at least one leaf: give some operator weight first.
+    /// @notice The tree has no leaves. At least one operator must have weight.
     error NoLeaves();
 
-    /// @notice Sets a leaf's preimage apart from an inner node's.
+    /// @notice The domain separator that distinguishes leaf preimages from inner nodes.
     uint8 internal constant LEAF_SALT = 0x75;
     uint256 private constant WORD = 32;
 
@@ -20,12 +21,12 @@ library OperatorInfoTree {
         return keccak256(abi.encodePacked(LEAF_SALT, abi.encode(info)));
     }
 
-    /// @notice How many siblings a proof in a tree of this many leaves has.
+    /// @notice Returns the depth of a tree with `leafCount` leaves, which is the number of siblings in a proof.
     function depthOf(uint256 leafCount) internal pure returns (uint256 depth) {
         while ((uint256(1) << depth) < leafCount) ++depth;
     }
 
-    /// @notice The root over these leaves.
+    /// @notice Returns the Merkle root of the leaves.
     function rootOf(bytes32[] memory leaves) internal pure returns (bytes32) {
         if (leaves.length == 0) revert NoLeaves();
         uint256 width = uint256(1) << depthOf(leaves.length);
@@ -41,8 +42,8 @@ library OperatorInfoTree {
         return nodes[0];
     }
 
-    /// @notice Whether `proof` shows that `leaf` stands at `index` among `leafCount` leaves under `root`. The proof must
-    ///         have exactly as many siblings as the tree is deep, so that nothing but a leaf passes for one.
+    /// @notice Returns true if `proof` proves that `leaf` is at `index` in the tree with this root and leaf count. The
+    /// proof's length must match the tree's depth, so that an inner node cannot pass as a leaf.
     function includes(bytes32 root, uint256 leafCount, bytes32 leaf, uint256 index, bytes calldata proof)
         internal
         pure

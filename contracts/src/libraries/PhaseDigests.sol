@@ -3,8 +3,9 @@ pragma solidity ^0.8.30;
 
 import {OperatorSet} from "../interfaces/IBN254CertificateVerifier.sol";
 
-/// @title Every id and hash that workflows are known and signed by
-/// @notice All bind the chain and the contract, so that nothing signed for one is worth anything to another.
+/// @title IDs and signed digests of workflows, executions and phases
+/// @notice IDs and signed digests include the chain ID and the contract address, which prevents replay across
+/// deployments.
 library PhaseDigests {
     bytes32 internal constant PHASE_RESULT_TYPEHASH = keccak256(
         "PhaseResult(uint256 chainId,address stateMachine,bytes32 operatorSetKey,bytes32 executionId,uint32 phaseIndex,uint32 attempt,uint32 tick,uint32 round,bytes32 inputsHash,bytes32 resultHash)"
@@ -14,7 +15,7 @@ library PhaseDigests {
 
     bytes32 internal constant PHASE_TRIGGER_TYPEHASH = keccak256("PhaseTrigger(bytes32 inputsHash,bytes32 dataHash)");
 
-    /// @dev Approvals are for people with wallets, hence EIP-712.
+    /// @dev Approvals use EIP-712 because people sign them with wallets.
     bytes32 internal constant TRIGGER_APPROVAL_TYPEHASH =
         keccak256("TriggerApproval(bytes32 executionId,uint32 phaseIndex,uint32 attempt)");
     bytes32 private constant DOMAIN_TYPEHASH =
@@ -22,7 +23,7 @@ library PhaseDigests {
     bytes32 private constant DOMAIN_NAME_HASH = keccak256("Hourglass Workflow");
     bytes32 private constant DOMAIN_VERSION_HASH = keccak256("1");
 
-    /// @notice What a phase's result answers to, save the chain and the contract.
+    /// @notice Identifies one signing slot within a chain and contract. An operator signs at most one result per slot.
     struct PhaseSlot {
         bytes32 executionId;
         uint32 phaseIndex;
@@ -31,11 +32,11 @@ library PhaseDigests {
         uint32 round;
     }
 
-    /// @dev On-chain there is one result per attempt, under this tick: the ticks of a CONTINUOUS phase count from 1, are
-    ///      certified off-chain, and stand in its result.
+    /// @dev The tick number of an attempt's single on-chain result. The ticks of a CONTINUOUS phase start at 1, are
+    /// certified off-chain, and are included in that result.
     uint32 private constant WHOLE_ATTEMPT = 0;
 
-    /// @notice What a phase's result on this contract answers to.
+    /// @notice Returns the slot of a phase's on-chain result.
     function slot(bytes32 execution, uint32 phaseIndex, uint32 attempt, uint32 round)
         internal
         pure
@@ -48,12 +49,13 @@ library PhaseDigests {
         return bytes32(abi.encodePacked(operatorSet.avs, uint96(operatorSet.id)));
     }
 
-    /// @notice The name is a label that its creator owns; `version` counts its definitions from 1.
+    /// @notice Returns a workflow's ID. Names are scoped to their creator, and versions start at 1.
     function workflowId(address creator, bytes32 nameHash, uint32 version) internal view returns (bytes32) {
         return keccak256(abi.encode(block.chainid, address(this), creator, nameHash, version));
     }
 
-    /// @param executionNumber Counts from 1 over all executions of the contract.
+    /// @notice Returns an execution's ID.
+    /// @param executionNumber The execution's sequence number in this contract, starting at 1.
     function executionId(bytes32 workflow, uint256 executionNumber, address initiator, bytes calldata payload)
         internal
         view
@@ -64,7 +66,7 @@ library PhaseDigests {
         );
     }
 
-    /// @notice What a phase computes from: the payload and, in the definition's order, its dependencies' results.
+    /// @notice Returns the hash of a phase's inputs: the payload, and its dependencies' results in definition order.
     function inputsHash(bytes32 payloadHash, uint32[] memory dependencies, bytes32[] memory resultHashes)
         internal
         pure
@@ -80,7 +82,7 @@ library PhaseDigests {
         );
     }
 
-    /// @notice What a certificate for this result is about.
+    /// @notice Returns the message hash that a certificate for this result signs.
     function messageHash(OperatorSet memory operatorSet, PhaseSlot memory slot_, bytes32 inputs, bytes32 resultHash)
         internal
         view
@@ -99,12 +101,12 @@ library PhaseDigests {
         );
     }
 
-    /// @notice What a triggered phase computes from: its inputs, and what it was triggered with.
+    /// @notice Returns the inputs hash of a triggered phase, which also commits to the trigger data.
     function triggeredInputsHash(bytes32 inputs, bytes calldata data) internal pure returns (bytes32) {
         return keccak256(abi.encode(PHASE_TRIGGER_TYPEHASH, inputs, keccak256(data)));
     }
 
-    /// @notice What the signers of a MULTI_SIG condition sign.
+    /// @notice Returns the EIP-712 digest that the signers of a MULTI_SIG condition sign.
     function approvalDigest(bytes32 execution, uint32 phaseIndex, uint32 attempt) internal view returns (bytes32) {
         bytes32 domain =
             keccak256(abi.encode(DOMAIN_TYPEHASH, DOMAIN_NAME_HASH, DOMAIN_VERSION_HASH, block.chainid, address(this)));

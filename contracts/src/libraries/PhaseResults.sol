@@ -3,21 +3,25 @@ pragma solidity ^0.8.30;
 
 import {WorkflowStateMachineStorage} from "../WorkflowStateMachineStorage.sol";
 
-/// @title Where a phase's result stands
-/// @notice In as few new slots as can be. A result of at most a word that is a number below 2^96, as prices and short texts
-///         are, stands in the phase's first slot, which is written anyway; another one of at most a word in `resultWord`. A
-///         longer one stands in `longResult`, or by its hash alone if it exceeds MAX_STORED_BYTES or the definition says so.
+/// @title Compact storage of phase results
+/// @notice Minimizes the number of new storage slots. A result of up to 32 bytes whose numeric value is below 2^96,
+/// such as a price or a short string, is packed into the phase's first slot. Other results of up to 32 bytes go in
+/// `resultWord`. Longer results go in `longResult`; only their hash is stored if they exceed MAX_STORED_BYTES or the
+/// phase is hash-only.
 library PhaseResults {
     uint256 internal constant WORD = 32;
     uint256 internal constant MAX_STORED_BYTES = 4_096;
-    /// @dev So many bytes are cheaper to read again for each phase that depends on them than their hash is to store.
+    /// @dev Up to this length, rereading and rehashing a value for each dependent phase is cheaper than storing its
+    /// hash.
     uint256 internal constant MAX_HASHED_AGAIN = 128;
 
     uint256 private constant BYTE_BITS = 8;
-    /// @dev Of `resultLength`, which needs 15 bits: the result is `smallResult`.
+    /// @dev Flag in the top bit of `resultLength`, set if the result is stored in `smallResult`. The length itself
+    /// needs 15 bits.
     uint16 private constant SMALL = 0x8000;
 
-    /// @param hashOnly Whether a result of more than a word is stored by its hash alone.
+    /// @notice Stores a phase's result in the cheapest form.
+    /// @param hashOnly True to store only the hash of a result that is longer than 32 bytes.
     function store(
         WorkflowStateMachineStorage.Phase storage phase,
         bytes calldata result,
@@ -46,7 +50,7 @@ library PhaseResults {
         return phase.resultLength & ~SMALL;
     }
 
-    /// @return hash keccak256 of a completed phase's result, stored or not.
+    /// @notice Returns the keccak256 hash of a completed phase's result, whether or not the bytes are stored.
     function hashOf(WorkflowStateMachineStorage.Phase storage phase) internal view returns (bytes32 hash) {
         uint256 length = lengthOf(phase);
         if (length <= WORD) return keccak256(_ofAWord(phase, length));
@@ -54,7 +58,7 @@ library PhaseResults {
         if (hash == 0) hash = keccak256(phase.longResult);
     }
 
-    /// @return result Empty if there is none, or if it stands by its hash alone.
+    /// @notice Returns the phase's result. Empty if there is no result or only its hash is stored.
     function read(WorkflowStateMachineStorage.Phase storage phase) internal view returns (bytes memory result) {
         uint256 length = lengthOf(phase);
         return length > WORD ? phase.longResult : _ofAWord(phase, length);

@@ -3,17 +3,17 @@ pragma solidity ^0.8.30;
 
 import {Math} from "@openzeppelin/contracts/utils/math/Math.sol";
 
-/// @title Sets of phases as bit masks, phase i being bit i
+/// @title Sets of phases as uint64 bitmasks, in which bit i is phase i
 library PhaseSets {
-    /// @dev As many as a uint64 has bits.
+    /// @dev The number of bits in a uint64.
     uint256 internal constant MAX_PHASES = 64;
 
-    /// @notice The set that holds this phase alone. `index` must be below MAX_PHASES.
+    /// @notice Returns the set that contains only this phase. `index` must be below MAX_PHASES.
     function only(uint32 index) internal pure returns (uint64) {
         return uint64(1) << index;
     }
 
-    /// @notice The set of the first `count` phases, 1 to MAX_PHASES.
+    /// @notice Returns the set of the first `count` phases. `count` must be 1 to MAX_PHASES.
     function first(uint256 count) internal pure returns (uint64) {
         return type(uint64).max >> (MAX_PHASES - count);
     }
@@ -22,12 +22,12 @@ library PhaseSets {
         return set & only(index) != 0;
     }
 
-    /// @notice The lowest phase in a set that is not empty.
+    /// @notice Returns the lowest phase index in a non-empty set.
     function lowest(uint64 set) internal pure returns (uint32) {
         return uint32(Math.log2(set & (~set + 1)));
     }
 
-    /// @notice The phases in a set, in rising order.
+    /// @notice Returns the phase indices in a set, in ascending order.
     function members(uint64 set) internal pure returns (uint32[] memory indices) {
         uint256 count = 0;
         for (uint64 rest = set; rest != 0; rest = withoutLowest(rest)) {
@@ -40,10 +40,10 @@ library PhaseSets {
         }
     }
 
-    /// @notice The set without its lowest phase; an empty set stays empty.
+    /// @notice Returns the set without its lowest phase. An empty set stays empty.
     function withoutLowest(uint64 set) internal pure returns (uint64) {
         unchecked {
-            // The subtraction wraps for the empty set alone, whose bits then hide the wrapped ones.
+            // The subtraction wraps only for the empty set, where the AND still gives zero.
             return set & (set - 1);
         }
     }

@@ -4,29 +4,33 @@ pragma solidity ^0.8.30;
 import {ICertificateVerifier, OperatorSet} from "../interfaces/ICertificateVerifier.sol";
 import {IWorkflowStateMachineErrors as Errors} from "../interfaces/IWorkflowStateMachine.sol";
 
-/// @title The quorum rule of every contract that verifies a certificate
-/// @notice EigenLayer's verifier checks the signature and returns the stake that signed. That stake is a quorum if it reaches the
-///         threshold in every weight column, the operator table holds a minimum stake, and the table has not expired.
+/// @title The quorum rule shared by all contracts that verify certificates
+/// @notice EigenLayer's verifier checks the signature and returns the signed stake. That stake is a quorum if it
+/// reaches the threshold for every stake weight type, the operator table holds a minimum stake, and the table has not
+/// expired.
 library Quorum {
-    /// @notice The certificate's operator table has expired, so its stake may no longer be slashable: use a certificate
-    ///         under a newer table.
+    /// @notice The certificate's operator table has expired, so its stake may no longer be slashable. Use a certificate
+    /// under a newer table.
     error TableExpired(uint32 referenceTimestamp, uint256 validUntil);
-    /// @notice The maximum table age is out of range: choose 1 to `maximum` seconds.
+    /// @notice The maximum table age is out of range. Use 1 to `maximum` seconds.
     error TableAgeOutOfRange(uint32 maximum, uint32 actual);
-    /// @notice A minimum stake of zero lets one wei form a quorum: choose a minimum that exceeds the value at risk.
+    /// @notice The minimum stake is zero, which would let one wei form a quorum. Choose a minimum that exceeds the
+    /// value at risk.
     error NoMinimumStake();
 
     uint256 internal constant BASIS_POINTS = 10_000;
-    /// @dev An operator that leaves right after a table was computed stays slashable for EigenLayer's deallocation delay of
-    ///      100,800 blocks, which is at least 14 days. This leaves one day to slash. One that queued its exit earlier is left out of
-    ///      the table only as far as the table calculator looks ahead (LOOKAHEAD_BLOCKS), which must cover the table's age.
+    /// @dev The upper bound for a table's age. An operator that exits right after a table was computed stays slashable
+    /// for EigenLayer's deallocation delay of 100,800 blocks, at least 14 days, which leaves one day to slash. An
+    /// operator that queued its exit earlier is excluded from the table only within the table calculator's
+    /// LOOKAHEAD_BLOCKS, so that lookahead must cover the table's age.
     uint32 internal constant MAX_TABLE_AGE = 13 days;
-    /// @dev Mainnet tables are published weekly. This leaves three days for a late table and four days to slash.
+    /// @dev The default maximum table age. Mainnet tables are published weekly, so this allows three days for a late
+    /// table and leaves four days to slash.
     uint32 internal constant DEFAULT_TABLE_AGE = 10 days;
 
-    /// @notice The conditions under which an operator table counts.
-    /// @param minStake The minimum total of the table's first weight column.
-    /// @param maxTableAge Seconds after its reference timestamp for which the table counts, by `block.timestamp`.
+    /// @notice The limits that an operator table must satisfy.
+    /// @param minStake The minimum total stake, in the first stake weight type.
+    /// @param maxTableAge The number of seconds after its reference timestamp for which the table is accepted.
     struct Limits {
         uint256 minStake;
         uint32 maxTableAge;
@@ -41,9 +45,9 @@ library Quorum {
     }
 
     /// @notice Reverts unless the signed stake is a quorum of an unexpired table that holds the minimum stake.
-    /// @param signed The stake that signed, per weight column, as `verifyCertificate` returns it.
-    /// @param totals The table's stake, per weight column, as `getTotalStakeWeights` returns it.
-    /// @param threshold In basis points.
+    /// @param signed The signed stake for each stake weight type, as returned by `verifyCertificate`.
+    /// @param totals The table's total stake for each stake weight type, as returned by `getTotalStakeWeights`.
+    /// @param threshold The required share of stake, in basis points.
     function enforce(
         uint256[] memory signed,
         uint256[] memory totals,
@@ -55,7 +59,8 @@ library Quorum {
         requireStake(signed, totals, threshold, limits.minStake);
     }
 
-    /// @notice The stake conditions of `enforce`, for a caller that has already bounded the table's age.
+    /// @notice Applies the stake checks of `enforce` without the expiry check, for callers that have already bounded
+    /// the table's age.
     function requireStake(uint256[] memory signed, uint256[] memory totals, uint16 threshold, uint256 minStake)
         internal
         pure
@@ -69,7 +74,7 @@ library Quorum {
         requireMinStake(totals[0], minStake);
     }
 
-    /// @notice Reverts if `total`, the table's first weight column, is below the minimum.
+    /// @notice Reverts if `total`, the table's stake in the first stake weight type, is below the minimum.
     function requireMinStake(uint256 total, uint256 minStake) internal pure {
         if (total < minStake) revert Errors.RequiredStakeNotMet(minStake, total);
     }
@@ -80,10 +85,10 @@ library Quorum {
         if (block.timestamp > validUntil) revert TableExpired(referenceTimestamp, validUntil);
     }
 
-    /// @notice Compares signed stake with the threshold exactly; the verifiers' own comparison rounds down. Even a threshold of 0
-    ///         requires some stake in the first column.
-    /// @return outcome MET, or the first condition that fails.
-    /// @return column The first column below the threshold, if the outcome is BELOW_THRESHOLD.
+    /// @notice Compares the signed stake with the threshold exactly, whereas the verifiers' own comparison rounds down.
+    /// Even a threshold of 0 requires positive stake in the first stake weight type.
+    /// @return outcome MET, or the first check that fails.
+    /// @return column The first stake weight type below the threshold, if the outcome is BELOW_THRESHOLD.
     function tally(uint256[] memory signed, uint256[] memory totals, uint16 threshold)
         internal
         pure
@@ -97,7 +102,8 @@ library Quorum {
         return (Tally.MET, 0);
     }
 
-    /// @notice Reverts if the limits would protect nothing. For constructors.
+    /// @notice Reverts if the minimum stake is zero or the maximum table age is out of range. Intended for
+    /// constructors.
     function validate(Limits memory limits) internal pure {
         if (limits.minStake == 0) revert NoMinimumStake();
         if (limits.maxTableAge == 0 || limits.maxTableAge > MAX_TABLE_AGE) {
@@ -105,8 +111,8 @@ library Quorum {
         }
     }
 
-    /// @notice Half of the stake in the operator set's latest table, rounded up, and DEFAULT_TABLE_AGE. For constructors that take
-    ///         no limits. Reverts if the set has no table on this chain (TableMissing), or no stake (NoMinimumStake).
+    /// @notice Returns the default limits: half of the stake in the operator set's latest table, rounded up, and
+    /// DEFAULT_TABLE_AGE. Reverts if the set has no table on this chain (TableMissing) or no stake (NoMinimumStake).
     function defaultLimits(ICertificateVerifier verifier, OperatorSet memory operatorSet)
         internal
         view

@@ -5,15 +5,17 @@ import {OperatorSet} from "../interfaces/ICertificateVerifier.sol";
 import {Report} from "../interfaces/IReports.sol";
 import {PhaseDigests} from "./PhaseDigests.sol";
 
-/// @title What operators sign so that a result takes effect on another chain
-/// @notice Its type differs from a phase's result: neither signature can pass for the other.
+/// @title Digests that operators sign for cross-chain reports
+/// @notice Reports have their own type hash, so a report signature and a phase result signature cannot be substituted
+/// for each other.
 library ReportDigests {
     bytes32 internal constant REPORT_TYPEHASH = keccak256(
         "Report(uint256 chainId,address reports,bytes32 reportId,uint32 referenceTimestamp,bytes32 reportHash)"
     );
 
-    /// @notice Which report it is: by whom, for which chain and consumer, of which phase. For each table an operator signs one: so
-    ///         never two results, but another once the creator names another consumer, or gives this one more gas.
+    /// @notice Returns the ID of a report, derived from the operator set, destination chain, execution, phase and
+    /// consumer settings. An operator signs only one result per ID and operator table. Changing the consumer or its gas
+    /// limit gives a new ID, which the operator can sign.
     function reportId(OperatorSet memory operatorSet, Report memory report) internal pure returns (bytes32) {
         return keccak256(
             abi.encode(
@@ -27,15 +29,15 @@ library ReportDigests {
         );
     }
 
-    /// @notice The id of a report that is signed with an expiry. Each expiry has its own id, so renewing a report is not
-    ///         double-signing, and a signature without an expiry cannot pass for one with it.
+    /// @notice Returns the ID of a report with an expiry. Each expiry gives a different ID, so renewing a report is not
+    /// equivocation, and a signature without an expiry cannot be used as one with an expiry.
     function expiringId(bytes32 reportId_, uint256 expiresAt) internal pure returns (bytes32) {
         return keccak256(abi.encode(reportId_, expiresAt));
     }
 
-    /// @notice What a certificate for a report is about.
-    /// @param homeChain The chain on which `reports` answers.
-    /// @param reportHash keccak256 of its answer, followed by the expiry.
+    /// @notice Returns the message hash that a certificate for a report signs.
+    /// @param homeChain The ID of the source chain, where `reports` is deployed.
+    /// @param reportHash The keccak256 hash of the encoded report followed by its expiry.
     function messageHash(
         uint256 homeChain,
         address reports,

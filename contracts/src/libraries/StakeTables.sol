@@ -4,27 +4,29 @@ pragma solidity ^0.8.30;
 import {ICertificateVerifier, OperatorSet} from "../interfaces/ICertificateVerifier.sol";
 import {IWorkflowStateMachineErrors} from "../interfaces/IWorkflowStateMachine.sol";
 
-/// @title Which table of an operator set a phase can be decided by
-/// @notice What is wrong comes back as an encoded error, empty if nothing is: the caller reverts with it, or goes on.
+/// @title Selects and validates the operator table for a phase
+/// @notice The checks return an encoded error, or empty bytes on success. The caller decides whether to revert or to
+/// fail only the phase.
 library StakeTables {
-    /// @dev Once a call has spent so much on weighing tables, it weighs no other: a quarter of what a transaction may execute
-    ///      (EIP-7825). The ECDSA verifier adds up the whole table each time, which takes 1.2 million gas for the largest one,
-    ///      and strangers may join an operator set after a workflow was registered.
+    /// @dev The gas budget per call for reading tables' total stake: a quarter of the transaction gas cap (EIP-7825).
+    /// The ECDSA verifier sums the whole table on each read, which takes 1.2 million gas for the largest table, and
+    /// third parties can enlarge an operator set after a workflow is registered.
     uint256 private constant MOST_WEIGHING_GAS = 4_000_000;
 
-    /// @notice The operator set whose table a call weighed last, and the gas that weighing has taken.
-    /// @param operatorSet Its AVS and number, as one word.
-    /// @param total The table's first weight column.
-    /// @param gasUsed For all tables of this call.
+    /// @notice Caches the most recent total stake lookup within a call, and tracks the gas spent on such lookups.
+    /// @param operatorSet The operator set's AVS and ID, packed into one word.
+    /// @param total The table's total stake, in the first stake weight type.
+    /// @param gasUsed The gas spent on all lookups in this call.
     struct Weighing {
         uint256 operatorSet;
         uint256 total;
         uint256 gasUsed;
     }
 
-    /// @notice The set's newest table, if it holds stake enough. After MOST_WEIGHING_GAS it is not weighed: `requiredStake` has
-    ///         to be compared when a result comes.
-    /// @param requiredStake Of the first weight column; none at all is never enough.
+    /// @notice Returns the operator set's latest table, and an encoded error if the table is missing or has too little
+    /// stake. Once the gas budget is used up, the stake check is skipped, so the caller must repeat it when a result is
+    /// submitted.
+    /// @param requiredStake The minimum stake in the first stake weight type. Zero stake is always insufficient.
     function newest(
         Weighing memory weighing,
         ICertificateVerifier verifier,
@@ -52,8 +54,10 @@ library StakeTables {
         }
     }
 
-    /// @notice Whether the table may still be used at the deadline.
-    /// @param maxTableAge Applies where it is shorter than the verifier's staleness period. For both, 0 means no limit.
+    /// @notice Returns the encoded TableStale error if the table expires before the deadline, and empty bytes
+    /// otherwise.
+    /// @param maxTableAge Applies if it is shorter than the verifier's staleness period. For both limits, 0 means no
+    /// limit.
     function checkFresh(
         ICertificateVerifier verifier,
         OperatorSet memory operatorSet,
@@ -69,9 +73,9 @@ library StakeTables {
         }
     }
 
-    /// @dev A table is its AVS's own, and may be one that the ECDSA verifier can't add up: nobody is in it, or the weights
-    ///      exceed a word. That table holds nothing; who asked for it goes on. A call that was given too little gas ends
-    ///      without a reason, and so does this one: it must not pass for an answer.
+    /// @dev Returns a table's total stake, or zero if the ECDSA verifier reverts because the table is empty or its
+    /// weights overflow. A revert without data may be an out-of-gas error caused by the caller, so it is propagated
+    /// instead of being treated as zero stake.
     function _stakeIn(ICertificateVerifier verifier, OperatorSet memory operatorSet, uint32 referenceTimestamp)
         private
         view
@@ -84,12 +88,13 @@ library StakeTables {
         }
     }
 
-    /// @notice Encodes an error that has two words. One function for all of them keeps WorkflowRegistry below its size limit.
+    /// @notice Encodes an error with two word-sized arguments. Sharing this function keeps WorkflowRegistry below the
+    /// contract size limit.
     function errorOf(bytes4 selector, uint256 first, uint256 second) internal pure returns (bytes memory) {
         return abi.encodeWithSelector(selector, first, second);
     }
 
-    /// @notice Reverts with an error that came back, if one did.
+    /// @notice Reverts with the given encoded error, unless it is empty.
     function demandNone(bytes memory refusal) internal pure {
         if (refusal.length == 0) return;
         assembly ("memory-safe") {

@@ -7,32 +7,38 @@ import {IECDSACertificateVerifier, IECDSACertificateVerifierTypes} from "../inte
 import {PhaseDigests} from "./PhaseDigests.sol";
 import {Quorum} from "./Quorum.sol";
 
-/// @title Verifies one value of a stream, which whoever needs it brings along
-/// @notice A stream is a phase that keeps the latest value. Operators sign each value together with the second that it is of. So an
-///         aggregator, or who brings the proof, can hold a value back, but neither change it nor make it look newer. It works on every
-///         chain on which EigenLayer's verifier has the operator set's table: nobody else is asked.
+/// @title Verifies a signed stream value that a caller submits (pull oracle)
+/// @notice A stream is a continuous phase that keeps only its latest value. Operators sign each value together with its
+/// timestamp, so an aggregator or relayer can withhold a value but can neither change it nor make it look newer.
+/// Verification works on any chain where EigenLayer's verifier has the operator set's table, and calls no other
+/// contract.
 library StreamProofs {
-    /// @notice The operators have signed something else: the proof is of another stream, operator set or chain, or was changed.
+    /// @notice The certificate signs a different message. The proof is for another stream, operator set or chain, or
+    /// has been modified.
     error OtherStream(bytes32 expected, bytes32 actual);
-    /// @notice Values count from tick 1. This would be a phase's result: have an aggregator tell the proof.
+    /// @notice The proof has tick 0, which denotes a phase result rather than a stream value. Fetch the proof from an
+    /// aggregator.
     error NotATick();
-    /// @notice The operators who signed hold too little stake: bring a proof with more of them.
+    /// @notice The signed stake is below the threshold. Submit a proof with more signers.
     error TooLittleStake(uint256 column, uint256 signed, uint256 total);
-    /// @notice The operator set has had a newer table for too long: bring a value of an execution that has started since.
+    /// @notice The proof's operator table precedes the latest table by more than `tableOverlap`. Submit a value from a
+    /// more recent execution.
     error OldTable(uint32 newest, uint32 actual);
-    /// @notice The threshold is a share of the stake, from 1 to 10,000 hundredths of a percent.
+    /// @notice The threshold is out of range. Use 1 to 10,000 basis points of stake.
     error NotAThreshold(uint16 actual);
 
-    /// @dev What a stream's signed value begins with. Those of other phases begin with 0 or 1.
+    /// @dev The prefix byte of a signed stream value. Signed values of other phases start with 0 or 1.
     uint8 private constant STREAM_VALUE = 2;
 
-    /// @notice Whose word counts. A contract that takes values fixes all of it.
-    /// @param homeChain The chain of the state machine.
-    /// @param creator Who registered the workflow. Every version that they register under this name counts.
-    /// @param payloadHash keccak256 of what executions are started with: anybody may start one, so this decides what is observed.
-    /// @param verifier EigenLayer's verifier on this chain, of the operator set's curve.
-    /// @param threshold How much of the stake has to sign, in hundredths of a percent of each weight column.
-    /// @param tableOverlap For how many seconds a table counts beside newer ones.
+    /// @notice The stream and operator set that a contract trusts. A consuming contract should make all fields
+    /// immutable.
+    /// @param homeChain The ID of the source chain, on which the state machine runs.
+    /// @param creator The workflow's creator. Every version that the creator registers under this name is accepted.
+    /// @param payloadHash The keccak256 hash of the execution payload. Anyone can start an execution, so this hash pins
+    /// what is observed.
+    /// @param verifier EigenLayer's certificate verifier on this chain for the operator set's curve.
+    /// @param threshold The share of stake that must sign, in basis points of each stake weight type.
+    /// @param tableOverlap The number of seconds by which an accepted operator table may precede the latest one.
     struct Source {
         uint256 homeChain;
         address stateMachine;
@@ -47,13 +53,13 @@ library StreamProofs {
         uint32 tableOverlap;
     }
 
-    /// @notice What travels, as `abi.encode(proof)`.
-    /// @param version The workflow's.
-    /// @param executionNumber Counts from 1 over all executions of the state machine.
-    /// @param time The second that the value is of.
-    /// @param count How many values the stream has had until then, at least.
-    /// @param value What the phase's handlers agreed on, as Python encodes it: an int is one word.
-    /// @param certificate The operators', for the verifier.
+    /// @notice A stream value with its certificate. It is transmitted as `abi.encode(proof)`.
+    /// @param version The workflow's version.
+    /// @param executionNumber The execution's sequence number in the state machine, starting at 1.
+    /// @param time The Unix timestamp of the value.
+    /// @param count A lower bound on the number of values that the stream has produced so far.
+    /// @param value The agreed value in the Python SDK's encoding, in which an `int` is one word.
+    /// @param certificate The operators' ABI-encoded certificate.
     struct Proof {
         uint32 version;
         uint64 executionNumber;
@@ -67,14 +73,14 @@ library StreamProofs {
         bytes certificate;
     }
 
-    /// @notice Verifies with the longest permitted table age and no minimum stake, so one wei is a quorum once the other operators
-    ///         have left. Kept for contracts written against it; pass limits instead.
+    /// @notice Verifies a value with the longest permitted table age and no minimum stake, so one wei is a quorum if
+    /// all other operators leave. Kept for backward compatibility; use the overload with limits instead.
     function verify(Source memory source, Proof memory proof) internal {
         verify(source, proof, Quorum.Limits(0, Quorum.MAX_TABLE_AGE));
     }
 
-    /// @notice Reverts unless a quorum has signed the value for its time, under a table within `limits`. The caller checks the
-    ///         value's age, order and version, and validates the limits once with `Quorum.validate`.
+    /// @notice Reverts unless a quorum signed the value and its timestamp under an operator table within `limits`. The
+    /// caller must check the value's age, order and version, and validate the limits once with `Quorum.validate`.
     /// @return referenceTimestamp The timestamp of the operator table that certified the value.
     function verify(Source memory source, Proof memory proof, Quorum.Limits memory limits)
         internal
@@ -104,7 +110,8 @@ library StreamProofs {
         _requireQuorum(source, weights, referenceTimestamp, limits.minStake);
     }
 
-    /// @notice What operators sign for this value: as for a phase's result on the state machine's chain.
+    /// @notice Returns the message hash that operators sign for this value. It has the same format as for a phase
+    /// result on the source chain.
     function messageHash(Source memory source, Proof memory proof) internal pure returns (bytes32) {
         bytes32 workflowId = keccak256(
             abi.encode(source.homeChain, source.stateMachine, source.creator, source.workflowNameHash, proof.version)
@@ -119,7 +126,8 @@ library StreamProofs {
                 source.payloadHash
             )
         );
-        // A phase that waits for others would observe what these found, and whoever starts an execution chooses when.
+        // Require a phase without dependencies. Otherwise the value could derive from an earlier phase's result, whose
+        // timing the initiator controls.
         bytes32 inputs = PhaseDigests.inputsHash(source.payloadHash, new uint32[](0), new bytes32[](0));
         bytes32 signed = keccak256(abi.encodePacked(STREAM_VALUE, proof.time, proof.count, proof.value));
         PhaseDigests.PhaseSlot memory slot =
@@ -137,14 +145,15 @@ library StreamProofs {
         );
     }
 
-    /// @dev An old table could be that of operators who have no stake any more. A stream goes on by its own for a while, though, when
-    ///      a newer one comes.
+    /// @dev Reverts if the table precedes the latest table by more than `tableOverlap`, because its operators may have
+    /// withdrawn their stake. The overlap lets a running stream continue after a new table is published.
     function _requireCurrent(Source memory source, uint32 referenceTimestamp) private view {
         uint32 newest = source.verifier.latestReferenceTimestamp(source.operatorSet);
         if (uint256(referenceTimestamp) + source.tableOverlap < newest) revert OldTable(newest, referenceTimestamp);
     }
 
-    /// @dev Reports a missed threshold as TooLittleStake, which callers of this library catch.
+    /// @dev Reverts unless the weights are a quorum. A missed threshold raises TooLittleStake, which callers of this
+    /// library catch.
     function _requireQuorum(Source memory source, uint256[] memory weights, uint32 referenceTimestamp, uint256 minStake)
         private
         view

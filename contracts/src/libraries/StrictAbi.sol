@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: MIT
 pragma solidity ^0.8.30;
 
-/// @title Reads what `abi.encode` wrote, and nothing else
-/// @notice Solidity's own decoder takes many byte strings for one value, and answers others without a reason. This one
-///         takes exactly one, so that whoever reads strictly elsewhere agrees on every byte string, and refuses with the
-///         caller's error.
-/// @dev A cursor is an offset in `data` at which the next dynamic value must begin. `refusal` is the selector of an error
-///      without fields.
+/// @title Strict ABI decoder that accepts only the canonical output of `abi.encode`
+/// @notice Solidity's decoder accepts many encodings of one value, and reverts on invalid input without error data.
+/// This decoder accepts exactly one encoding, so it agrees with strict off-chain decoders on every input, and it
+/// reverts with an error that the caller chooses.
+/// @dev A cursor is the offset in `data` at which the next dynamic value must start. `refusal` is the selector of an
+/// error without parameters.
 library StrictAbi {
     uint256 internal constant WORD = 32;
 
@@ -19,7 +19,7 @@ library StrictAbi {
         }
     }
 
-    /// @notice The word at an offset.
+    /// @notice Returns the word at `offset`, or reverts if it is out of bounds.
     function wordAt(bytes calldata data, uint256 offset, bytes4 refusal) internal pure returns (uint256 word) {
         demand(offset + WORD <= data.length, refusal);
         assembly ("memory-safe") {
@@ -27,14 +27,14 @@ library StrictAbi {
         }
     }
 
-    /// @notice The word at an offset, if it is an address.
+    /// @notice Returns the address at `offset`, or reverts if the word has non-zero upper bits.
     function addressAt(bytes calldata data, uint256 offset, bytes4 refusal) internal pure returns (address) {
         uint256 word = wordAt(data, offset, refusal);
         demand(word <= type(uint160).max, refusal);
         return address(uint160(word));
     }
 
-    /// @notice The `bytes` at a cursor, and the cursor behind them.
+    /// @notice Decodes the `bytes` value at `cursor`, and returns it with the cursor that follows it.
     function bytesAt(bytes calldata data, uint256 cursor, bytes4 refusal)
         internal
         pure
@@ -52,7 +52,7 @@ library StrictAbi {
         }
     }
 
-    /// @notice The list of single words at a cursor, and the cursor behind it.
+    /// @notice Decodes the array of words at `cursor`, and returns it with the cursor that follows it.
     function wordsAt(bytes calldata data, uint256 cursor, bytes4 refusal)
         internal
         pure
@@ -68,7 +68,7 @@ library StrictAbi {
         }
     }
 
-    /// @notice The items, where all of `data` is `abi.encode(bytes[])`.
+    /// @notice Decodes all of `data` as `abi.encode(bytes[])`.
     function asList(bytes calldata data, bytes4 refusal) internal pure returns (bytes[] calldata items) {
         demand(wordAt(data, 0, refusal) == WORD, refusal);
         uint256 count = wordAt(data, WORD, refusal);

@@ -3,22 +3,24 @@ pragma solidity ^0.8.30;
 
 import {IWorkflowStateMachineErrors} from "../interfaces/IWorkflowStateMachine.sol";
 
-/// @title How often a CONTINUOUS phase observes: what its metadata says, and whether that fits its timeout
-/// @notice The metadata is abi.encode(interval, updates), or abi.encode(interval, updates, reducer) with the name of what
-///         the operators reduce their observations with. `updates` 0: as many as are due before the deadline.
+/// @title Validates the tick schedule of a CONTINUOUS phase
+/// @notice The phase's metadata is abi.encode(interval, updates) or abi.encode(interval, updates, reducer), where
+/// `reducer` names the function that combines the operators' observations. If `updates` is 0, ticks continue until the
+/// deadline.
 library TickPlans {
-    /// @dev A week of hours. One int256 of each just fits into a result with room for what stands beside them.
+    /// @dev The maximum number of ticks: one per hour for a week. That many int256 values, with their metadata, just
+    /// fit in a result.
     uint256 internal constant MAX_TICKS = 168;
 
     uint256 private constant WORD = 32;
-    /// @dev Of the plan without a reducer.
+    /// @dev The length of metadata without a reducer.
     uint256 private constant PLAIN_LENGTH = 2 * WORD;
-    /// @dev Where abi.encode puts the reducer's length, and where its bytes begin.
+    /// @dev The offset of the reducer's length word. Its bytes start at REDUCER_START.
     uint256 private constant REDUCER_OFFSET = 3 * WORD;
     uint256 private constant REDUCER_START = 4 * WORD;
 
-    /// @notice Reverts unless the metadata is a plan whose ticks fit a series and the timeout.
-    /// @param maxInterval The longest time between two ticks.
+    /// @notice Reverts unless the metadata is well formed and its ticks fit within MAX_TICKS and the timeout.
+    /// @param maxInterval The maximum interval between two ticks, in seconds.
     function check(uint32 index, bytes calldata metadata, uint32 timeout, uint32 maxInterval) internal pure {
         if (!_isCanonical(metadata)) revert IWorkflowStateMachineErrors.ContinuousMetadataMalformed(index);
         (uint256 interval, uint256 updates) = abi.decode(metadata[:PLAIN_LENGTH], (uint256, uint256));
@@ -31,7 +33,7 @@ library TickPlans {
         if (lastDue >= timeout) revert IWorkflowStateMachineErrors.TicksDoNotFit(index, timeout, lastDue);
     }
 
-    /// @dev Whether abi.encode gives exactly these bytes: so everybody reads the same plan in them.
+    /// @dev Returns true if the metadata is canonically ABI-encoded, so that all decoders read the same schedule.
     function _isCanonical(bytes calldata metadata) private pure returns (bool) {
         if (metadata.length == PLAIN_LENGTH) return true;
         if (metadata.length < REDUCER_START) return false;

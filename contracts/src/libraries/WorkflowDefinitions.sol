@@ -7,25 +7,25 @@ import {PhaseSets} from "./PhaseSets.sol";
 import {TickPlans} from "./TickPlans.sol";
 import {WorkflowOptions} from "./WorkflowOptions.sol";
 
-/// @title The rules that make a workflow possible
-/// @notice Everything is refused at registration that could never run to its end.
+/// @title Validation rules for workflow definitions
+/// @notice Rejects, at registration, any definition that could never run to completion.
 library WorkflowDefinitions {
     using PhaseSets for uint64;
 
     uint256 internal constant MAX_NAME_BYTES = 64;
     uint256 internal constant MAX_PHASES = PhaseSets.MAX_PHASES;
     uint256 internal constant MAX_METADATA_BYTES = 1_024;
-    /// @dev EigenLayer's limit for a task: half of the time that deallocating stake takes.
+    /// @dev The maximum phase timeout. It matches EigenLayer's limit for a task, half of the deallocation delay.
     uint32 internal constant MAX_TIMEOUT = 7 days;
-    /// @dev In basis points: all stake.
+    /// @dev 100 % of the stake, in basis points.
     uint16 internal constant MAX_THRESHOLD = 10_000;
 
-    /// @notice How phases wait for each other.
-    /// @param dependencyMasks Per phase, those that it waits for.
-    /// @param dependentMasks Per phase, those that wait for it and start by themselves.
-    /// @param rootMask Those that wait for nothing and start by themselves.
-    /// @param fallbackMask Those that start in another one's place only.
-    /// @param primaries Of each of these, the other one.
+    /// @notice The dependency graph (DAG) of a workflow, as bitmasks.
+    /// @param dependencyMasks For each phase, the phases that it depends on.
+    /// @param dependentMasks For each phase, the phases that depend on it, excluding fallbacks.
+    /// @param rootMask The phases without dependencies, excluding fallbacks.
+    /// @param fallbackMask The fallback phases.
+    /// @param primaries For each fallback phase, the phase that it replaces.
     struct Graph {
         uint64[] dependencyMasks;
         uint64[] dependentMasks;
@@ -34,8 +34,8 @@ library WorkflowDefinitions {
         uint8[] primaries;
     }
 
-    /// @notice Checks a definition, each rule with an error of its own, and returns its graph.
-    /// @param options As many as phases, or none: every option is zero.
+    /// @notice Validates a definition and returns its dependency graph. Each rule has its own error.
+    /// @param options One entry per phase, or an empty array for default options.
     function check(
         string calldata name,
         IWorkflowStateMachineTypes.PhaseDefinition[] calldata phases,
@@ -128,8 +128,8 @@ library WorkflowDefinitions {
         }
     }
 
-    /// @dev Kahn: take away, again and again, every phase whose dependencies are gone. What is left is in a cycle or
-    ///      behind one.
+    /// @dev Detects cycles with Kahn's algorithm: repeatedly remove phases whose dependencies are all removed. Any
+    /// remaining phase is in a cycle or depends on one.
     function _checkAcyclic(Graph memory graph) private pure {
         uint64 done = 0;
         bool progress = true;
@@ -157,7 +157,8 @@ library WorkflowDefinitions {
         }
     }
 
-    /// @dev Fallbacks neither start with the execution nor when what they depend on is done.
+    /// @dev Removes fallback phases from the root and dependent masks, so that they start only when their primary phase
+    /// fails.
     function _setApart(Graph memory graph, WorkflowOptions.Fallbacks memory fallbacks) private pure {
         graph.fallbackMask = fallbacks.mask;
         graph.primaries = fallbacks.primaries;

@@ -4,24 +4,25 @@ pragma solidity ^0.8.30;
 import {IWorkflowStateMachineErrors, IWorkflowStateMachineTypes} from "../interfaces/IWorkflowStateMachine.sol";
 import {PhaseSets} from "./PhaseSets.sol";
 
-/// @title The rules of what a phase may have beyond its definition
-/// @notice Everything is refused that could never take effect, or would make phases wait for nothing.
+/// @title Validation rules for phase options
+/// @notice Rejects options that could never take effect or would leave a phase waiting forever.
 library WorkflowOptions {
     using PhaseSets for uint64;
 
     uint8 internal constant MAX_ATTEMPTS = 16;
     uint32 internal constant MAX_EXECUTION_TIMEOUT = 30 days;
 
-    /// @notice Who stands in for whom.
-    /// @param mask The phases that stand in for another one.
-    /// @param primaries Of each of those, the other one.
+    /// @notice The fallback relations of a workflow.
+    /// @param mask The fallback phases.
+    /// @param primaries For each fallback phase, the phase that it replaces.
     struct Fallbacks {
         uint64 mask;
         uint8[] primaries;
     }
 
-    /// @notice Checks the options of phases that are possible without them. None at all: every option is zero.
-    /// @param dependencyMasks Per phase, those that it waits for.
+    /// @notice Validates the options of phases whose definitions are already validated. An empty array means default
+    /// options.
+    /// @param dependencyMasks For each phase, the phases that it depends on.
     function check(
         IWorkflowStateMachineTypes.PhaseDefinition[] calldata phases,
         IWorkflowStateMachineTypes.PhaseOptions[] calldata options,
@@ -44,7 +45,7 @@ library WorkflowOptions {
         _checkAcyclic(options);
     }
 
-    /// @notice Whether nothing is said beyond the definition.
+    /// @notice Returns true if all options and the execution timeout are zero.
     function areDefault(IWorkflowStateMachineTypes.PhaseOptions[] calldata options, uint32 executionTimeout)
         internal
         pure
@@ -76,7 +77,7 @@ library WorkflowOptions {
         return options.onFailure == IWorkflowStateMachineTypes.FailurePolicy.FALLBACK;
     }
 
-    /// @dev Checks one phase's fallback, and adds it.
+    /// @dev Validates one phase's fallback and adds it to `fallbacks`.
     function _checkFallback(uint32 index, uint32 standIn, uint64[] memory dependencyMasks, Fallbacks memory fallbacks)
         private
         pure
@@ -109,7 +110,8 @@ library WorkflowOptions {
         }
     }
 
-    /// @dev A phase stands in for one other at most, so whoever enters a circle of fallbacks started in it.
+    /// @dev Reverts if fallbacks form a cycle. Each fallback has only one primary, so a chain can enter a cycle only by
+    /// starting in it, and the loop always terminates.
     function _checkAcyclic(IWorkflowStateMachineTypes.PhaseOptions[] calldata options) private pure {
         for (uint32 i = 0; i < options.length; ++i) {
             uint32 standIn = i;

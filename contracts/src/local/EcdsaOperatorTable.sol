@@ -9,17 +9,18 @@ import {IECDSACertificateVerifier} from "../interfaces/IECDSACertificateVerifier
 import {IEcdsaOperatorTable} from "../interfaces/IEcdsaOperatorTable.sol";
 import {IKeyRegistrar} from "../interfaces/IKeyRegistrar.sol";
 
-/// @title Operators with ECDSA keys, stakes and certificates for a local network
-/// @notice Stands where EigenLayer's ECDSACertificateVerifier stands on a public chain, and answers as it does.
-/// @dev WARNING: the owner decides who has stake. Use it where that is the point: in tests and on local networks.
-///      A key is what a signature recovers to, here as there: a contract's own signatures (ERC-1271) are none.
+/// @title Operator tables and ECDSA certificate verification for local networks
+/// @notice Replaces EigenLayer's ECDSACertificateVerifier and has the same interface and behaviour.
+/// @dev WARNING: the owner assigns all stake. Use this contract only in tests and on local networks. As in EigenLayer's
+/// verifier, signers are recovered with `ecrecover`, so contract signatures (ERC-1271) are not supported.
 contract EcdsaOperatorTable is IEcdsaOperatorTable, Ownable {
     // ── Constants ────────────────────────────────────────────────────────────────────────────────────
 
     bytes32 public constant ECDSA_CERTIFICATE_TYPEHASH =
         keccak256("ECDSACertificate(uint32 referenceTimestamp,bytes32 messageHash)");
 
-    /// @notice Keeps `publishTable`, some 125,000 gas for each, within what one transaction may use (EIP-7825: 2^24).
+    /// @notice The maximum table size. At about 125,000 gas per operator, `publishTable` stays within the transaction
+    /// gas cap of 2^24 (EIP-7825).
     uint256 public constant MAX_OPERATORS = 128;
 
     bytes32 private constant DOMAIN_TYPEHASH =
@@ -43,7 +44,7 @@ contract EcdsaOperatorTable is IEcdsaOperatorTable, Ownable {
     struct Table {
         EcdsaOperatorEntry[] entries;
         uint256[] totalWeights;
-        /// @dev 1 + the row of a key; zero if the table does not have it.
+        /// @dev A key's index in `entries` plus one, or zero if the key is not in the table.
         mapping(address key => uint256) places;
         mapping(address operator => bool) has;
     }
@@ -54,7 +55,7 @@ contract EcdsaOperatorTable is IEcdsaOperatorTable, Ownable {
 
     constructor(address owner_) Ownable(owner_) {}
 
-    // ── Tables (owner) ───────────────────────────────────────────────────────────────────────────────
+    // ── Operator tables (owner only) ─────────────────────────────────────────────────────────────────
 
     /// @inheritdoc IEcdsaOperatorTable
     function configureOperatorSet(OperatorSet calldata operatorSet, uint32 maxStaleness) external onlyOwner {
@@ -91,7 +92,7 @@ contract EcdsaOperatorTable is IEcdsaOperatorTable, Ownable {
     }
 
     /// @inheritdoc IECDSACertificateVerifier
-    /// @dev The owner publishes tables; nobody hands one in.
+    /// @dev Always reverts. The owner publishes tables with `publishTable` instead.
     function updateOperatorTable(OperatorSet calldata, uint32, ECDSAOperatorInfo[] calldata, OperatorSetConfig calldata)
         external
         pure
@@ -144,7 +145,7 @@ contract EcdsaOperatorTable is IEcdsaOperatorTable, Ownable {
     // ── Views ────────────────────────────────────────────────────────────────────────────────────────
 
     /// @inheritdoc ICertificateVerifier
-    /// @dev This contract alone makes tables.
+    /// @dev This contract is its own table updater.
     function operatorTableUpdater() external view returns (address) {
         return address(this);
     }
@@ -224,7 +225,7 @@ contract EcdsaOperatorTable is IEcdsaOperatorTable, Ownable {
     }
 
     /// @inheritdoc IKeyRegistrar
-    /// @dev Registered with a set is whom its newest table has.
+    /// @dev A key counts as registered if it is in the operator set's latest table.
     function getOperatorFromSigningKey(OperatorSet calldata operatorSet, bytes calldata keyData)
         external
         view
@@ -247,7 +248,7 @@ contract EcdsaOperatorTable is IEcdsaOperatorTable, Ownable {
         return 0;
     }
 
-    // ── Formats ──────────────────────────────────────────────────────────────────────────────────────
+    // ── Encodings ────────────────────────────────────────────────────────────────────────────────────
 
     /// @inheritdoc ICertificateVerifier
     function calculateCertificateDigest(uint32 referenceTimestamp, bytes32 messageHash) public view returns (bytes32) {
@@ -270,14 +271,14 @@ contract EcdsaOperatorTable is IEcdsaOperatorTable, Ownable {
     }
 
     /// @inheritdoc IECDSACertificateVerifier
-    /// @dev The domain has its first digit.
+    /// @dev The EIP-712 domain uses only the major version.
     function version() external pure returns (string memory) {
         return "1.0.0";
     }
 
     // ── Internals ────────────────────────────────────────────────────────────────────────────────────
 
-    /// @dev EigenLayer's 32-byte name of an operator set.
+    /// @dev Returns EigenLayer's 32-byte key for an operator set.
     function _keyOf(OperatorSet calldata operatorSet) private pure returns (bytes32) {
         return bytes32(abi.encodePacked(operatorSet.avs, uint96(operatorSet.id)));
     }
@@ -308,7 +309,8 @@ contract EcdsaOperatorTable is IEcdsaOperatorTable, Ownable {
         }
     }
 
-    /// @dev The checks in the order of EigenLayer's verifier: freshness, table, the signatures and their order, who signed.
+    /// @dev Verifies a certificate with the checks in EigenLayer's order: staleness, table existence, signatures and
+    /// their order, signer membership.
     function _verify(OperatorSet calldata operatorSet, ECDSACertificate calldata cert)
         private
         view
@@ -332,7 +334,7 @@ contract EcdsaOperatorTable is IEcdsaOperatorTable, Ownable {
         }
     }
 
-    /// @dev Strictly rising, so that nobody counts twice.
+    /// @dev Recovers the signers, which must be in strictly ascending order so that none is counted twice.
     function _signersOf(bytes32 digest, bytes calldata signatures) private pure returns (address[] memory signers) {
         if (signatures.length == 0 || signatures.length % SIGNATURE_BYTES != 0) revert InvalidSignatureLength();
         signers = new address[](signatures.length / SIGNATURE_BYTES);

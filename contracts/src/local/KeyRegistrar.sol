@@ -4,18 +4,18 @@ pragma solidity ^0.8.30;
 import {OperatorSet} from "../interfaces/ICertificateVerifier.sol";
 import {IKeyRegistrar} from "../interfaces/IKeyRegistrar.sol";
 
-/// @title Whose key it is, on either curve, for a local network
-/// @notice Stands where EigenLayer's KeyRegistrar stands, which knows the keys of all operator sets: here each of the two
-///         operator tables knows its own.
+/// @title Maps BN254 and ECDSA keys to operators on local networks
+/// @notice Replaces EigenLayer's KeyRegistrar by forwarding each lookup to the operator table contract for the key's
+/// curve.
 contract KeyRegistrar is IKeyRegistrar {
-    /// @dev A key on secp256k1 is told by its address, packed; one on BN254 by a point or two.
+    /// @dev The length of ECDSA key data, a packed address. BN254 key data holds one or two points and is longer.
     uint256 private constant ECDSA_KEY_BYTES = 20;
 
     IKeyRegistrar private immutable BN254_KEYS;
     IKeyRegistrar private immutable ECDSA_KEYS;
 
-    /// @param bn254Keys An OperatorTable.
-    /// @param ecdsaKeys An EcdsaOperatorTable.
+    /// @param bn254Keys An OperatorTable contract.
+    /// @param ecdsaKeys An EcdsaOperatorTable contract.
     constructor(IKeyRegistrar bn254Keys, IKeyRegistrar ecdsaKeys) {
         (BN254_KEYS, ECDSA_KEYS) = (bn254Keys, ecdsaKeys);
     }

@@ -11,11 +11,11 @@ import {IOperatorTable} from "../interfaces/IOperatorTable.sol";
 import {BN254} from "../libraries/BN254.sol";
 import {OperatorInfoTree} from "../libraries/OperatorInfoTree.sol";
 
-/// @title Who the operators are, what they weigh, and the tables published of it
-/// @notice What EigenLayer spreads over a key registrar, an allocation manager and a transporter is one owner here.
-/// @dev Everything that a table refers to is append-only: a key is an entry of `_keys`, an operator's weights from some
-///      moment on are an entry of `_stakes`, and a table is a list of such entries. So a published table costs four
-///      bytes per operator, and can't change.
+/// @title Operator registration, stake weights and operator tables for local networks
+/// @notice A single owner performs the roles of EigenLayer's KeyRegistrar, AllocationManager and table transporter.
+/// @dev All data that a table refers to is append-only. `_keys` holds keys, `_stakes` holds each version of an
+/// operator's weights, and a table is a list of indices into `_stakes`. A published table is therefore immutable and
+/// costs four bytes per operator.
 abstract contract OperatorRegistry is IOperatorTable, Ownable, EIP712 {
     using BN254 for BN254.G1Point;
 
@@ -24,11 +24,12 @@ abstract contract OperatorRegistry is IOperatorTable, Ownable, EIP712 {
     bytes32 public constant BN254_KEY_REGISTRATION_TYPEHASH =
         keccak256("BN254KeyRegistration(address operator,address avs,uint32 operatorSetId,bytes keyData)");
 
-    /// @dev Six words: G1's X and Y, then G2's X and Y, imaginary parts first.
+    /// @dev The length of BN254 key data: X and Y in G1, then X and Y in G2 with imaginary parts first.
     uint256 private constant KEY_DATA_BYTES = 192;
     uint256 private constant SIGNATURE_BYTES = 64;
     uint256 private constant G1_BYTES = 64;
-    /// @notice Keeps `publishTable`, some 29,000 gas for each, within what one transaction may use (EIP-7825: 2^24).
+    /// @notice The maximum size of an operator set. At about 29,000 gas per operator, `publishTable` stays within the
+    /// transaction gas cap of 2^24 (EIP-7825).
     uint256 public constant MAX_OPERATORS = 512;
 
     // ── Storage ──────────────────────────────────────────────────────────────────────────────────────
@@ -39,7 +40,7 @@ abstract contract OperatorRegistry is IOperatorTable, Ownable, EIP712 {
         BN254.G2Point pubkeyG2;
     }
 
-    /// @dev What one operator weighs from some moment on.
+    /// @dev One version of an operator's stake weights.
     struct Stake {
         uint32 keyIndex;
         uint256[] weights;
@@ -51,9 +52,9 @@ abstract contract OperatorRegistry is IOperatorTable, Ownable, EIP712 {
         uint32 latestReferenceTimestamp;
         uint32 columns;
         address[] members;
-        /// @dev 1 + the operator's place in `members`; zero if it is not a member.
+        /// @dev An operator's index in `members` plus one, or zero if the operator is not a member.
         mapping(address operator => uint256) places;
-        /// @dev A member's current entry in `_stakes`.
+        /// @dev The index of a member's current entry in `_stakes`.
         mapping(address operator => uint32) stakeIndex;
     }
 
@@ -75,7 +76,7 @@ abstract contract OperatorRegistry is IOperatorTable, Ownable, EIP712 {
 
     constructor(address owner_) Ownable(owner_) EIP712("EigenLayer", "1") {}
 
-    // ── Sets and operators (owner) ───────────────────────────────────────────────────────────────────
+    // ── Operator sets and operators (owner only) ─────────────────────────────────────────────────────
 
     /// @inheritdoc IOperatorTable
     function configureOperatorSet(OperatorSet calldata operatorSet, uint32 maxStaleness) external onlyOwner {
@@ -145,8 +146,9 @@ abstract contract OperatorRegistry is IOperatorTable, Ownable, EIP712 {
     }
 
     /// @inheritdoc ISlasher
-    /// @dev All of it, at once, from the next table on: nothing is at stake here but a lesson.
-    ///      Requirements: the caller is the judge; the evidence is new; the operator is in the set.
+    /// @dev Sets all of the operator's weights to zero, with no veto window. The change takes effect with the next
+    /// table.
+    /// Requirements: the caller is the judge; the evidence has not been used; the operator is a member of the set.
     function slash(
         OperatorSet calldata operatorSet,
         address operator,
@@ -164,7 +166,7 @@ abstract contract OperatorRegistry is IOperatorTable, Ownable, EIP712 {
         _setWeights(operatorSet, set, operator, _stakes[set.stakeIndex[operator]].keyIndex, nothing);
     }
 
-    // ── Tables (owner) ───────────────────────────────────────────────────────────────────────────────
+    // ── Operator tables (owner only) ─────────────────────────────────────────────────────────────────
 
     /// @inheritdoc IOperatorTable
     function publishTable(OperatorSet calldata operatorSet) external onlyOwner returns (uint32 referenceTimestamp) {
@@ -245,12 +247,13 @@ abstract contract OperatorRegistry is IOperatorTable, Ownable, EIP712 {
 
     // ── Internals ────────────────────────────────────────────────────────────────────────────────────
 
-    /// @dev EigenLayer's 32-byte name of an operator set.
+    /// @dev Returns EigenLayer's 32-byte key for an operator set.
     function _keyOf(OperatorSet calldata operatorSet) internal pure returns (bytes32) {
         return bytes32(abi.encodePacked(operatorSet.avs, uint96(operatorSet.id)));
     }
 
-    /// @dev A key is known by its half in G1, to which the proof of possession ties the one half in G2.
+    /// @dev Returns the hash that identifies a key. The G1 point suffices, because the proof of possession binds the G2
+    /// point to it.
     function _hashOf(BN254.G1Point memory pubkeyG1) private pure returns (bytes32) {
         return keccak256(abi.encode(pubkeyG1));
     }
@@ -260,9 +263,8 @@ abstract contract OperatorRegistry is IOperatorTable, Ownable, EIP712 {
         if (!set.configured) revert OperatorSetNotConfigured(operatorSet.avs, operatorSet.id);
     }
 
-    /// @dev The key in `keyData`, whose holder signed this very registration. One gamma check shows both that the
-    ///      signer has the secret, without which a rogue key could cancel the others out of an aggregate, and that the
-    ///      halves in G1 and G2 belong together.
+    /// @dev Decodes `keyData` and verifies its proof of possession for this registration. One pairing check shows that
+    /// the signer knows the private key, which prevents rogue-key attacks, and that the G1 and G2 keys match.
     function _provenKey(
         OperatorSet calldata operatorSet,
         address operator,
@@ -296,7 +298,7 @@ abstract contract OperatorRegistry is IOperatorTable, Ownable, EIP712 {
         emit OperatorWeightsSet(operatorSet, operator, weights);
     }
 
-    /// @dev The table of the members that have any weight, in the order of `members`. Fills `stakeIndices` on the way.
+    /// @dev Builds the table of all members with non-zero weight, in the order of `members`, and fills `stakeIndices`.
     function _snapshot(OperatorSet calldata operatorSet, Set storage set, uint32[] storage stakeIndices)
         private
         returns (BN254OperatorSetInfo memory info)
@@ -320,7 +322,7 @@ abstract contract OperatorRegistry is IOperatorTable, Ownable, EIP712 {
         info.operatorInfoTreeRoot = OperatorInfoTree.rootOf(used);
     }
 
-    /// @dev Adds the weights to the totals; false if they are all zero.
+    /// @dev Adds the weights to the totals. Returns false if all weights are zero.
     function _addTo(uint256[] memory totals, uint256[] memory weights) private pure returns (bool any) {
         for (uint256 column = 0; column < weights.length; ++column) {
             totals[column] += weights[column];

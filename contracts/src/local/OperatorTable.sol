@@ -7,9 +7,9 @@ import {BN254} from "../libraries/BN254.sol";
 import {OperatorInfoTree} from "../libraries/OperatorInfoTree.sol";
 import {OperatorRegistry} from "./OperatorRegistry.sol";
 
-/// @title Operators, stakes and certificates for a local network
-/// @notice Stands where EigenLayer's BN254CertificateVerifier stands on a public chain, and answers as it does.
-/// @dev WARNING: the owner decides who has stake. Use it where that is the point: in tests and on local networks.
+/// @title Operator tables and BN254 certificate verification for local networks
+/// @notice Replaces EigenLayer's BN254CertificateVerifier and has the same interface and behaviour.
+/// @dev WARNING: the owner assigns all stake. Use this contract only in tests and on local networks.
 contract OperatorTable is OperatorRegistry {
     using BN254 for BN254.G1Point;
 
@@ -79,7 +79,7 @@ contract OperatorTable is OperatorRegistry {
     // ── Views ────────────────────────────────────────────────────────────────────────────────────────
 
     /// @inheritdoc ICertificateVerifier
-    /// @dev This contract alone makes tables.
+    /// @dev This contract is its own table updater.
     function operatorTableUpdater() external view returns (address) {
         return address(this);
     }
@@ -169,7 +169,7 @@ contract OperatorTable is OperatorRegistry {
     }
 
     /// @inheritdoc IBN254CertificateVerifier
-    /// @dev Tables are published from the registered operators; nobody hands one in.
+    /// @dev Always reverts. `publishTable` builds tables from the registered operators instead.
     function updateOperatorTable(
         OperatorSet calldata,
         uint32,
@@ -181,7 +181,8 @@ contract OperatorTable is OperatorRegistry {
 
     // ── Internals ────────────────────────────────────────────────────────────────────────────────────
 
-    /// @dev The checks in the order of EigenLayer's verifier: freshness, table, each witness, the signature.
+    /// @dev Verifies a certificate with the checks in EigenLayer's order: staleness, table existence, each non-signer
+    /// witness, signature.
     function _verify(OperatorSet calldata operatorSet, BN254Certificate calldata cert)
         internal
         virtual
@@ -206,7 +207,7 @@ contract OperatorTable is OperatorRegistry {
         if (!valid) revert VerificationFailed();
     }
 
-    /// @dev The weights without those of the witnesses, and the witnesses' aggregate key.
+    /// @dev Returns the table's total weights minus those of the non-signers, and the non-signers' aggregate key.
     function _withoutNonSigners(
         Table storage table,
         uint256 numOperators,
@@ -225,7 +226,8 @@ contract OperatorTable is OperatorRegistry {
         }
     }
 
-    /// @dev The witness's operator: as remembered, or else proven and remembered from now on.
+    /// @dev Returns a non-signer's table entry from the cache. On a cache miss, verifies the witness's Merkle proof and
+    /// caches the entry.
     function _nonSigner(Table storage table, uint256 numOperators, BN254OperatorInfoWitness calldata witness)
         private
         returns (BN254OperatorInfo memory info)

@@ -1,5 +1,5 @@
 // SPDX-License-Identifier: MIT
 pragma solidity ^0.8.30;
 
-// The proxy that WorkflowStateMachine is deployed behind: named here so that it is compiled with the rest.
+// WorkflowStateMachine is deployed behind this proxy. The import makes the compiler build it with the other contracts.
 import {ERC1967Proxy} from "@openzeppelin/contracts/proxy/ERC1967/ERC1967Proxy.sol";

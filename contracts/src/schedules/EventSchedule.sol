@@ -6,17 +6,19 @@ import {Clones} from "@openzeppelin/contracts/proxy/Clones.sol";
 import {IWorkflowStateMachine, IWorkflowStateMachineTypes as Types} from "../interfaces/IWorkflowStateMachine.sol";
 import {ScheduleAccount} from "./ScheduleAccount.sol";
 
-/// @title A standing order to execute a workflow for each event of a contract
-/// @notice Anybody may start an execution for an event, once. No contract can see whether the event happened: operators check it, and
-///         work for no false one. The schedule therefore pays fee and gas only for its owner and the aggregators that the state machine
-///         lists, in the same transaction. Everybody else pays for what they start. Nothing is ever owed.
-///         Operators also reject an execution that started before its event's block, or more than a day after it.
-///         Of the limits on runs only zero has an effect here.
-/// @dev A clone that `Schedules` makes. Its terms are in its code, with `atLeast` behind them, and never change.
+/// @title Schedule that executes a workflow for each matching event of a contract
+/// @notice Anyone may start one execution per event. A contract cannot verify that a log was emitted, so operators
+/// verify the event and reject executions for fabricated ones. They also reject an execution that started before its
+/// event's block or more than a day after it. The schedule pays the fee and gas, in the same transaction, only if the
+/// caller is its owner or an aggregator listed in the state machine. Other callers pay for themselves. A `runs` limit
+/// of zero stops the schedule; other values have no effect.
+/// @dev Deployed as a clone by `Schedules`. The terms and `atLeast` are immutable clone arguments.
 contract EventSchedule is ScheduleAccount {
-    /// @param creator Who registered the workflow: its newest version of this name is executed.
-    /// @param emitter Whose events.
-    /// @param topics What they begin with: the event's own first, and zero for any.
+    /// @notice The immutable settings of an event schedule.
+    /// @param creator The workflow's creator. The schedule executes the creator's latest workflow version with this
+    /// name.
+    /// @param emitter The contract whose events are watched.
+    /// @param topics The topics to match, starting with the event signature. Zero is a wildcard.
     struct Terms {
         address creator;
         string workflowName;
@@ -24,8 +26,8 @@ contract EventSchedule is ScheduleAccount {
         bytes32[] topics;
     }
 
-    /// @notice An event by its place: a reorg that moves its transaction to another block changes nothing here.
-    /// @param index Among the logs of its transaction, from 0.
+    /// @notice A log, identified by its transaction rather than its block, so that its identity survives a reorg.
+    /// @param index The log's zero-based position within its transaction.
     struct Log {
         bytes32 transactionHash;
         uint32 index;
@@ -33,58 +35,63 @@ contract EventSchedule is ScheduleAccount {
         bytes data;
     }
 
-    /// @param execution The last 12 bytes of the id of the latest execution.
+    /// @notice Records the latest execution started for an event.
+    /// @param execution The last 12 bytes of the execution ID.
     struct Beginning {
         address starter;
         uint96 execution;
     }
 
-    /// @notice The schedule waits for other events: see `terms` and `atLeast`.
+    /// @notice The log does not match the schedule's filter. See `terms` and `atLeast`.
     error OtherEvent();
-    /// @notice An execution has been started for this event. If it ends without a result, `restart` starts another.
+    /// @notice An execution has already been started for this event. If it ends without a result, call `restart`.
     error AlreadyStarted();
-    /// @notice This is not the event's latest execution, or a phase of it has a result, or the caller may not restart an execution with
-    ///         its status: see `restart` and `replace`.
+    /// @notice The execution is not the latest for its event, has a completed phase, or has a status in which this
+    /// caller may not restart it. See `restart` and `replace`.
     error NothingToRestart(bytes32 executionId);
-    /// @notice The time in which anybody may restart this event has ended: ask the schedule's owner.
+    /// @notice The window in which anyone may restart this event has closed. Ask the schedule's owner to restart it.
     error RestartWindowClosed(uint64 closedAt);
-    /// @notice Only the owner may replace this running execution: see `replace` for what listed aggregators may do.
+    /// @notice The caller may not replace this running execution, but the owner may. See `replace` for the rules for
+    /// listed aggregators.
     error ReplacementNotAllowed(address caller);
-    /// @notice Schedules pay when an execution starts, and owe nothing afterwards.
+    /// @notice There is nothing to pay, because the schedule reimburses a caller when the execution starts.
     error NothingOwed(bytes32 executionId);
 
-    /// @notice Never emitted: starts are paid at once. The first schedules emit it when they pay for a start.
+    /// @notice Never emitted by this version, which reimburses starts immediately. Earlier versions emit it when they
+    /// pay for a start.
     event Paid(bytes32 indexed executionId, address starter, uint256 amount);
 
-    /// @notice What payloads begin with that tell of an event: operators look whether it happened.
+    /// @notice The first word of an event payload. It tells operators to verify that the event was emitted.
     bytes32 public constant EVENT = keccak256("Hourglass event");
-    /// @notice Seconds after an event's first start in which anybody may restart it. A restart gets the highest execution number, so
-    ///         consumers take its result for the latest.
+    /// @notice The number of seconds after an event's first start during which anyone may restart it. The window is
+    /// limited because a restart gets the highest execution number, so consumers treat its result as the latest.
     uint64 public constant RESTART_WINDOW = 1 hours;
-    /// @dev The chain logs at most four topics. Schedules for results await more: their logs come with workflow and phase.
+    /// @dev The EVM's maximum number of topics per log. Schedules that watch phase results match more, because their
+    /// logs are extended with the workflow and phase.
     uint256 private constant LOGGED_TOPICS = 4;
-    /// @dev The state machine's MAX_PAYLOAD_BYTES.
+    /// @dev Equals the state machine's MAX_PAYLOAD_BYTES.
     uint256 private constant MOST_PAYLOAD = 8_192;
-    /// @dev The data of `PhaseCompleted` with the longest result. Whoever starts an execution sends them, and gas for more might not be
-    ///      paid back in full.
+    /// @dev The data length of a `PhaseCompleted` event with the longest result. The caller sends event data as
+    /// calldata, and the gas for longer data might not be fully reimbursed.
     uint256 private constant MOST_DATA = 16_608;
 
-    /// @notice Events of earlier blocks are left out: from before the schedule was made, or while it was paused.
+    /// @notice The first block whose events count: the block in which the schedule was created or last resumed.
     uint64 public since;
     mapping(bytes32 payloadHash => Beginning) private _begun;
-    /// @dev Written by the first restart, so that an event with one execution takes one storage slot.
+    /// @dev The time of an event's first start. Written only on the first restart, so that an event with one execution
+    /// uses one storage slot.
     mapping(bytes32 payloadHash => uint64) private _firstStartedAt;
     mapping(bytes32 payloadHash => mapping(address aggregator => bool)) private _hasReplaced;
 
     constructor(IWorkflowStateMachine machine_) ScheduleAccount(machine_) {}
 
-    /// @notice Starts an execution for an event. Its payload is (EVENT, emitter, transactionHash, index, topics, data).
-    ///         Where that is too long, data of up to 16,608 bytes are told by their hash: the emitter is zero, and the data are
-    ///         abi.encode(emitter, keccak256(data)).
-    /// Requirements: it is one that the schedule waits for (OtherEvent), and none was started for it (AlreadyStarted); not paused
-    /// (Paused); the workflow exists (NoWorkflow). For the owner and listed aggregators, deposit and day's limit suffice
-    /// (DepositTooSmall, DailyLimitReached). Everybody else brings the fee (FeeNotPaid), in ether with the call or in a token by
-    /// allowance, and gets nothing back: more than the fee becomes the schedule's.
+    /// @notice Starts an execution for an event, with the payload (EVENT, emitter, transactionHash, index, topics,
+    /// data). If that payload is too long and the data is at most 16,608 bytes, the data is hashed: the emitter field
+    /// is zero, and the data field is abi.encode(emitter, keccak256(data)).
+    /// Requirements: the log matches the filter (OtherEvent) and has no execution yet (AlreadyStarted); the schedule is
+    /// not paused (Paused); the workflow exists (NoWorkflow). For the owner and listed aggregators, the deposit and
+    /// daily limit cover the cost (DepositTooSmall, DailyLimitReached). Other callers pay the fee in ether or through a
+    /// token allowance (FeeNotPaid) and are not reimbursed; the schedule keeps any excess ether.
     function start(Log calldata log) external payable nonReentrant returns (bytes32 executionId) {
         uint256 gasAtEntry = gasleft();
         (Terms memory own, uint256 least) = abi.decode(Clones.fetchCloneArgs(address(this)), (Terms, uint256));
@@ -94,20 +101,23 @@ contract EventSchedule is ScheduleAccount {
         return _run(own, log.transactionHash, payload, gasAtEntry);
     }
 
-    /// @notice Starts another execution for an event whose latest one has ended without a result: it may have been started before
-    ///         the event happened. A deadline that has passed counts also if nobody has told the state machine so.
-    /// Requirements: as for `start`; the execution is the latest for its event, has ended, and no phase of it has completed; if it was
-    /// cancelled, the caller is the owner; if it completed by skipping phases, the owner or a listed aggregator (NothingToRestart).
-    /// Everybody else calls within `RESTART_WINDOW` of the event's first start (RestartWindowClosed).
+    /// @notice Starts a new execution for an event whose latest execution ended without a result, for example because
+    /// it was started before the event was emitted. Phases that are past their deadline are timed out first.
+    /// Requirements: as for `start`; the execution is the latest for its event, has ended, and has no completed phase.
+    /// Only the owner may restart a cancelled execution, and only the owner or a listed aggregator one that completed
+    /// by skipping its phases (NothingToRestart). Other callers must call within `RESTART_WINDOW` of the event's first
+    /// start (RestartWindowClosed).
     function restart(bytes32 executionId) external payable nonReentrant returns (bytes32 again) {
         uint256 gasAtEntry = gasleft();
         (bytes memory payload, uint64 firstStartedAt) = _prepareRestart(executionId);
         if (_runsOn(executionId)) revert NothingToRestart(executionId);
         Types.ExecutionStatus status = machine.getExecution(executionId).status;
-        // Only the owner's `cancel` leaves an event's latest execution cancelled. Nobody else may undo that decision.
+        // Only the owner's `cancel` leaves an event's latest execution cancelled, and only the owner may reverse that
+        // decision.
         if (status == Types.ExecutionStatus.CANCELLED && msg.sender != owner) revert NothingToRestart(executionId);
         if (!_isOwnerOrListed(msg.sender)) {
-            // Phases may have been skipped because their conditions did not hold: a third party gets no second try at those.
+            // The phases may have been skipped because their conditions were not met. A third party may not retry such
+            // an execution.
             if (status != Types.ExecutionStatus.FAILED) revert NothingToRestart(executionId);
             uint64 closedAt = firstStartedAt + RESTART_WINDOW;
             if (block.timestamp > closedAt) revert RestartWindowClosed(closedAt);
@@ -115,11 +125,13 @@ contract EventSchedule is ScheduleAccount {
         return _runAgain(payload, gasAtEntry);
     }
 
-    /// @notice Cancels an event's running execution and starts another. Operators reject an execution that started before its event,
-    ///         which would otherwise hold the event up until all its attempts have timed out.
-    /// Requirements: as for `start`; the execution is the latest for its event, still runs, and no phase of it has completed
-    /// (NothingToRestart). The caller is the owner, or a listed aggregator that has not replaced an execution for this event yet.
-    /// Once a CONDITIONAL or CONTINUOUS phase has started, an aggregator replaces only what a third party started (ReplacementNotAllowed).
+    /// @notice Cancels an event's running execution and starts a new one. Operators reject an execution that started
+    /// before its event, and without this function such an execution would block the event until all its attempts time
+    /// out.
+    /// Requirements: as for `start`; the execution is the latest for its event, is running, and has no completed phase
+    /// (NothingToRestart). The caller is the owner, or a listed aggregator that has not yet replaced an execution for
+    /// this event. Once a CONDITIONAL or CONTINUOUS phase has started, an aggregator may replace only executions
+    /// started by third parties (ReplacementNotAllowed).
     function replace(bytes32 executionId) external nonReentrant returns (bytes32 again) {
         uint256 gasAtEntry = gasleft();
         (bytes memory payload,) = _prepareRestart(executionId);
@@ -136,7 +148,7 @@ contract EventSchedule is ScheduleAccount {
         return _runAgain(payload, gasAtEntry);
     }
 
-    /// @notice Always refuses, since nothing is owed.
+    /// @notice Always reverts with NothingOwed, because starts are reimbursed immediately.
     function pay(bytes32 executionId, uint32) external pure {
         revert NothingOwed(executionId);
     }
@@ -147,13 +159,13 @@ contract EventSchedule is ScheduleAccount {
         return abi.decode(Clones.fetchCloneArgs(address(this)), (Terms));
     }
 
-    /// @notice The first word of an event's data must be at least this; 0: any will do.
+    /// @notice Returns the minimum value of an event's first data word, or 0 if there is no minimum.
     function atLeast() external view returns (uint256 least) {
         (, least) = abi.decode(Clones.fetchCloneArgs(address(this)), (Terms, uint256));
     }
 
-    /// @notice Who has started the latest execution for this event; zero: nobody has.
-    /// @return starter The account.
+    /// @notice Returns the account that started the latest execution for an event.
+    /// @return starter The account, or zero if the event has no execution.
     /// @return owed Always 0.
     function begun(Log calldata log) external view returns (address starter, uint96 owed) {
         return (_begun[keccak256(_payloadOf(terms().emitter, log))].starter, 0);
@@ -165,7 +177,8 @@ contract EventSchedule is ScheduleAccount {
         since = uint64(block.number);
     }
 
-    /// @dev Reverts unless the execution is the latest for its event and has no result.
+    /// @dev Reverts unless the execution is the latest for its event and has no result. Records the time of the event's
+    /// first start.
     function _prepareRestart(bytes32 executionId) private returns (bytes memory payload, uint64 firstStartedAt) {
         Types.ExecutionView memory execution = machine.getExecution(executionId);
         payload = execution.payload;
@@ -203,7 +216,8 @@ contract EventSchedule is ScheduleAccount {
         return false;
     }
 
-    /// @dev A trigger, an approval, an awaited event or a tick belongs to one execution, and may not come again.
+    /// @dev Returns true if a CONDITIONAL or CONTINUOUS phase has started. Its triggers, approvals, events and ticks
+    /// are tied to this execution and may not recur.
     function _hasProgressToLose(bytes32 executionId) private view returns (bool) {
         uint32 phaseCount = machine.getExecution(executionId).phaseCount;
         for (uint32 i = 0; i < phaseCount; ++i) {
@@ -224,8 +238,9 @@ contract EventSchedule is ScheduleAccount {
         return false;
     }
 
-    /// @dev The zero address logs nothing. Operators that don't know the second form therefore refuse it as an event that never happened.
-    ///      With another first word they would work without looking for the event.
+    /// @dev Builds the payload for an event. The hashed form uses the zero address as emitter, which emits no logs, so
+    /// operators that do not support that form reject it as a fabricated event. With a different first word, they would
+    /// instead skip event verification.
     function _payloadOf(address emitter, Log calldata log) private pure returns (bytes memory payload) {
         payload = abi.encode(EVENT, emitter, log.transactionHash, log.index, log.topics, log.data);
         if (payload.length <= MOST_PAYLOAD || log.data.length > MOST_DATA) return payload;
@@ -233,7 +248,8 @@ contract EventSchedule is ScheduleAccount {
         return abi.encode(EVENT, address(0), log.transactionHash, log.index, log.topics, hashed);
     }
 
-    /// @dev For each schedule a log has one valid form, so that it can't be started twice.
+    /// @dev Returns true if the topics match the filter. A log has only one valid form per schedule, so it cannot be
+    /// started twice.
     function _matches(bytes32[] memory wanted, bytes32[] calldata topics) private pure returns (bool) {
         uint256 most = wanted.length > LOGGED_TOPICS ? wanted.length : LOGGED_TOPICS;
         if (topics.length < wanted.length || topics.length > most) return false;

@@ -13,35 +13,39 @@ import {
 } from "../interfaces/IWorkflowStateMachine.sol";
 import {GasPrices} from "../libraries/GasPrices.sol";
 
-/// @title What every schedule is: an account that executes a workflow for its owner
-/// @notice It holds the owner's deposit, initiates the executions, and pays for their fees and the gas of whoever starts them.
+/// @title Base contract of all schedules: an account that executes a workflow for its owner
+/// @notice A schedule holds the owner's deposit and is the initiator of its executions. It pays their fees and
+/// reimburses the gas of the caller that starts them.
 abstract contract ScheduleAccount is ReentrancyGuardTransient {
     using SafeERC20 for IERC20;
 
     // ── Types ────────────────────────────────────────────────────────────────────────────────────────
 
-    /// @notice What becomes of an occurrence while the execution before still runs.
+    /// @notice Determines how an occurrence is handled while the previous execution is still running.
     enum Overlap {
         SKIP,
         WAIT,
         START
     }
 
-    /// @notice What the owner may change.
-    /// @param perDay Wei that may be spent on a day in UTC, for gas and for fees in ether.
-    /// @param maxGasPrice The highest price of gas that is refunded, in wei. A refund never exceeds the block's base fee and a small tip.
-    /// @param runs How many occurrences are still started; the largest number: all.
+    /// @notice The spending limits of a schedule, which the owner can change.
+    /// @param perDay The maximum wei spent per UTC day on gas and ether fees.
+    /// @param maxGasPrice The maximum gas price reimbursed, in wei. The price is also capped at the base fee plus a
+    /// small tip.
+    /// @param runs The number of remaining runs. The maximum uint32 means unlimited.
     struct Limits {
         uint96 perDay;
         uint64 maxGasPrice;
         uint32 runs;
     }
 
-    /// @param day The latest on which something was spent, since 1970.
-    /// @param dayBefore The one before on which something was spent: so anybody can tell how long the deposit lasts.
+    /// @notice The spending on the two most recent active days, from which clients estimate how long the deposit will
+    /// last.
+    /// @param day The most recent day with spending, in days since the Unix epoch.
+    /// @param dayBefore The previous day with spending.
     struct Spending {
         uint24 day; //           24
-        uint96 amount; //       120: on that day
+        uint96 amount; // 120: wei spent on `day`
         bool isPaused; //       128
         uint24 dayBefore; //    152
         uint96 amountBefore; // 248
@@ -49,39 +53,43 @@ abstract contract ScheduleAccount is ReentrancyGuardTransient {
 
     // ── Errors ───────────────────────────────────────────────────────────────────────────────────────
 
-    /// @notice Only the schedule's owner may: ask `expected`.
+    /// @notice Only the schedule's owner may call this function. Call from `expected`.
     error NotTheOwner(address expected, address actual);
-    /// @notice The schedule has its owner: `Schedules` alone makes one, and sets it up once.
+    /// @notice Only the `Schedules` factory may initialize a schedule, and only once.
     error AlreadySetUp();
-    /// @notice The schedule is paused: its owner resumes it.
+    /// @notice The schedule is paused. Its owner must resume it.
     error Paused();
-    /// @notice The execution before still runs, and the schedule waits for it.
+    /// @notice The previous execution is still running, and the schedule is set to wait for it.
     error StillRunning(bytes32 executionId);
-    /// @notice The creator has registered no workflow of this name.
+    /// @notice The creator has not registered a workflow with this name.
     error NoWorkflow(address creator, string name);
-    /// @notice The deposit does not pay for a start: send ether to the schedule, or the token that fees are paid in.
+    /// @notice The schedule's deposit does not cover the start. Send ether, or the fee token, to the schedule.
     error DepositTooSmall(uint256 needed, uint256 actual);
-    /// @notice The schedule does not pay the caller's fee: send it with the call, or allow the schedule to take the token.
+    /// @notice This caller must pay the execution's fee. Send the ether with the call, or approve the schedule to spend
+    /// the fee token.
     error FeeNotPaid(uint256 expected, uint256 actual);
-    /// @notice The day's limit would be exceeded: it goes on tomorrow, or the owner raises the limit.
+    /// @notice The start would exceed the schedule's daily spending limit. Wait until the next UTC day, or have the
+    /// owner raise the limit.
     error DailyLimitReached(uint256 limit, uint256 wanted);
-    /// @notice Ether could not be sent there: name an account that takes it.
+    /// @notice The recipient rejected the ether transfer. Use an account that can receive ether.
     error EtherRefused(address recipient);
 
     // ── Events ───────────────────────────────────────────────────────────────────────────────────────
 
-    /// @param occurrence What was due, as the schedule's kind counts it; 0: the owner started it.
-    /// @param spent Wei, for gas and for a fee in ether.
+    /// @notice Emitted when the schedule starts an execution.
+    /// @param occurrence The scheduled timestamp, or the transaction hash of the event. Zero for `startNow`.
+    /// @param spent The wei that the schedule spent on gas and ether fees.
     event Started(uint256 indexed occurrence, bytes32 indexed executionId, address starter, uint256 spent);
-    /// @notice The occurrence was left out, since this execution still ran.
+    /// @notice Emitted when an occurrence is skipped because the previous execution, `executionId`, is still running.
     event Skipped(uint256 indexed occurrence, bytes32 indexed executionId);
     event PausedSet(bool isPaused);
     event LimitsSet(Limits limits);
 
     // ── Constants and storage ────────────────────────────────────────────────────────────────────────
 
-    /// @notice Gas that can't be measured inside the call. A transaction's: its base price without calldata, and the first access to
-    ///         the schedule's code. A payment's: the transfer and the event after it.
+    /// @notice Gas that cannot be measured inside the call. TRANSACTION_GAS covers the intrinsic gas without calldata
+    /// and the first access to the schedule's code. PAYMENT_GAS covers the reimbursement transfer and the event that
+    /// follows it.
     uint256 public constant TRANSACTION_GAS = 23_800;
     uint256 public constant PAYMENT_GAS = 11_500;
     uint256 private constant LOWEST_BITS = type(uint256).max / 255;
@@ -93,7 +101,7 @@ abstract contract ScheduleAccount is ReentrancyGuardTransient {
     address public owner;
     Limits public limits;
     Spending public spending;
-    /// @notice The newest, if executions must not overlap.
+    /// @notice The ID of the latest execution. Recorded only if executions must not overlap.
     bytes32 public lastExecution;
 
     modifier onlyOwner() {
@@ -101,16 +109,16 @@ abstract contract ScheduleAccount is ReentrancyGuardTransient {
         _;
     }
 
-    /// @param machine_ The state machine, at its proxy's address.
+    /// @param machine_ The address of the state machine's proxy.
     constructor(IWorkflowStateMachine machine_) {
         machine = machine_;
         FACTORY = msg.sender;
     }
 
-    /// @notice The owner's deposit, and what the fee vault gives back.
+    /// @notice Accepts deposits and refunds from the fee vault.
     receive() external payable {}
 
-    /// @notice For `Schedules` alone, which makes the clone.
+    /// @notice Sets the owner and limits of a new clone. Only the `Schedules` factory may call this function.
     function initialize(address owner_, Limits calldata limits_) external {
         if (msg.sender != FACTORY || owner != address(0)) revert AlreadySetUp();
         owner = owner_;
@@ -118,53 +126,56 @@ abstract contract ScheduleAccount is ReentrancyGuardTransient {
         _begin();
     }
 
-    // ── The owner ────────────────────────────────────────────────────────────────────────────────────
+    // ── Owner functions ──────────────────────────────────────────────────────────────────────────────
 
-    /// @notice Pauses, or resumes with what comes next: what was due meanwhile is left out.
+    /// @notice Pauses or resumes the schedule. Occurrences and events from the paused period are not started later.
     function setPaused(bool isPaused) external onlyOwner {
         if (!isPaused && spending.isPaused) _begin();
         spending.isPaused = isPaused;
         emit PausedSet(isPaused);
     }
 
+    /// @notice Sets the schedule's spending limits and its number of remaining runs.
     function setLimits(Limits calldata limits_) external onlyOwner {
         _setLimits(limits_);
     }
 
-    /// @notice Ends an execution that this schedule has started.
+    /// @notice Cancels an execution that this schedule started.
     function cancel(bytes32 executionId) external onlyOwner {
         machine.cancelExecution(executionId);
     }
 
-    /// @notice Takes out ether, with whatever the fee vault has given back; the largest amount: all.
+    /// @notice Collects ether refunds from the fee vault, then sends `amount` wei to the owner. Pass the maximum
+    /// uint256 to withdraw everything.
     function withdraw(uint256 amount) external onlyOwner {
         _collect(address(0));
         _send(owner, amount == type(uint256).max ? address(this).balance : amount);
     }
 
-    /// @notice Takes out all of a token, with whatever the fee vault has given back.
+    /// @notice Collects token refunds from the fee vault, then sends the schedule's entire token balance to the owner.
     function withdrawToken(IERC20 token) external onlyOwner {
         _collect(address(token));
         token.safeTransfer(owner, token.balanceOf(address(this)));
     }
 
-    /// @notice Fetches what a fee vault owes the schedule, also one that the state machine has replaced. `withdraw` takes it out.
-    /// @param token Zero: ether.
+    /// @notice Moves the schedule's credit from a fee vault, including a replaced vault, into the schedule's balance.
+    /// @param token The ERC-20 token, or zero for ether.
     function collect(address vault, address token) external onlyOwner {
         IFeeVault(vault).withdraw(token);
     }
 
-    /// @notice What it may spend, and what it has spent.
+    /// @notice Returns the schedule's limits and recent spending.
     function standing() external view returns (Limits memory, Spending memory) {
         return (limits, spending);
     }
 
-    // ── For each kind ────────────────────────────────────────────────────────────────────────────────
+    // ── Shared by all schedule types ─────────────────────────────────────────────────────────────────
 
-    /// @dev From now on something may fall due, and nothing that did before.
+    /// @dev Called on creation and on resume. Only occurrences from this point on may become due.
     function _begin() internal virtual;
 
-    /// @dev Whether the execution before keeps this occurrence from being started. Reverts if it is to wait.
+    /// @dev Applies the overlap policy. Returns true if the occurrence is skipped because the previous execution is
+    /// still running, and reverts if the policy is WAIT.
     function _isSkipped(Overlap overlap, uint256 occurrence) internal returns (bool) {
         if (overlap == Overlap.START || !_runsOn(lastExecution)) return false;
         if (overlap == Overlap.WAIT) revert StillRunning(lastExecution);
@@ -172,8 +183,8 @@ abstract contract ScheduleAccount is ReentrancyGuardTransient {
         return true;
     }
 
-    /// @dev Whether it runs and no phase is past its deadline. After a passed deadline another attempt or a fallback may follow:
-    ///      only the state machine can decide that, in a transaction.
+    /// @dev Returns true if the execution is running and no phase is past its deadline. After a missed deadline, a
+    /// retry or fallback may still follow, but only a `checkPhaseTimeout` transaction can determine that.
     function _seemsToRun(bytes32 executionId) internal view returns (bool) {
         if (executionId == 0) return false;
         Types.ExecutionView memory execution = machine.getExecution(executionId);
@@ -185,8 +196,9 @@ abstract contract ScheduleAccount is ReentrancyGuardTransient {
         return true;
     }
 
-    /// @dev Executes the newest version. `fee` is in ether; a token's is taken from what the payer has of it.
-    /// @param payer This schedule, or the caller.
+    /// @dev Executes the latest version of the workflow. The returned `fee` is in wei, and is zero if the fee is paid
+    /// in a token.
+    /// @param payer The account that pays the fee: this schedule or the caller.
     function _execute(address creator, string memory name, bytes memory payload, address payer)
         internal
         returns (bytes32 executionId, uint256 fee)
@@ -198,14 +210,16 @@ abstract contract ScheduleAccount is ReentrancyGuardTransient {
         executionId = machine.executeWorkflow{value: fee}(workflowId, payload);
     }
 
-    /// @dev Pays the caller's gas, and holds all that was spent against the day's limit.
+    /// @dev Reimburses the caller's gas, and charges the fee and the gas against the daily limit.
     function _settle(uint256 fee, uint256 gasAtEntry) internal returns (uint256 spent) {
         uint256 price = GasPrices.refunded(limits.maxGasPrice);
-        // The slot is written before gas is counted, since the price of a first write differs between forks. The second is cheap.
+        // Write the spending slot once before measuring gas, because the cost of the first write depends on the hard
+        // fork. The second write is cheap.
         uint256 counted = fee + (gasAtEntry - gasleft()) * price;
         _spend(counted);
         uint256 gasUsed = PAYMENT_GAS;
-        // A contract, or an account that has code (EIP-7702), may start many with one transaction.
+        // Reimburse intrinsic gas only to plain EOAs. A contract or an EIP-7702 account can start many executions in
+        // one transaction.
         if (msg.sender == tx.origin && msg.sender.code.length == 0) gasUsed += TRANSACTION_GAS + _calldataGas();
         gasUsed += gasAtEntry - gasleft();
         spent = fee + gasUsed * price;
@@ -234,7 +248,7 @@ abstract contract ScheduleAccount is ReentrancyGuardTransient {
 
     // ── Internals ────────────────────────────────────────────────────────────────────────────────────
 
-    /// @dev Ends every phase that is past its deadline, and returns whether the execution still runs.
+    /// @dev Times out every phase that is past its deadline, and returns true if the execution is still running.
     function _runsOn(bytes32 executionId) internal returns (bool) {
         if (executionId == 0) return false;
         Types.ExecutionView memory execution = machine.getExecution(executionId);
@@ -243,7 +257,8 @@ abstract contract ScheduleAccount is ReentrancyGuardTransient {
             try machine.checkPhaseTimeout(executionId, i) {
                 execution = machine.getExecution(executionId);
             } catch (bytes memory refusal) {
-                // The phase had ended before. Any other failure reverts: the caller could cause one by giving too little gas.
+                // PhaseNotActive means that the phase was already timed out. Revert on any other error, because the
+                // caller could have caused it by supplying too little gas.
                 if (bytes4(refusal) != IWorkflowStateMachineErrors.PhaseNotActive.selector) {
                     revert StillRunning(executionId);
                 }
@@ -276,13 +291,13 @@ abstract contract ScheduleAccount is ReentrancyGuardTransient {
         return 0;
     }
 
-    /// @dev Uses what the vault has given back, if it is needed.
+    /// @dev Reverts unless the balance covers `amount`. Collects refunds from the fee vault first if necessary.
     function _requireDeposit(uint256 amount) private {
         if (amount > address(this).balance) _collect(address(0));
         if (amount > address(this).balance) revert DepositTooSmall(amount, address(this).balance);
     }
 
-    /// @dev What a transaction pays for the call's bytes: 16 each, and 4 for a zero.
+    /// @dev Returns the calldata gas of this call: 16 per non-zero byte and 4 per zero byte.
     function _calldataGas() private pure returns (uint256 total) {
         unchecked {
             total = 4 * msg.data.length;
@@ -291,7 +306,8 @@ abstract contract ScheduleAccount is ReentrancyGuardTransient {
                 assembly ("memory-safe") {
                     word := calldataload(i)
                 }
-                // Sets each byte's lowest bit if the byte is not zero. The product's highest byte is the sum of these bits.
+                // Set the lowest bit of each non-zero byte. The multiplication sums those bits into the most
+                // significant byte.
                 word |= word >> 4;
                 word |= word >> 2;
                 word |= word >> 1;
@@ -305,7 +321,8 @@ abstract contract ScheduleAccount is ReentrancyGuardTransient {
         emit LimitsSet(limits_);
     }
 
-    /// @dev Ignores a vault that fails, so that the owner can always take out the rest.
+    /// @dev Withdraws the schedule's credit from the current fee vault. Ignores a revert, so that the owner can always
+    /// withdraw the remaining balance.
     function _collect(address token) private {
         address vault = machine.feeVault();
         if (vault.code.length == 0) return;

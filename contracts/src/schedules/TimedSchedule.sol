@@ -8,18 +8,21 @@ import {IWorkflowStateMachine} from "../interfaces/IWorkflowStateMachine.sol";
 import {Calendar, Cron} from "../libraries/Calendar.sol";
 import {ScheduleAccount} from "./ScheduleAccount.sol";
 
-/// @title A standing order to execute a workflow at certain times
-/// @notice Anybody may start what is due. What has been started is due no more.
-/// @dev A clone that `Schedules` makes. Its terms are in its code and never change.
+/// @title Schedule that executes a workflow at fixed intervals or on a cron expression
+/// @notice Anyone may act as a keeper and start an occurrence that is due. Each occurrence starts at most once.
+/// @dev Deployed as a clone by `Schedules`. The terms are immutable clone arguments.
 contract TimedSchedule is ScheduleAccount {
     using Calendar for Cron;
 
-    /// @param creator Who registered the workflow: its newest version of this name is executed.
-    /// @param firstAt Every `interval` seconds from this one on; with a cron expression, no occurrence comes before it.
-    /// @param endsAt No occurrence comes at this second or later; 0: never.
-    /// @param interval Zero: as `cron` says.
-    /// @param catchUp Up to so many seconds late, each occurrence that could not be started is; 0: the latest one alone is,
-    ///        however late.
+    /// @notice The immutable settings of a timed schedule.
+    /// @param creator The workflow's creator. The schedule executes the creator's latest workflow version with this
+    /// name.
+    /// @param firstAt With an interval, the timestamp of the first occurrence. With a cron expression, occurrences come
+    /// after this timestamp.
+    /// @param endsAt The timestamp from which there are no more occurrences, or 0 for no end.
+    /// @param interval Seconds between occurrences, or 0 to use `cron`.
+    /// @param catchUp The number of seconds for which a missed occurrence can still be started. With 0, only the most
+    /// recent occurrence is started, however late.
     struct Terms {
         address creator;
         string workflowName;
@@ -32,12 +35,14 @@ contract TimedSchedule is ScheduleAccount {
         Cron cron;
     }
 
-    /// @notice No time matches any more: check the day of the month, and the schedule's end.
+    /// @notice The schedule has no future occurrence. Check the cron expression's day of the month and the schedule's
+    /// end time.
     error NeverDue();
-    /// @notice Nothing is due before `next`; zero: nothing ever will be.
+    /// @notice No occurrence is due before `next`. Zero means that none remains.
     error NotDue(uint256 next);
 
-    /// @notice Everything that was due from `first` on, and before `before`, came too late to be started.
+    /// @notice Emitted when the occurrences from `first` up to, but excluding, `before` are dropped because they were
+    /// not started in time.
     event Missed(uint256 first, uint256 before);
 
     uint40 private constant NEVER = type(uint40).max;
@@ -47,11 +52,12 @@ contract TimedSchedule is ScheduleAccount {
 
     constructor(IWorkflowStateMachine machine_) ScheduleAccount(machine_) {}
 
-    /// @notice Starts what is due, and pays the caller's gas.
-    /// Requirements: something is due (NotDue), and not paused (Paused); the execution before has ended, if the schedule waits
-    /// for it (StillRunning); the workflow exists (NoWorkflow); deposit and day's limit suffice (DepositTooSmall,
-    /// DailyLimitReached).
-    /// @return executionId Zero if the occurrence was skipped, since the execution before still ran.
+    /// @notice Starts the occurrence that is due and reimburses the caller's gas.
+    /// Requirements: an occurrence is due (NotDue); the schedule is not paused (Paused); with the WAIT policy, the
+    /// previous execution has ended (StillRunning); the workflow exists (NoWorkflow); the deposit and daily limit cover
+    /// the cost (DepositTooSmall, DailyLimitReached).
+    /// @return executionId The new execution, or zero if the occurrence was skipped because the previous execution is
+    /// still running.
     function start() external nonReentrant returns (bytes32 executionId) {
         uint256 gasAtEntry = gasleft();
         if (spending.isPaused) revert Paused();
@@ -71,7 +77,8 @@ contract TimedSchedule is ScheduleAccount {
         emit Started(occurrence, executionId, msg.sender, _settle(fee, gasAtEntry));
     }
 
-    /// @notice Starts an execution now, beside what is due.
+    /// @notice Starts an extra execution immediately, without affecting the scheduled occurrences. Only the owner may
+    /// call this function.
     function startNow() external onlyOwner nonReentrant returns (bytes32 executionId) {
         Terms memory own = terms();
         uint256 fee;
@@ -85,7 +92,7 @@ contract TimedSchedule is ScheduleAccount {
         return abi.decode(Clones.fetchCloneArgs(address(this)), (Terms));
     }
 
-    /// @notice What `start` would start or skip now, if the money suffices; zero: nothing.
+    /// @notice Returns the occurrence that `start` would start or skip now, given enough funds, or zero if none is due.
     function due() external view returns (uint256 occurrence) {
         if (spending.isPaused) return 0;
         Terms memory own = terms();
@@ -93,7 +100,7 @@ contract TimedSchedule is ScheduleAccount {
         if (occurrence != 0 && own.overlap == Overlap.WAIT && _seemsToRun(lastExecution)) return 0;
     }
 
-    /// @notice Up to `most` occurrences that are not due yet, the next one first.
+    /// @notice Returns the timestamps of up to `most` future occurrences, in ascending order.
     function upcoming(uint256 most) external view returns (uint256[] memory found) {
         Terms memory own = terms();
         found = new uint256[](most);
@@ -120,7 +127,8 @@ contract TimedSchedule is ScheduleAccount {
         if (own.overlap != Overlap.START) lastExecution = executionId;
     }
 
-    /// @dev What is to be started, or zero and when there will be something.
+    /// @dev Returns the occurrence to start now. If none is due, returns zero and the time of the next occurrence, if
+    /// any.
     function _due(Terms memory own) private view returns (uint256 occurrence, uint256 later) {
         if (limits.runs == 0 || nextAt == NEVER) return (0, 0);
         if (nextAt > block.timestamp) return (0, nextAt);
@@ -132,7 +140,7 @@ contract TimedSchedule is ScheduleAccount {
         return (later, 0);
     }
 
-    /// @dev The first occurrence after this second, or NEVER.
+    /// @dev Returns the first occurrence after `timestamp`, or NEVER.
     function _following(Terms memory own, uint256 timestamp) private pure returns (uint40) {
         uint256 next;
         if (own.interval == 0) {
@@ -144,7 +152,7 @@ contract TimedSchedule is ScheduleAccount {
         return next == 0 || next >= (own.endsAt == 0 ? NEVER : own.endsAt) ? NEVER : uint40(next);
     }
 
-    /// @dev The last occurrence up to now. There is one.
+    /// @dev Returns the most recent occurrence at or before the current time. The caller must ensure that one exists.
     function _latest(Terms memory own) private view returns (uint256) {
         uint256 until = own.endsAt == 0 ? block.timestamp : Math.min(block.timestamp, own.endsAt - 1);
         return own.interval == 0 ? own.cron.latest(until) : until - (until - own.firstAt) % own.interval;

@@ -4,9 +4,9 @@ pragma solidity ^0.8.30;
 import {IAVSTaskHook} from "./IAVSTaskHook.sol";
 import {ITaskMailboxTypes} from "./ITaskMailbox.sol";
 
-/// @title A hook for a local network: every task costs the same, and nothing is refused
+/// @title Task hook for local networks that charges a flat fee and accepts every task
 contract FlatFeeHook is IAVSTaskHook {
-    /// @notice What each task costs.
+    /// @notice The fee per task.
     uint96 public immutable FEE;
 
     constructor(uint96 fee) {

@@ -3,17 +3,19 @@ pragma solidity ^0.8.30;
 
 import {ITaskMailboxTypes} from "./ITaskMailbox.sol";
 
-/// @title What an AVS may say about its tasks
-/// @notice EigenLayer's `IAVSTaskHook`, written from its ABI. A hook refuses by reverting.
-/// @dev WARNING: the mailbox calls the last function inside its reentrancy guard, so a hook can't create the next task there.
+/// @title Hooks through which an AVS validates and prices its TaskMailbox tasks
+/// @notice Derived from the ABI of EigenLayer's `IAVSTaskHook`. A hook rejects an action by reverting.
+/// @dev WARNING: the mailbox calls `handlePostTaskResultSubmission` inside its reentrancy guard, so that hook cannot
+/// create a follow-up task.
 interface IAVSTaskHook {
-    /// @notice Before a task is created.
+    /// @notice Called before a task is created.
     function validatePreTaskCreation(address caller, ITaskMailboxTypes.TaskParams calldata taskParams) external view;
 
-    /// @notice After a task was created and its fee was taken.
+    /// @notice Called after a task has been created and its fee collected.
     function handlePostTaskCreation(bytes32 taskHash) external;
 
-    /// @notice Before a result is checked. Being a view, it can't verify a certificate with a non-signer that is new.
+    /// @notice Called before a result is verified. As a view, this hook cannot verify a certificate with a non-signer
+    /// that the verifier has not cached.
     function validatePreTaskResultSubmission(
         address caller,
         bytes32 taskHash,
@@ -21,9 +23,9 @@ interface IAVSTaskHook {
         bytes calldata result
     ) external view;
 
-    /// @notice After a result was taken and its fee was paid.
+    /// @notice Called after a result has been accepted and the fee paid out.
     function handlePostTaskResultSubmission(address caller, bytes32 taskHash) external;
 
-    /// @notice What a task costs, in units of its operator set's fee token.
+    /// @notice Returns the task's fee, in the operator set's fee token.
     function calculateTaskFee(ITaskMailboxTypes.TaskParams calldata taskParams) external view returns (uint96);
 }

@@ -5,12 +5,12 @@ import {IBN254CertificateVerifierTypes} from "../../interfaces/IBN254Certificate
 import {OperatorSet} from "../../interfaces/ICertificateVerifier.sol";
 import {BN254} from "../../libraries/BN254.sol";
 
-/// @title What is read of EigenLayer's allocation manager: who is in an operator set
+/// @title The function of EigenLayer's AllocationManager that lists an operator set's members
 interface IAllocationManagerReads {
     function getMembers(OperatorSet calldata operatorSet) external view returns (address[] memory operators);
 }
 
-/// @title What operators call of EigenLayer's allocation manager to leave an operator set and to join it
+/// @title The functions of EigenLayer's AllocationManager with which operators join and leave operator sets
 interface IAllocationManagerMembership {
     struct RegisterParams {
         address avs;
@@ -26,14 +26,15 @@ interface IAllocationManagerMembership {
 
     event OperatorRemovedFromOperatorSet(address indexed operator, OperatorSet operatorSet);
 
-    /// @notice It is still in the set, or has left less than DEALLOCATION_DELAY blocks ago: wait.
+    /// @notice The operator is still a member of the set, or left it less than DEALLOCATION_DELAY blocks ago. Wait
+    /// before registering again.
     error AlreadyMemberOfSet();
 
     function registerForOperatorSets(address operator, RegisterParams calldata params) external;
 
     function deregisterFromOperatorSets(DeregisterParams calldata params) external;
 
-    /// @notice For how many blocks an operator that has left a set can still be slashed there.
+    /// @notice Returns the number of blocks for which an operator stays slashable after leaving an operator set.
     function DEALLOCATION_DELAY() external view returns (uint32);
 
     function isMemberOfOperatorSet(address operator, OperatorSet calldata operatorSet) external view returns (bool);
@@ -43,47 +44,49 @@ interface IAllocationManagerMembership {
     function getAVSRegistrar(address avs) external view returns (address);
 }
 
-/// @title What is read of EigenLayer's cross-chain registry: by which contract an operator set's table is made
+/// @title The function of EigenLayer's CrossChainRegistry that returns an operator set's table calculator
 interface ICrossChainRegistryReads {
     function getOperatorTableCalculator(OperatorSet calldata operatorSet) external view returns (address);
 }
 
-/// @title What is read of an operator set's table calculator
+/// @title The function of an operator table calculator that returns stake weights
 interface IOperatorTableCalculatorReads {
-    /// @notice The members that have weight, in the order of the allocation manager, and their weights by column.
+    /// @notice Returns the members with non-zero weight, in the AllocationManager's order, and their weights for each
+    /// stake weight type.
     function getOperatorSetWeights(OperatorSet calldata operatorSet)
         external
         view
         returns (address[] memory operators, uint256[][] memory weights);
 }
 
-/// @title What is read of EigenLayer's key registrar
+/// @title View functions of EigenLayer's KeyRegistrar
 interface IKeyRegistrarReads {
-    /// @notice 0 NONE, 1 ECDSA, 2 BN254.
+    /// @notice Returns the operator set's curve: 0 for NONE, 1 for ECDSA, 2 for BN254.
     function getOperatorSetCurveType(OperatorSet calldata operatorSet) external view returns (uint8);
 
-    /// @notice Both halves of an operator's key, zero if it has none registered for this set.
+    /// @notice Returns the operator's G1 and G2 public keys, or zero points if it has no key for this operator set.
     function getBN254Key(OperatorSet calldata operatorSet, address operator)
         external
         view
         returns (BN254.G1Point memory g1Point, BN254.G2Point memory g2Point);
 
-    /// @notice The address of an operator's key, zero if it has none registered for this set.
+    /// @notice Returns the address of the operator's ECDSA key, or zero if it has no key for this operator set.
     function getECDSAAddress(OperatorSet calldata operatorSet, address operator) external view returns (address);
 
-    /// @notice Whose key it is, also after the operator has deregistered it.
-    /// @param keyData Of an ECDSA set the key's address, packed: 20 bytes.
+    /// @notice Returns the operator that registered a key, even if the key has since been deregistered.
+    /// @param keyData For an ECDSA operator set, the key's address as 20 packed bytes.
     function getOperatorFromSigningKey(OperatorSet calldata operatorSet, bytes calldata keyData)
         external
         view
         returns (address operator, bool registered);
 }
 
-/// @title What operators call of EigenLayer's key registrar to change a key
+/// @title The functions of EigenLayer's KeyRegistrar with which operators rotate keys
 interface IKeyRegistrarChanges {
-    /// @notice It can still be slashed in the set: leave the set and wait.
+    /// @notice The operator is still slashable in the operator set. Leave the set and wait for the deallocation delay.
     error OperatorStillSlashable(OperatorSet operatorSet, address operator);
-    /// @notice The operator has a key there, or the key was registered before, by anybody for any set: make a new one.
+    /// @notice The operator already has a key for this set, or this key has been registered before for any set. Use a
+    /// new key.
     error KeyAlreadyRegistered();
 
     function registerKey(
@@ -100,16 +103,18 @@ interface IKeyRegistrarChanges {
     function isKeyGloballyRegistered(bytes32 keyHash) external view returns (bool);
 }
 
-/// @title What is read of EigenLayer's operator table updater
+/// @title View functions of EigenLayer's OperatorTableUpdater
 interface IOperatorTableUpdaterReads {
-    /// @notice The block of the source chain whose state a table of this time shows; zero for another time.
+    /// @notice Returns the source-chain block number at which the tables with this reference timestamp were computed,
+    /// or zero if the timestamp is unknown.
     function getReferenceBlockNumberByTimestamp(uint32 referenceTimestamp) external view returns (uint32);
 
-    /// @notice Whether certificates by tables of this time are taken: the root may have been disabled.
+    /// @notice Returns true if the table root with this reference timestamp is valid. Certificates under a disabled
+    /// root are rejected.
     function isRootValidByTimestamp(uint32 referenceTimestamp) external view returns (bool);
 }
 
-/// @title What a table calculator hands to the transporter
+/// @title The function of a table calculator that computes a BN254 operator table for the transporter
 interface IBN254TableCalculator is IOperatorTableCalculatorReads {
     function calculateOperatorTable(OperatorSet calldata operatorSet)
         external

@@ -8,22 +8,22 @@ import {OperatorSet} from "../../interfaces/ICertificateVerifier.sol";
 import {IECDSACertificateVerifierTypes} from "../../interfaces/IECDSACertificateVerifier.sol";
 import {IAVSTaskHook} from "./IAVSTaskHook.sol";
 
-/// @title What EigenLayer's task mailbox takes and keeps
+/// @title Data types of EigenLayer's TaskMailbox
 interface ITaskMailboxTypes {
-    /// @notice Which keys an operator set signs with.
+    /// @notice The curve of an operator set's keys.
     enum CurveType {
         NONE,
         ECDSA,
         BN254
     }
 
-    /// @notice When a result counts as agreed upon.
+    /// @notice The rule that decides whether enough stake has signed a result.
     enum ConsensusType {
         NONE,
         STAKE_PROPORTION_THRESHOLD
     }
 
-    /// @notice Where a task stands. EXPIRED is never stored: it follows from the clock.
+    /// @notice The status of a task. EXPIRED is never stored; it is derived from the block timestamp.
     enum TaskStatus {
         NONE,
         CREATED,
@@ -31,14 +31,14 @@ interface ITaskMailboxTypes {
         EXPIRED
     }
 
-    /// @param value Empty for NONE; else `abi.encode(uint16 basisPoints)`.
+    /// @param value Empty for NONE, and `abi.encode(uint16 basisPoints)` for STAKE_PROPORTION_THRESHOLD.
     struct Consensus {
         ConsensusType consensusType;
         bytes value;
     }
 
-    /// @notice How an operator set's tasks are worked; each task keeps it as it was when it was created.
-    /// @param taskSLA How many seconds a task takes results.
+    /// @notice The task settings of an operator set. Each task keeps a copy of the settings from its creation.
+    /// @param taskSLA The number of seconds for which a task accepts a result.
     struct ExecutorOperatorSetTaskConfig {
         IAVSTaskHook taskHook;
         uint96 taskSLA;
@@ -73,53 +73,56 @@ interface ITaskMailboxTypes {
     }
 }
 
-/// @title What EigenLayer's task mailbox refuses
+/// @title Errors of EigenLayer's TaskMailbox
 interface ITaskMailboxErrors {
-    /// @notice The operator set's table would be stale before the task's time is over: wait for a newer table.
+    /// @notice The operator table would expire before the task's deadline. Wait for a newer table.
     error CertificateStale();
-    /// @notice The certificate has no signature: certify by at least one operator.
+    /// @notice The certificate has no signature. At least one operator must sign.
     error EmptyCertificateSignature();
-    /// @notice The operator set takes no tasks: its owner has to register it.
+    /// @notice The operator set is not registered for tasks. Its owner must register it.
     error ExecutorOperatorSetNotRegistered();
-    /// @notice The operator set has no configuration for tasks: its owner has to set one.
+    /// @notice The operator set has no task configuration. Its owner must set one.
     error ExecutorOperatorSetTaskConfigNotSet();
-    /// @notice The fee was refunded before: there is nothing left to refund.
+    /// @notice The task's fee has already been refunded.
     error FeeAlreadyRefunded();
-    /// @notice An address is zero: give a real one.
+    /// @notice A required address is zero. Pass a non-zero address.
     error InvalidAddressZero();
-    /// @notice There is no such kind of consensus: choose NONE or STAKE_PROPORTION_THRESHOLD.
+    /// @notice The consensus type is unknown. Use NONE or STAKE_PROPORTION_THRESHOLD.
     error InvalidConsensusType();
-    /// @notice The consensus' value is not what its kind takes: nothing for NONE, else basis points up to 10,000.
+    /// @notice The consensus value does not match the consensus type. Pass empty bytes for NONE, and at most 10,000
+    /// basis points otherwise.
     error InvalidConsensusValue();
-    /// @notice The operator set signs on no known curve: choose ECDSA or BN254.
+    /// @notice The curve type is not supported. Use ECDSA or BN254.
     error InvalidCurveType();
-    /// @notice A fee would go to nobody: name a fee collector in the configuration, and a refund collector with the task.
+    /// @notice A fee recipient is missing. Set a fee collector in the configuration, and a refund collector in the
+    /// task.
     error InvalidFeeReceiver();
-    /// @notice More than the whole fee was to be split off: give 10,000 basis points at the most.
+    /// @notice The fee split exceeds 100 %. Use at most 10,000 basis points.
     error InvalidFeeSplit();
-    /// @notice The certificate is about another task or result: certify this one's message hash.
+    /// @notice The certificate's message hash does not match this task and result. Sign the hash from `getMessageHash`.
     error InvalidMessageHash();
-    /// @notice Only the operator set's owner, as the verifier knows it, configures it: call from there.
+    /// @notice The caller is not the operator set's owner according to the certificate verifier. Call from the owner's
+    /// account.
     error InvalidOperatorSetOwner();
-    /// @notice The certificate is by another table than the task has pinned: certify by the task's own.
+    /// @notice The certificate uses a different operator table than the one pinned for the task. Use the task's table.
     error InvalidReferenceTimestamp();
-    /// @notice The task's creator is not who it must be: call from its account.
+    /// @notice The caller is not the task's creator. Call from the creator's account.
     error InvalidTaskCreator();
-    /// @notice The task is not where it would have to be: look at its status before you try again.
+    /// @notice The task does not have the status that this call requires. Check its status before retrying.
     error InvalidTaskStatus(ITaskMailboxTypes.TaskStatus expected, ITaskMailboxTypes.TaskStatus actual);
-    /// @notice Only whom the task names refunds its fee: call from there.
+    /// @notice Only the task's refund collector may claim the refund. Call from that account.
     error OnlyRefundCollector();
-    /// @notice A task is about something: give a payload.
+    /// @notice The task's payload is empty. Pass a non-empty payload.
     error PayloadIsEmpty();
-    /// @notice A task may not take that long: shorten the operator set's SLA.
+    /// @notice The task SLA is zero or exceeds MAX_TASK_SLA. Change the operator set's SLA.
     error TaskSLAExceedsMaximum();
-    /// @notice Too little stake has signed: collect more signatures.
+    /// @notice The signed stake is below the threshold. Collect more signatures.
     error ThresholdNotMet();
-    /// @notice A task takes no result in the block in which it was created: wait for the next one.
+    /// @notice A task accepts no result at the timestamp of its creation. Wait for a later block.
     error TimestampAtCreation();
 }
 
-/// @title What EigenLayer's task mailbox says happened
+/// @title Events of EigenLayer's TaskMailbox
 interface ITaskMailboxEvents is ITaskMailboxTypes {
     event ExecutorOperatorSetRegistered(
         address indexed caller, address indexed avs, uint32 indexed executorOperatorSetId, bool isRegistered
@@ -154,14 +157,16 @@ interface ITaskMailboxEvents is ITaskMailboxTypes {
     event FeeSplitCollectorSet(address indexed feeSplitCollector);
 }
 
-/// @title EigenLayer's task mailbox
-/// @notice Single tasks for operator sets: one is created, operators answer, a certificate is checked. Written from its ABI.
+/// @title EigenLayer's TaskMailbox
+/// @notice Runs single-step tasks: a caller creates a task, operators sign a result, and the mailbox verifies their
+/// certificate. Derived from EigenLayer's ABI.
 interface ITaskMailbox is ITaskMailboxErrors, ITaskMailboxEvents {
     // ── Administration ───────────────────────────────────────────────────────────────────────────────
 
     function initialize(address owner, uint16 feeSplit, address feeSplitCollector) external;
 
-    /// @notice Configures and registers an operator set; for its owner as the verifier knows it.
+    /// @notice Sets an operator set's task configuration and registers the set. Only the set's owner, according to the
+    /// verifier, may call this function.
     function setExecutorOperatorSetTaskConfig(
         OperatorSet calldata operatorSet,
         ExecutorOperatorSetTaskConfig calldata config
@@ -177,11 +182,13 @@ interface ITaskMailbox is ITaskMailboxErrors, ITaskMailboxEvents {
 
     function createTask(TaskParams calldata taskParams) external returns (bytes32 taskHash);
 
-    /// @notice Answers a task; for anybody whom its hook lets.
-    /// @param executorCert The ABI encoding of the certificate, of the operator set's curve.
+    /// @notice Submits a task's result with its certificate. Anyone may call this function, unless the task hook
+    /// rejects the caller.
+    /// @param executorCert The ABI-encoded certificate for the operator set's curve.
     function submitResult(bytes32 taskHash, bytes calldata executorCert, bytes calldata result) external;
 
-    /// @notice Gives back the whole fee of an expired task, once; for its refund collector.
+    /// @notice Refunds the full fee of an expired task. Only the task's refund collector may call this function, and
+    /// only once.
     function refundFee(bytes32 taskHash) external;
 
     // ── Views ────────────────────────────────────────────────────────────────────────────────────────
@@ -190,7 +197,7 @@ interface ITaskMailbox is ITaskMailboxErrors, ITaskMailboxEvents {
 
     function getTaskStatus(bytes32 taskHash) external view returns (TaskStatus);
 
-    /// @notice A verified task's result; reverts for another.
+    /// @notice Returns the result of a verified task. Reverts if the task is not verified.
     function getTaskResult(bytes32 taskHash) external view returns (bytes memory);
 
     function getExecutorOperatorSetTaskConfig(OperatorSet calldata operatorSet)
@@ -200,7 +207,7 @@ interface ITaskMailbox is ITaskMailboxErrors, ITaskMailboxEvents {
 
     function isExecutorOperatorSetRegistered(bytes32 operatorSetKey) external view returns (bool);
 
-    /// @notice What a certificate for this result is about.
+    /// @notice Returns the message hash that a certificate for this task and result must sign.
     function getMessageHash(bytes32 taskHash, bytes calldata result) external pure returns (bytes32);
 
     function getBN254CertificateBytes(IBN254CertificateVerifierTypes.BN254Certificate calldata cert)

@@ -16,9 +16,10 @@ import {
     IKeyRegistrarReads
 } from "./ILocalCore.sol";
 
-/// @title EigenLayer's core for a local network: members, keys and weights, as its owner says
-/// @notice Answers what is read of the allocation manager, the key registrar, the cross-chain registry and a table
-///         calculator, as those answer. Operators with BN254 keys change these by the same rules, without a proof. In one contract, since nothing here tells them apart but their addresses.
+/// @title Mock of EigenLayer's core contracts for local networks, with owner-defined members, keys and weights
+/// @notice Implements the view functions of the AllocationManager, KeyRegistrar, CrossChainRegistry and a table
+/// calculator in a single contract. Operators with BN254 keys can leave, rejoin and rotate keys under EigenLayer's
+/// rules, but without a proof of possession.
 contract LocalCore is
     IAllocationManagerReads,
     IAllocationManagerMembership,
@@ -34,7 +35,7 @@ contract LocalCore is
 
     uint256 private constant AVS_SHIFT = 96;
     /// @inheritdoc IAllocationManagerMembership
-    /// @dev As on EigenLayer's test networks.
+    /// @dev Matches the delay on EigenLayer's testnets.
     uint32 public constant DEALLOCATION_DELAY = 50;
 
     struct Member {
@@ -53,24 +54,24 @@ contract LocalCore is
     /// @inheritdoc IKeyRegistrarChanges
     mapping(bytes32 keyHash => bool) public isKeyGloballyRegistered;
 
-    /// @notice There is nobody with weight and key: a table needs an operator.
+    /// @notice No operator has both weight and a key, so the operator table would be empty.
     error NobodyToTable();
 
     constructor(address owner_) Ownable(owner_) {}
 
-    // ── What the owner says ──────────────────────────────────────────────────────────────────────────
+    // ── Owner functions ──────────────────────────────────────────────────────────────────────────────
 
-    /// @notice On which curve the set signs.
+    /// @notice Sets the curve of an operator set's keys.
     function setCurve(OperatorSet calldata operatorSet, uint8 curve) external onlyOwner {
         _curves[_keyOf(operatorSet)] = curve;
     }
 
-    /// @notice Who is in the set, in this order.
+    /// @notice Replaces the ordered list of an operator set's members.
     function setMembers(OperatorSet calldata operatorSet, address[] calldata operators) external onlyOwner {
         _members[_keyOf(operatorSet)] = operators;
     }
 
-    /// @notice A member's key and weights; zero points for no key. Nothing is proven here.
+    /// @notice Sets a member's keys and weights, without a proof of possession. Pass zero points for no BN254 key.
     function setMember(
         OperatorSet calldata operatorSet,
         address operator,
@@ -83,7 +84,7 @@ contract LocalCore is
         if (ecdsaKey != address(0)) _holders[_keyOf(operatorSet)][ecdsaKey] = operator;
     }
 
-    // ── What operators do ────────────────────────────────────────────────────────────────────────────
+    // ── Operator functions ───────────────────────────────────────────────────────────────────────────
 
     /// @inheritdoc IAllocationManagerMembership
     function registerForOperatorSets(address operator, RegisterParams calldata params) external {
@@ -136,7 +137,7 @@ contract LocalCore is
         delete member.g2;
     }
 
-    // ── Reads ────────────────────────────────────────────────────────────────────────────────────────
+    // ── Views ────────────────────────────────────────────────────────────────────────────────────────
 
     /// @inheritdoc IAllocationManagerReads
     function getMembers(OperatorSet calldata operatorSet) external view returns (address[] memory) {
@@ -160,7 +161,7 @@ contract LocalCore is
     }
 
     /// @inheritdoc IAllocationManagerMembership
-    /// @dev Nobody has one here.
+    /// @dev Always returns zero, because this mock has no AVS registrars.
     function getAVSRegistrar(address) external pure returns (address) {
         return address(0);
     }
@@ -191,7 +192,7 @@ contract LocalCore is
     }
 
     /// @inheritdoc IKeyRegistrarReads
-    /// @dev Of ECDSA sets only: nobody here asks for a BN254 key's operator.
+    /// @dev Supports only ECDSA keys.
     function getOperatorFromSigningKey(OperatorSet calldata operatorSet, bytes calldata keyData)
         external
         view
@@ -208,7 +209,8 @@ contract LocalCore is
         return address(this);
     }
 
-    /// @notice The members that have weight, in the allocation manager's order; whether they have a key is not asked here.
+    /// @notice Returns the members with non-zero weight, in the AllocationManager's order, whether or not they have a
+    /// key.
     function getOperatorSetWeights(OperatorSet calldata operatorSet)
         public
         view
@@ -227,15 +229,15 @@ contract LocalCore is
             ++count;
         }
         assembly ("memory-safe") {
-            // Shorter than they were made: the rest is left behind.
+            // Shrink both arrays to the number of entries used.
             mstore(operators, count)
             mstore(weights, count)
         }
     }
 
     /// @inheritdoc IBN254TableCalculator
-    /// @dev Members without a key are left out, and those behind them move up: an index is a place in this table, not in
-    ///      the allocation manager's list.
+    /// @dev Members without a key are omitted, so an operator's table index can differ from its position in the
+    /// AllocationManager's list.
     function calculateOperatorTable(OperatorSet calldata operatorSet)
         external
         view

@@ -18,9 +18,10 @@ import {
 import {IAVSTaskHook} from "./IAVSTaskHook.sol";
 import {ITaskMailbox} from "./ITaskMailbox.sol";
 
-/// @title A task mailbox for a local network
-/// @notice Stands where EigenLayer's TaskMailbox stands on a public chain, and takes and refuses what that one does.
-/// @dev For tests and local networks. The configuration of an operator set is for whom its verifier calls its owner.
+/// @title TaskMailbox for local networks
+/// @notice Replaces EigenLayer's TaskMailbox, and accepts and rejects the same calls.
+/// @dev Use this contract only in tests and on local networks. An operator set is configured by the owner that its
+/// certificate verifier reports.
 contract TaskMailbox is ITaskMailbox, Initializable, ReentrancyGuardTransient {
     using SafeERC20 for IERC20;
 
@@ -39,7 +40,7 @@ contract TaskMailbox is ITaskMailbox, Initializable, ReentrancyGuardTransient {
 
     // ── Storage ──────────────────────────────────────────────────────────────────────────────────────
 
-    /// @notice Who sets the fee split.
+    /// @notice The account that may set the fee split and its collector.
     address public owner;
     /// @inheritdoc ITaskMailbox
     uint16 public feeSplit;
@@ -53,7 +54,7 @@ contract TaskMailbox is ITaskMailbox, Initializable, ReentrancyGuardTransient {
     mapping(bytes32 operatorSetKey => ExecutorOperatorSetTaskConfig) private _configs;
     mapping(bytes32 taskHash => Task) private _tasks;
 
-    /// @notice Only the mailbox's owner may do this: call from there.
+    /// @notice Only the mailbox's owner may call this function.
     error OnlyOwner();
 
     constructor(address bn254Verifier, address ecdsaVerifier) {
@@ -83,8 +84,8 @@ contract TaskMailbox is ITaskMailbox, Initializable, ReentrancyGuardTransient {
     }
 
     /// @inheritdoc ITaskMailbox
-    /// @dev Requirements: a hook and an SLA up to the maximum, a curve, a fee collector if there is a fee token, a
-    ///      consensus with its value; the caller owns the operator set.
+    /// @dev Requirements: the configuration has a curve, a hook, an SLA of 1 to MAX_TASK_SLA seconds, and a valid
+    /// consensus value; the caller owns the operator set.
     function setExecutorOperatorSetTaskConfig(
         OperatorSet calldata operatorSet,
         ExecutorOperatorSetTaskConfig calldata config
@@ -113,8 +114,9 @@ contract TaskMailbox is ITaskMailbox, Initializable, ReentrancyGuardTransient {
     // ── Tasks ────────────────────────────────────────────────────────────────────────────────────────
 
     /// @inheritdoc ITaskMailbox
-    /// @dev Requirements: a payload; the operator set is registered, configured, and has a table that stays fresh until the
-    ///      task's time is over; the hook agrees; the fee can be taken, and would have somebody to go to.
+    /// @dev Requirements: the payload is not empty; the operator set is registered and configured; its table stays
+    /// valid until the task's deadline; the hook accepts the task; any fee can be collected and has a fee collector and
+    /// a refund collector.
     function createTask(TaskParams calldata taskParams) external nonReentrant returns (bytes32 taskHash) {
         if (taskParams.payload.length == 0) revert PayloadIsEmpty();
         bytes32 key = _keyOf(taskParams.executorOperatorSet);
@@ -162,8 +164,8 @@ contract TaskMailbox is ITaskMailbox, Initializable, ReentrancyGuardTransient {
     }
 
     /// @inheritdoc ITaskMailbox
-    /// @dev Requirements: the task is CREATED, in an earlier block's time; the hook agrees; the certificate is by the task's
-    ///      table, about this result, signed, and by enough stake.
+    /// @dev Requirements: the task has status CREATED and was created at an earlier timestamp; the hook accepts the
+    /// result; the certificate uses the task's operator table, matches the result, and is signed by enough stake.
     function submitResult(bytes32 taskHash, bytes calldata executorCert, bytes calldata result) external nonReentrant {
         Task storage task = _tasks[taskHash];
         TaskStatus status = _statusOf(task);
@@ -183,7 +185,8 @@ contract TaskMailbox is ITaskMailbox, Initializable, ReentrancyGuardTransient {
     }
 
     /// @inheritdoc ITaskMailbox
-    /// @dev Requirements: the caller is the refund collector, the fee was not refunded before, and the task is EXPIRED.
+    /// @dev Requirements: the caller is the refund collector; the fee has not been refunded; the task has status
+    /// EXPIRED.
     function refundFee(bytes32 taskHash) external nonReentrant {
         Task storage task = _tasks[taskHash];
         if (msg.sender != task.refundCollector) revert OnlyRefundCollector();
@@ -249,7 +252,7 @@ contract TaskMailbox is ITaskMailbox, Initializable, ReentrancyGuardTransient {
         return abi.encode(cert);
     }
 
-    // ── Internal ─────────────────────────────────────────────────────────────────────────────────────
+    // ── Internals ────────────────────────────────────────────────────────────────────────────────────
 
     function _setFeeSplit(uint16 feeSplit_) private {
         if (feeSplit_ > BASIS_POINTS) revert InvalidFeeSplit();
@@ -281,7 +284,7 @@ contract TaskMailbox is ITaskMailbox, Initializable, ReentrancyGuardTransient {
         }
     }
 
-    /// @dev The newest table's timestamp, if it stays fresh until the task's time is over.
+    /// @dev Returns the latest table's reference timestamp. Reverts if that table expires before the task's deadline.
     function _freshTable(OperatorSet calldata operatorSet, ExecutorOperatorSetTaskConfig memory config)
         private
         view

@@ -5,8 +5,10 @@ import {OperatorSet} from "../../interfaces/ICertificateVerifier.sol";
 import {OperatorTable} from "../OperatorTable.sol";
 import {IBN254TableCalculator, IOperatorTableUpdaterReads} from "./ILocalCore.sol";
 
-/// @title A certificate verifier that is handed its tables, as EigenLayer's is: it keeps roots, and no rows
-/// @notice Also its own table updater. For tests and local networks: the owner is the transporter.
+/// @title Local certificate verifier that, like EigenLayer's, receives transported tables and stores only their
+/// summaries
+/// @notice The contract is also its own table updater, and its owner acts as the transporter. Use it only in tests and
+/// on local networks.
 contract TransportedTables is OperatorTable, IOperatorTableUpdaterReads {
     // ── Storage ──────────────────────────────────────────────────────────────────────────────────────
 
@@ -15,9 +17,10 @@ contract TransportedTables is OperatorTable, IOperatorTableUpdaterReads {
 
     constructor(address owner_) OperatorTable(owner_) {}
 
-    // ── Transport (owner) ────────────────────────────────────────────────────────────────────────────
+    // ── Table transport (owner only) ─────────────────────────────────────────────────────────────────
 
-    /// @notice Takes the set's table as its calculator makes it now, dated by this block.
+    /// @notice Stores the operator table that the calculator computes now, with the current block's timestamp as its
+    /// reference timestamp.
     function transport(OperatorSet calldata operatorSet, IBN254TableCalculator calculator, uint32 maxStaleness)
         external
         onlyOwner
@@ -34,12 +37,12 @@ contract TransportedTables is OperatorTable, IOperatorTableUpdaterReads {
         emit TableUpdated(operatorSet, referenceTimestamp, _tables[_keyOf(operatorSet)][referenceTimestamp].info);
     }
 
-    /// @notice No certificate by a table of this time is taken any more.
+    /// @notice Disables the table root with this reference timestamp, so that certificates under it are rejected.
     function disableRoot(uint32 referenceTimestamp) external onlyOwner {
         _disabled[referenceTimestamp] = true;
     }
 
-    // ── Reads ────────────────────────────────────────────────────────────────────────────────────────
+    // ── Views ────────────────────────────────────────────────────────────────────────────────────────
 
     /// @inheritdoc IOperatorTableUpdaterReads
     function getReferenceBlockNumberByTimestamp(uint32 referenceTimestamp) external view returns (uint32) {

@@ -1,12 +1,12 @@
 // SPDX-License-Identifier: MIT
 pragma solidity ^0.8.30;
 
-/// @title Stands in for a token (ERC-20), on local networks
-/// @notice Its balances count as votes; its owner mints, and can freeze accounts or let a freezer do so.
+/// @title Mock ERC-20 token for local networks
+/// @notice Balances count as votes. The owner can mint, freeze accounts, and appoint a freezer.
 contract Coin {
-    /// @notice Only the owner, or for `setFrozen` the freezer, may do this.
+    /// @notice Only the owner may call this function. The freezer may also call `setFrozen`.
     error NotAllowed(address caller);
-    /// @notice The account can send nothing until it is thawed.
+    /// @notice The sender is frozen and cannot transfer tokens.
     error IsFrozen(address account);
 
     event Transfer(address indexed from, address indexed to, uint256 amount);
