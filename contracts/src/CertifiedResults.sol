@@ -42,18 +42,18 @@ abstract contract CertifiedResults {
 
     /// @dev Sets a consumer after checking that the caller is the workflow's creator. `namedAt` changes only if the
     /// account changes.
-    function _name(Consumer storage known, bytes32 workflowId, address account, uint32 gasLimit) internal {
+    function _setConsumer(Consumer storage stored, bytes32 workflowId, address account, uint32 gasLimit) internal {
         address creator = machine.getWorkflow(workflowId).creator;
         if (msg.sender != creator) revert NotTheCreator(creator, msg.sender);
         if (gasLimit == 0 || gasLimit > MAX_GAS_LIMIT) revert GasLimitOutOfRange(MAX_GAS_LIMIT, gasLimit);
-        if (account != known.account) (known.account, known.namedAt) = (account, uint40(block.timestamp));
-        known.gasLimit = gasLimit;
+        if (account != stored.account) (stored.account, stored.namedAt) = (account, uint40(block.timestamp));
+        stored.gasLimit = gasLimit;
     }
 
     /// @dev Builds the CertifiedResult of a completed phase, after checking `result` against the stored hash.
     /// @param number The execution's sequence number. The state machine does not expose it, so it is checked against
     /// the execution ID.
-    function _certified(bytes32 executionId, uint32 phaseIndex, uint64 number, bytes calldata result)
+    function _loadCertifiedResult(bytes32 executionId, uint32 phaseIndex, uint64 number, bytes calldata result)
         internal
         view
         returns (CertifiedResult memory certified)

@@ -41,7 +41,7 @@ abstract contract ConsumerCalls {
 
     uint256 private constant MAX_REASON_BYTES = 256;
     /// @dev Gas reserved for the overhead of the consumer call and for the event that follows it.
-    uint256 private constant REST_GAS = 8_000;
+    uint256 private constant RESERVED_GAS = 8_000;
     bytes4 private constant RECEIVER = IReceiver.onReport.selector;
     uint256 private constant WORD_BITS = 256;
 
@@ -60,7 +60,7 @@ abstract contract ConsumerCalls {
 
     /// @notice Returns true if the phase's result in the execution with this number has been delivered.
     function isDelivered(bytes32 workflowId, uint32 phaseIndex, uint64 number) external view returns (bool) {
-        return _deliveredAmong(workflowId, phaseIndex, number / WORD_BITS) >> (number % WORD_BITS) & 1 == 1;
+        return _deliveredBitmap(workflowId, phaseIndex, number / WORD_BITS) >> (number % WORD_BITS) & 1 == 1;
     }
 
     /// @notice Returns the number of the latest execution delivered to a CRE receiver, across all versions of a
@@ -73,27 +73,27 @@ abstract contract ConsumerCalls {
     // ── Internals ────────────────────────────────────────────────────────────────────────────────────
 
     /// @dev Returns true if `creator` trusts `starter` to start executions on the creator's behalf.
-    function _answersFor(address creator, address starter) internal view virtual returns (bool);
+    function _trustsStarter(address creator, address starter) internal view virtual returns (bool);
 
-    function _deliveredAmong(bytes32 workflowId, uint32 phaseIndex, uint256 word) internal view returns (uint256) {
+    function _deliveredBitmap(bytes32 workflowId, uint32 phaseIndex, uint256 word) internal view returns (uint256) {
         return _delivered[workflowId][phaseIndex][word];
     }
 
     /// @dev Delivers the result to the consumer through the interface that the consumer supports, or reverts.
     function _deliver(Consumer memory consumer, CertifiedResult memory certified) internal {
-        if (!_claim(consumer, certified)) revert AlreadyDelivered(certified.executionId, certified.phaseIndex);
+        if (!_markDelivered(consumer, certified)) revert AlreadyDelivered(certified.executionId, certified.phaseIndex);
         if (consumer.account.supportsInterface(type(IResultConsumer).interfaceId)) {
             _call(consumer, abi.encodeCall(IResultConsumer.onResult, (certified)));
         } else {
             if (!consumer.account.supportsInterface(RECEIVER)) revert NotAConsumer(consumer.account);
-            _requireOwn(consumer, certified);
-            _report(consumer, certified);
+            _requireTrustedStart(consumer, certified);
+            _callCreReceiver(consumer, certified);
         }
         emit Delivered(certified.executionId, certified.phaseIndex, consumer.account);
     }
 
     /// @dev Marks the result as delivered. Returns false if the result must not be delivered to this consumer.
-    function _claim(Consumer memory, CertifiedResult memory certified) internal virtual returns (bool) {
+    function _markDelivered(Consumer memory, CertifiedResult memory certified) internal virtual returns (bool) {
         uint64 number = certified.executionNumber;
         mapping(uint256 word => uint256) storage bits = _delivered[certified.workflowId][certified.phaseIndex];
         uint256 bit = 1 << (number % WORD_BITS);
@@ -104,9 +104,9 @@ abstract contract ConsumerCalls {
 
     /// @dev Reverts unless the creator or a trusted starter started the execution, no earlier than the CRE receiver was
     /// set. The same timestamp is allowed, because both steps may happen in one transaction.
-    function _requireOwn(Consumer memory consumer, CertifiedResult memory certified) private view {
+    function _requireTrustedStart(Consumer memory consumer, CertifiedResult memory certified) private view {
         (address creator, address initiator) = (certified.creator, certified.initiator);
-        if (initiator != creator && !_answersFor(creator, initiator)) revert StartedByStranger(creator, initiator);
+        if (initiator != creator && !_trustsStarter(creator, initiator)) revert StartedByStranger(creator, initiator);
         uint64 earliest = _earliestStart(consumer);
         if (certified.startedAt < earliest) revert StartedTooEarly(earliest, certified.startedAt);
     }
@@ -116,7 +116,7 @@ abstract contract ConsumerCalls {
         return consumer.namedAt;
     }
 
-    function _report(Consumer memory consumer, CertifiedResult memory certified) private {
+    function _callCreReceiver(Consumer memory consumer, CertifiedResult memory certified) private {
         Position storage latest = _latest[consumer.account][certified.creator][keccak256(bytes(certified.workflowName))];
         _requireNotOlder(latest, certified);
         (latest.startedAt, latest.number) = (certified.startedAt, certified.executionNumber);
@@ -149,7 +149,7 @@ abstract contract ConsumerCalls {
     /// @dev Calls the consumer with its full gas limit. Copies at most MAX_REASON_BYTES of revert data, to prevent
     /// return bombs.
     function _call(Consumer memory consumer, bytes memory data) private {
-        uint256 needed = uint256(consumer.gasLimit) * 64 / 63 + REST_GAS;
+        uint256 needed = uint256(consumer.gasLimit) * 64 / 63 + RESERVED_GAS;
         if (gasleft() < needed) revert TooLittleGas(needed);
         (address account, uint256 gasLimit) = (consumer.account, consumer.gasLimit);
         bool succeeded;

@@ -38,7 +38,7 @@ contract Deliveries is CertifiedResults, ConsumerCalls {
     /// @param consumer The consumer contract, or zero to remove the consumer.
     /// @param gasLimit The gas that the consumer gets for each delivery.
     function setConsumer(bytes32 workflowId, uint32 phaseIndex, address consumer, uint32 gasLimit) external {
-        _name(_consumers[workflowId][phaseIndex], workflowId, consumer, gasLimit);
+        _setConsumer(_consumers[workflowId][phaseIndex], workflowId, consumer, gasLimit);
         emit ConsumerSet(workflowId, phaseIndex, consumer, gasLimit);
     }
 
@@ -62,7 +62,7 @@ contract Deliveries is CertifiedResults, ConsumerCalls {
     /// @param result The result bytes from the PhaseCompleted event.
     function deliver(bytes32 executionId, uint32 phaseIndex, uint64 number, bytes calldata result) external {
         GasPayments.Meter memory meter = GasPayments.start(address(machine), result);
-        CertifiedResult memory certified = _certified(executionId, phaseIndex, number, result);
+        CertifiedResult memory certified = _loadCertifiedResult(executionId, phaseIndex, number, result);
         Consumer memory consumer = _consumers[certified.workflowId][phaseIndex];
         if (consumer.account == address(0)) revert NoConsumer(certified.workflowId, phaseIndex);
         _deliver(consumer, certified);
@@ -89,7 +89,7 @@ contract Deliveries is CertifiedResults, ConsumerCalls {
 
     // ── Internals ────────────────────────────────────────────────────────────────────────────────────
 
-    function _answersFor(address creator, address starter) internal view override returns (bool) {
+    function _trustsStarter(address creator, address starter) internal view override returns (bool) {
         return startsFor[creator][starter];
     }
 }

@@ -24,7 +24,7 @@ abstract contract FeeCredits is FeeSchedules, ReentrancyGuardTransient {
     /// writes. The new storage slot for a recipient's first credit is not reimbursed.
     uint256 public constant PAYMENT_GAS = 5_000;
 
-    uint256 private constant LOW_PERIOD = 10 minutes;
+    uint256 private constant MINIMUM_PERIOD = 10 minutes;
 
     /// @dev Caps reported gas so that gas · price · rate (64 + 64 + 96 bits) cannot overflow a uint256.
     uint256 internal constant MAX_GAS = type(uint64).max;
@@ -38,8 +38,8 @@ abstract contract FeeCredits is FeeSchedules, ReentrancyGuardTransient {
 
     /// @dev The minimum escrow total during the latest period in which the total changed, and during the period before
     /// it.
-    struct Lows {
-        uint32 period; // 32: block.timestamp / LOW_PERIOD
+    struct EscrowMinimums {
+        uint32 period; // 32: block.timestamp / MINIMUM_PERIOD
         uint112 current; // 144
         uint112 before; //  256
     }
@@ -54,7 +54,7 @@ abstract contract FeeCredits is FeeSchedules, ReentrancyGuardTransient {
     uint256 public transient gasPaidBack;
 
     mapping(address token => Totals) internal _totals;
-    mapping(address token => Lows) private _lows;
+    mapping(address token => EscrowMinimums) private _lows;
     mapping(address token => mapping(address account => uint256)) private _credits;
     mapping(address account => mapping(address spender => Allowance)) private _allowances;
 
@@ -148,8 +148,8 @@ abstract contract FeeCredits is FeeSchedules, ReentrancyGuardTransient {
 
     /// @inheritdoc IFeeVault
     function lastingEscrow(address token) external view returns (uint256) {
-        Lows memory lows = _lowsOf(token);
-        return Math.min(lows.current, lows.before);
+        EscrowMinimums memory minimums = _escrowMinimums(token);
+        return Math.min(minimums.current, minimums.before);
     }
 
     /// @inheritdoc IFeeVault
@@ -190,20 +190,20 @@ abstract contract FeeCredits is FeeSchedules, ReentrancyGuardTransient {
     }
 
     function _setEscrow(address token, uint256 amount) internal {
-        Lows memory lows = _lowsOf(token);
-        if (amount < lows.current) lows.current = uint112(amount);
-        _lows[token] = lows;
+        EscrowMinimums memory minimums = _escrowMinimums(token);
+        if (amount < minimums.current) minimums.current = uint112(amount);
+        _lows[token] = minimums;
         _totals[token].escrow = uint128(amount);
     }
 
     /// @dev Returns the escrow minimums, rolled forward to the current period. The escrow total has not changed since
     /// they were stored.
-    function _lowsOf(address token) private view returns (Lows memory lows) {
-        lows = _lows[token];
-        uint32 period = uint32(block.timestamp / LOW_PERIOD);
-        if (period == lows.period) return lows;
+    function _escrowMinimums(address token) private view returns (EscrowMinimums memory minimums) {
+        minimums = _lows[token];
+        uint32 period = uint32(block.timestamp / MINIMUM_PERIOD);
+        if (period == minimums.period) return minimums;
         uint112 since = uint112(Math.min(_totals[token].escrow, type(uint112).max));
-        return Lows(period, since, period == lows.period + 1 ? lows.current : since);
+        return EscrowMinimums(period, since, period == minimums.period + 1 ? minimums.current : since);
     }
 
     /// @dev Credits an account. The amount must already be included in the token's `unclaimed` total.
@@ -248,7 +248,7 @@ abstract contract FeeCredits is FeeSchedules, ReentrancyGuardTransient {
     }
 
     function _send(address recipient, uint256 amount) private {
-        (bool taken,) = recipient.call{value: amount}("");
-        if (!taken) revert EtherRefused(recipient, amount);
+        (bool success,) = recipient.call{value: amount}("");
+        if (!success) revert EtherRefused(recipient, amount);
     }
 }

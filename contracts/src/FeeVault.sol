@@ -135,15 +135,15 @@ contract FeeVault is FeeCredits {
 
     /// @inheritdoc IFeeVault
     function close(bytes32 executionId) external onlyMachine {
-        Escrow storage escrow = _opened(executionId);
-        uint256 left = uint256(escrow.perPhase) * escrow.remaining;
-        if (left == 0) return;
+        Escrow storage escrow = _requireEscrow(executionId);
+        uint256 refund = uint256(escrow.perPhase) * escrow.remaining;
+        if (refund == 0) return;
         escrow.remaining = 0;
         address token = _schedules[escrow.scheduleId].token;
-        _release(token, left);
+        _release(token, refund);
         address payer = _payerOf(executionId);
-        emit EscrowReturned(executionId, payer, left);
-        _credit(token, payer, left);
+        emit EscrowReturned(executionId, payer, refund);
+        _credit(token, payer, refund);
     }
 
     // ── Claims ───────────────────────────────────────────────────────────────────────────────────────
@@ -158,8 +158,8 @@ contract FeeVault is FeeCredits {
         bytes calldata proof
     ) external returns (uint256 amount) {
         Pool storage pool = _settledPool(executionId, phaseIndex, false);
-        if (_isIn(pool.nonSigners, operatorIndex)) revert NotASigner(operatorIndex);
-        if (_isIn(pool.claimed, operatorIndex)) revert AlreadyClaimed(operatorIndex);
+        if (_isBitSet(pool.nonSigners, operatorIndex)) revert NotASigner(operatorIndex);
+        if (_isBitSet(pool.claimed, operatorIndex)) revert AlreadyClaimed(operatorIndex);
         (OperatorSet memory operatorSet, uint32 referenceTimestamp) = _tableOf(executionId, phaseIndex);
         _requireInTable(operatorSet, referenceTimestamp, operatorIndex, info, proof);
         address operator = _operatorOf(operatorSet, info);
@@ -175,12 +175,12 @@ contract FeeVault is FeeCredits {
     {
         Pool storage pool = _settledPool(executionId, phaseIndex, true);
         if (keccak256(abi.encode(signers)) != pool.signersHash) revert OtherSigners(executionId, phaseIndex);
-        if (_isIn(pool.claimed, operatorIndex)) revert AlreadyClaimed(operatorIndex);
+        if (_isBitSet(pool.claimed, operatorIndex)) revert AlreadyClaimed(operatorIndex);
         (OperatorSet memory operatorSet, uint32 referenceTimestamp) = _tableOf(executionId, phaseIndex);
         address verifier = IWorkflowStateMachine(machine).ecdsaVerifier();
         IECDSACertificateVerifierTypes.ECDSAOperatorInfo memory info =
             IECDSACertificateVerifier(verifier).getOperatorInfo(operatorSet, referenceTimestamp, operatorIndex);
-        if (!_isAmong(info.pubkey, signers)) revert NotASigner(operatorIndex);
+        if (!_contains(info.pubkey, signers)) revert NotASigner(operatorIndex);
         address operator = _operatorOf(operatorSet, info.pubkey);
         amount = _shareOf(pool, operatorIndex, info.weights);
         _payOut(executionId, phaseIndex, pool, operatorIndex, operator, amount);
@@ -220,12 +220,12 @@ contract FeeVault is FeeCredits {
 
     /// @inheritdoc IFeeVault
     function isNonSigner(bytes32 executionId, uint32 phaseIndex, uint32 operatorIndex) external view returns (bool) {
-        return _isIn(_pools[executionId][phaseIndex].nonSigners, operatorIndex);
+        return _isBitSet(_pools[executionId][phaseIndex].nonSigners, operatorIndex);
     }
 
     /// @inheritdoc IFeeVault
     function hasClaimed(bytes32 executionId, uint32 phaseIndex, uint32 operatorIndex) external view returns (bool) {
-        return _isIn(_pools[executionId][phaseIndex].claimed, operatorIndex);
+        return _isBitSet(_pools[executionId][phaseIndex].claimed, operatorIndex);
     }
 
     // ── Internals: settlement ────────────────────────────────────────────────────────────────────────
@@ -237,34 +237,35 @@ contract FeeVault is FeeCredits {
         bytes32 signersHash,
         uint256 gasAtEntry
     ) private {
-        Escrow storage escrow = _opened(executionId);
+        Escrow storage escrow = _requireEscrow(executionId);
         if (escrow.remaining == 0) revert EscrowSpent(executionId);
         Pool storage pool = _pools[executionId][phaseIndex];
         if (pool.signedWeight != 0) revert AlreadySettled(executionId, phaseIndex);
         if (settlement.signedWeight == 0) revert NoStakeSigned();
 
-        FeeSchedule storage agreed = _schedules[escrow.scheduleId];
-        address token = agreed.token;
+        FeeSchedule storage feeSchedule = _schedules[escrow.scheduleId];
+        address token = feeSchedule.token;
         uint256 perPhase = escrow.perPhase;
         --escrow.remaining;
         _release(token, perPhase);
         _record(pool, settlement, signersHash);
-        uint256 toProtocol = perPhase * agreed.protocolBps / BASIS_POINTS;
+        uint256 toProtocol = perPhase * feeSchedule.protocolBps / BASIS_POINTS;
         uint256 toOperators = perPhase - toProtocol;
         uint256 toSubmitter = 0;
         if (settlement.submitter != address(0)) {
             uint256 gasUsed = Math.min(settlement.gasUsed, MAX_GAS) + gasAtEntry - gasleft() + SETTLEMENT_GAS;
-            toSubmitter =
-                Math.min(toOperators, agreed.submitterBounty + _priceOf(gasUsed, settlement.submitter, agreed));
+            toSubmitter = Math.min(
+                toOperators, feeSchedule.submitterBounty + _gasReimbursement(gasUsed, settlement.submitter, feeSchedule)
+            );
             toOperators -= toSubmitter;
         }
         pool.amount = uint96(toOperators);
         emit PhaseSettled(executionId, phaseIndex, settlement.submitter, toProtocol, toSubmitter, toOperators);
-        _credit(token, agreed.protocolRecipient, toProtocol);
+        _credit(token, feeSchedule.protocolRecipient, toProtocol);
         _credit(token, settlement.submitter, toSubmitter);
     }
 
-    function _opened(bytes32 executionId) private view returns (Escrow storage escrow) {
+    function _requireEscrow(bytes32 executionId) private view returns (Escrow storage escrow) {
         escrow = _escrows[executionId];
         if (escrow.perPhase == 0) revert UnknownEscrow(executionId);
     }
@@ -274,14 +275,17 @@ contract FeeVault is FeeCredits {
     }
 
     /// @dev Returns the submitter's gas reimbursement, in the fee token.
-    function _priceOf(uint256 gasUsed, address submitter, FeeSchedule storage agreed) private returns (uint256) {
+    function _gasReimbursement(uint256 gasUsed, address submitter, FeeSchedule storage feeSchedule)
+        private
+        returns (uint256)
+    {
         if (gasPaidBack != 0) {
             // An EOA makes one call per transaction, so it has paid calldata gas for each of its batched submissions.
             bool isBatch = submitter == tx.origin && submitter.code.length == 0;
             gasUsed -= Math.min(gasUsed, REPEATED_GAS - (isBatch ? BATCHED_CALLDATA_GAS : 0));
         }
         gasPaidBack += gasUsed;
-        return gasUsed * GasPrices.refunded(agreed.maxGasPrice) * agreed.gasRate / ONE_ETHER;
+        return gasUsed * GasPrices.refunded(feeSchedule.maxGasPrice) * feeSchedule.gasRate / ONE_ETHER;
     }
 
     /// @dev Stores the signer data of a pool. The caller sets the pool's amount afterwards, because the amount depends
@@ -293,7 +297,7 @@ contract FeeVault is FeeCredits {
         pool.weightShift = uint8(shift);
         pool.signedWeight = uint152(settlement.signedWeight >> shift);
         for (uint256 i = 0; i < settlement.nonSignerIndices.length; ++i) {
-            _put(pool.nonSigners, settlement.nonSignerIndices[i]);
+            _setBit(pool.nonSigners, settlement.nonSignerIndices[i]);
         }
     }
 
@@ -350,7 +354,7 @@ contract FeeVault is FeeCredits {
         if (operator == address(0)) revert UnknownSigningKey(uint160(key), 0);
     }
 
-    function _isAmong(address key, address[] calldata signers) private pure returns (bool) {
+    function _contains(address key, address[] calldata signers) private pure returns (bool) {
         for (uint256 i = 0; i < signers.length; ++i) {
             if (signers[i] == key) return true;
         }
@@ -379,7 +383,7 @@ contract FeeVault is FeeCredits {
         address operator,
         uint256 amount
     ) private {
-        _put(pool.claimed, operatorIndex);
+        _setBit(pool.claimed, operatorIndex);
         pool.paid += uint96(amount);
         emit ShareClaimed(executionId, phaseIndex, operatorIndex, operator, amount);
         _credit(_tokenOf(executionId), operator, amount);
@@ -387,11 +391,11 @@ contract FeeVault is FeeCredits {
 
     // ── Internals: bitmaps ───────────────────────────────────────────────────────────────────────────
 
-    function _isIn(mapping(uint256 word => uint256) storage bits, uint32 index) private view returns (bool) {
+    function _isBitSet(mapping(uint256 word => uint256) storage bits, uint32 index) private view returns (bool) {
         return bits[index / WORD_BITS] >> (index % WORD_BITS) & 1 == 1;
     }
 
-    function _put(mapping(uint256 word => uint256) storage bits, uint32 index) private {
+    function _setBit(mapping(uint256 word => uint256) storage bits, uint32 index) private {
         bits[index / WORD_BITS] |= 1 << (index % WORD_BITS);
     }
 }

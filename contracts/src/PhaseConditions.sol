@@ -12,23 +12,23 @@ abstract contract PhaseConditions is WorkflowRecords, ITriggerConditionsTypes {
     using PhaseResults for Phase;
 
     /// @dev Bitmask of the condition types that dependency results can decide.
-    uint256 private constant BY_RESULTS = (1 << uint256(TriggerConditionType.NONE))
+    uint256 private constant RESULT_DECIDABLE_TYPES = (1 << uint256(TriggerConditionType.NONE))
         | (1 << uint256(TriggerConditionType.RESULT_COMPARE)) | (1 << uint256(TriggerConditionType.ALL))
         | (1 << uint256(TriggerConditionType.ANY)) | (1 << uint256(TriggerConditionType.NOT));
 
     ITriggerConditions internal immutable TRIGGER_CONDITIONS;
     /// @dev True if the TriggerConditions contract implements `decide`. Releases up to 0.3.0 do not, and then every
     /// condition is treated as undecided.
-    bool private immutable DECIDES;
+    bool private immutable SUPPORTS_DECIDE;
 
     constructor(address triggerConditions_) {
         if (triggerConditions_.code.length == 0) revert NoContract(triggerConditions_);
         TRIGGER_CONDITIONS = ITriggerConditions(triggerConditions_);
         Facts memory facts;
-        (bool success, bytes memory answer) = triggerConditions_.staticcall(
+        (bool success, bytes memory returnData) = triggerConditions_.staticcall(
             abi.encodeCall(ITriggerConditions.decide, (abi.encode(TriggerConditionType.NONE, ""), facts))
         );
-        DECIDES = success && answer.length == WORD;
+        SUPPORTS_DECIDE = success && returnData.length == WORD;
     }
 
     /// @dev Evaluates a phase's condition from the results of its dependencies, which must all be resolved.
@@ -37,8 +37,8 @@ abstract contract PhaseConditions is WorkflowRecords, ITriggerConditionsTypes {
         view
         returns (Decision)
     {
-        if (config.phaseType != PhaseType.CONDITIONAL || !DECIDES) return Decision.UNDECIDED;
-        if (BY_RESULTS >> _conditionType(config) & 1 == 0) return Decision.UNDECIDED;
+        if (config.phaseType != PhaseType.CONDITIONAL || !SUPPORTS_DECIDE) return Decision.UNDECIDED;
+        if (RESULT_DECIDABLE_TYPES >> _conditionType(config) & 1 == 0) return Decision.UNDECIDED;
         return TRIGGER_CONDITIONS.decide(config.triggerCondition, _facts(workflow, execution, config));
     }
 
@@ -65,10 +65,10 @@ abstract contract PhaseConditions is WorkflowRecords, ITriggerConditionsTypes {
         facts.results = new bytes[](facts.dependencies.length);
         facts.present = new bool[](facts.dependencies.length);
         for (uint256 i = 0; i < facts.dependencies.length; ++i) {
-            Phase storage bearer = _resultBearer(workflow, execution, facts.dependencies[i]);
-            if (bearer.status != PhaseStatus.COMPLETED || bearer.lengthOf() != WORD) continue;
+            Phase storage source = _resultSource(workflow, execution, facts.dependencies[i]);
+            if (source.status != PhaseStatus.COMPLETED || source.lengthOf() != WORD) continue;
             facts.present[i] = true;
-            facts.results[i] = bearer.read();
+            facts.results[i] = source.read();
         }
     }
 }

@@ -9,7 +9,7 @@ import {StakeTables} from "./libraries/StakeTables.sol";
 
 /// @title State transitions of an execution's phases
 /// @notice Transitions run within one transaction and without recursion. `_resolve` marks a phase as resolved and
-/// returns its dependents. `_advance` starts the dependents whose dependencies are all resolved. `_giveUp` applies the
+/// returns its dependents. `_advance` starts the dependents whose dependencies are all resolved. `_applyFailurePolicy` applies the
 /// failure policy to a phase that cannot start or whose last attempt timed out: it fails the execution, resolves the
 /// phase, or starts a fallback. A phase whose condition is false given its dependencies' results is skipped or fails
 /// immediately. Each phase starts at most once per transition, so the work is bounded by the number of phases.
@@ -24,11 +24,11 @@ abstract contract PhaseTransitions is IWorkflowStateMachineEvents, PhaseConditio
     /// dependents of the primary phase, because fallbacks have no dependents of their own.
     function _resolve(Execution storage execution, Workflow storage workflow, uint32 index)
         internal
-        returns (uint64 freed)
+        returns (uint64 unblocked)
     {
         PhaseConfig storage config = _config(workflow, index);
         uint64 resolved = PhaseSets.only(index);
-        while (config.flags & FLAG_STANDS_IN != 0) {
+        while (config.flags & FLAG_IS_FALLBACK != 0) {
             uint32 primary = config.primary;
             resolved |= PhaseSets.only(primary);
             config = _config(workflow, primary);
@@ -39,20 +39,20 @@ abstract contract PhaseTransitions is IWorkflowStateMachineEvents, PhaseConditio
         return config.dependentMask;
     }
 
-    /// @dev Starts each phase in `freed` whose dependencies are all resolved, in index order. Completes the execution
+    /// @dev Starts each phase in `unblocked` whose dependencies are all resolved, in index order. Completes the execution
     /// if no phase remains.
     function _advance(
-        StakeTables.Weighing memory weighing,
+        StakeTables.StakeCache memory stakeCache,
         bytes32 executionId,
         Execution storage execution,
         Workflow storage workflow,
-        uint64 freed
+        uint64 unblocked
     ) internal {
-        while (freed != 0 && execution.status == ExecutionStatus.RUNNING) {
-            uint32 index = freed.lowest();
-            freed = freed.withoutLowest();
+        while (unblocked != 0 && execution.status == ExecutionStatus.RUNNING) {
+            uint32 index = unblocked.lowest();
+            unblocked = unblocked.withoutLowest();
             if (_config(workflow, index).dependencyMask & ~_resolvedOf(execution) != 0) continue;
-            freed |= _open(weighing, executionId, execution, workflow, index);
+            unblocked |= _open(stakeCache, executionId, execution, workflow, index);
         }
         // A failed execution always has an unresolved non-fallback phase, so it cannot be marked completed here.
         if (_resolvedOf(execution) | workflow.fallbackMask != PhaseSets.first(execution.phaseCount)) return;
@@ -63,25 +63,25 @@ abstract contract PhaseTransitions is IWorkflowStateMachineEvents, PhaseConditio
     /// @dev Starts the phase's next attempt, or applies its failure policy if it cannot start. Returns the dependents
     /// that were unblocked.
     function _open(
-        StakeTables.Weighing memory weighing,
+        StakeTables.StakeCache memory stakeCache,
         bytes32 executionId,
         Execution storage execution,
         Workflow storage workflow,
         uint32 index
-    ) internal returns (uint64 freed) {
-        if (_startOrEnd(weighing, executionId, execution, workflow, index)) return 0;
-        return _giveUp(weighing, executionId, execution, workflow, index);
+    ) internal returns (uint64 unblocked) {
+        if (_startOrEnd(stakeCache, executionId, execution, workflow, index)) return 0;
+        return _applyFailurePolicy(stakeCache, executionId, execution, workflow, index);
     }
 
     /// @dev Handles a phase that was skipped or has failed permanently, according to its failure policy. Returns the
     /// dependents that were unblocked.
-    function _giveUp(
-        StakeTables.Weighing memory weighing,
+    function _applyFailurePolicy(
+        StakeTables.StakeCache memory stakeCache,
         bytes32 executionId,
         Execution storage execution,
         Workflow storage workflow,
         uint32 index
-    ) internal returns (uint64 freed) {
+    ) internal returns (uint64 unblocked) {
         while (true) {
             if (execution.phases[index].status == PhaseStatus.SKIPPED) {
                 return _resolve(execution, workflow, index);
@@ -96,10 +96,10 @@ abstract contract PhaseTransitions is IWorkflowStateMachineEvents, PhaseConditio
                 emit PhaseGivenUp(executionId, index);
                 return _resolve(execution, workflow, index);
             }
-            uint32 standIn = config.fallbackPhase;
-            emit PhaseFellBack(executionId, index, standIn);
-            if (_startOrEnd(weighing, executionId, execution, workflow, standIn)) return 0;
-            index = standIn;
+            uint32 fallbackIndex = config.fallbackPhase;
+            emit PhaseFellBack(executionId, index, fallbackIndex);
+            if (_startOrEnd(stakeCache, executionId, execution, workflow, fallbackIndex)) return 0;
+            index = fallbackIndex;
         }
     }
 
@@ -118,7 +118,7 @@ abstract contract PhaseTransitions is IWorkflowStateMachineEvents, PhaseConditio
     /// @dev Starts the phase's next attempt. If the attempt cannot start, marks the phase as skipped or failed and
     /// returns false.
     function _startOrEnd(
-        StakeTables.Weighing memory weighing,
+        StakeTables.StakeCache memory stakeCache,
         bytes32 executionId,
         Execution storage execution,
         Workflow storage workflow,
@@ -127,38 +127,37 @@ abstract contract PhaseTransitions is IWorkflowStateMachineEvents, PhaseConditio
         Phase storage phase = execution.phases[index];
         PhaseConfig storage config = _config(workflow, index);
         // Dependency results never change, so the condition is evaluated only before the first attempt.
-        bool ruledOut =
-            phase.status == PhaseStatus.PENDING && _decisionOf(workflow, execution, config) == Decision.UNMET;
-        bytes memory refusal = ruledOut
+        bool isUnmet = phase.status == PhaseStatus.PENDING && _decisionOf(workflow, execution, config) == Decision.UNMET;
+        bytes memory errorData = isUnmet
             ? abi.encodeWithSelector(TriggerNotMet.selector)
-            : _start(weighing, executionId, execution, workflow, index);
-        if (refusal.length == 0) return true;
+            : _start(stakeCache, executionId, execution, workflow, index);
+        if (errorData.length == 0) return true;
         uint32 attempt = phase.attempt + 1;
         phase.attempt = attempt;
-        if (ruledOut && config.flags & FLAG_SKIP_IF_UNMET != 0) {
+        if (isUnmet && config.flags & FLAG_SKIP_IF_UNMET != 0) {
             phase.status = PhaseStatus.SKIPPED;
             emit PhaseSkipped(executionId, index, attempt);
         } else {
             phase.status = PhaseStatus.FAILED;
-            emit PhaseFailed(executionId, index, attempt, bytes4(refusal));
+            emit PhaseFailed(executionId, index, attempt, bytes4(errorData));
         }
     }
 
     /// @dev Starts the phase's next attempt. If the attempt cannot start, changes no state and returns the encoded
     /// error.
     function _start(
-        StakeTables.Weighing memory weighing,
+        StakeTables.StakeCache memory stakeCache,
         bytes32 executionId,
         Execution storage execution,
         Workflow storage workflow,
         uint32 index
-    ) internal returns (bytes memory refusal) {
+    ) internal returns (bytes memory errorData) {
         PhaseConfig storage config = _config(workflow, index);
         OperatorSet memory operatorSet = _operatorSet(workflow, config, index);
         uint64 deadline = _deadlineFrom(uint64(block.timestamp), workflow, execution, config);
         uint32 referenceTimestamp;
-        (referenceTimestamp, refusal) = _usableTable(weighing, config, operatorSet, deadline);
-        if (refusal.length != 0) return refusal;
+        (referenceTimestamp, errorData) = _usableTable(stakeCache, config, operatorSet, deadline);
+        if (errorData.length != 0) return errorData;
 
         Phase storage phase = execution.phases[index];
         uint32 attempt = phase.attempt + 1;
@@ -192,14 +191,14 @@ abstract contract PhaseTransitions is IWorkflowStateMachineEvents, PhaseConditio
     /// @dev Returns the operator set's latest table if it has the required stake and stays valid until the deadline.
     /// Otherwise returns the encoded error.
     function _usableTable(
-        StakeTables.Weighing memory weighing,
+        StakeTables.StakeCache memory stakeCache,
         PhaseConfig storage config,
         OperatorSet memory operatorSet,
         uint64 deadline
-    ) private view returns (uint32 referenceTimestamp, bytes memory refusal) {
-        (referenceTimestamp, refusal) = _newestTable(weighing, config, operatorSet);
-        if (refusal.length == 0) {
-            refusal = StakeTables.checkFresh(
+    ) private view returns (uint32 referenceTimestamp, bytes memory errorData) {
+        (referenceTimestamp, errorData) = _latestTable(stakeCache, config, operatorSet);
+        if (errorData.length == 0) {
+            errorData = StakeTables.checkFresh(
                 _verifierOf(config), operatorSet, referenceTimestamp, deadline, _state().maxTableAge
             );
         }

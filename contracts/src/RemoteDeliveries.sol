@@ -104,19 +104,19 @@ contract RemoteDeliveries is ConsumerCalls, IStarters {
     /// (StartedTooEarly), and no later execution has been delivered (OldResult).
     function deliver(bytes calldata report, bytes calldata certificate) external {
         if (_isDelivering) revert StillDelivering();
-        Report memory told = abi.decode(report, (Report));
-        if (told.chainId != block.chainid) revert OtherChain(told.chainId, block.chainid);
+        Report memory decoded = abi.decode(report, (Report));
+        if (decoded.chainId != block.chainid) revert OtherChain(decoded.chainId, block.chainid);
         uint256 expiresAt = uint256(bytes32(report[report.length - 32:]));
         if (block.timestamp > expiresAt) revert ReportExpired(expiresAt);
-        CertifiedResult memory certified = told.certified;
-        _requirePast(certified.startedAt);
-        _requirePast(certified.phaseStartedAt);
+        CertifiedResult memory certified = decoded.certified;
+        _requireNotInFuture(certified.startedAt);
+        _requireNotInFuture(certified.phaseStartedAt);
         OperatorSet memory operatorSet = OperatorSet(avs, operatorSetId);
-        bytes32 reportId = ReportDigests.expiringId(ReportDigests.reportId(operatorSet, told), expiresAt);
+        bytes32 reportId = ReportDigests.expiringId(ReportDigests.reportId(operatorSet, decoded), expiresAt);
         _requireCertified(operatorSet, reportId, keccak256(report), certificate);
         _isDelivering = true;
-        if (told.isOwnStart) (_starter, _startedFor) = (certified.initiator, certified.creator);
-        _deliver(told.consumer, certified);
+        if (decoded.isOwnStart) (_starter, _startedFor) = (certified.initiator, certified.creator);
+        _deliver(decoded.consumer, certified);
         (_starter, _startedFor, _isDelivering) = (address(0), address(0), false);
     }
 
@@ -125,13 +125,13 @@ contract RemoteDeliveries is ConsumerCalls, IStarters {
     /// @notice Returns true if `creator` trusts `starter`, according to the report being delivered. Returns false
     /// outside a delivery.
     function startsFor(address creator, address starter) external view returns (bool) {
-        return _answersFor(creator, starter);
+        return _trustsStarter(creator, starter);
     }
 
     /// @notice Returns `isDelivered` for 256 executions as a bitmap, in which bit n is execution number 256 · word + n.
     /// Relayers use this view because they follow events only on the source chain.
     function deliveredAmong(bytes32 workflowId, uint32 phaseIndex, uint256 word) external view returns (uint256) {
-        return _deliveredAmong(workflowId, phaseIndex, word);
+        return _deliveredBitmap(workflowId, phaseIndex, word);
     }
 
     /// @notice Returns `deliveredAmong` for one consumer, which was set at `namedAt`. Results that an old report
@@ -142,11 +142,11 @@ contract RemoteDeliveries is ConsumerCalls, IStarters {
         view
         returns (uint256 delivered)
     {
-        delivered = _deliveredAmong(workflowId, phaseIndex, word);
+        delivered = _deliveredBitmap(workflowId, phaseIndex, word);
         for (uint256 bit = 0; delivered >> bit != 0; ++bit) {
             if (delivered >> bit & 1 == 0) continue;
             bytes32 key = _resultKey(workflowId, phaseIndex, word * 256 + bit);
-            if (_isOwedToSuccessor(key, consumer, namedAt)) delivered ^= 1 << bit;
+            if (_isPendingForNewConsumer(key, consumer, namedAt)) delivered ^= 1 << bit;
         }
     }
 
@@ -182,17 +182,21 @@ contract RemoteDeliveries is ConsumerCalls, IStarters {
     /// @dev Marks a result as delivered. As on the source chain, each result is delivered once, with one exception: if
     /// an old report reaches a consumer that has since been replaced, the new consumer can still receive the result.
     /// Tracking deliveries per consumer instead would let anyone replay all past results into a new consumer.
-    function _claim(Consumer memory consumer, CertifiedResult memory certified) internal override returns (bool) {
+    function _markDelivered(Consumer memory consumer, CertifiedResult memory certified)
+        internal
+        override
+        returns (bool)
+    {
         bytes32 key = _resultKey(certified.workflowId, certified.phaseIndex, certified.executionNumber);
-        if (!super._claim(consumer, certified)) {
-            if (!_isOwedToSuccessor(key, consumer.account, consumer.namedAt)) return false;
+        if (!super._markDelivered(consumer, certified)) {
+            if (!_isPendingForNewConsumer(key, consumer.account, consumer.namedAt)) return false;
             _servedEarlier[key][_deliveries[key].consumer] = true;
         }
         _deliveries[key] = Delivery(consumer.account, consumer.namedAt, uint40(block.timestamp));
         return true;
     }
 
-    function _isOwedToSuccessor(bytes32 key, address consumer, uint40 namedAt) private view returns (bool) {
+    function _isPendingForNewConsumer(bytes32 key, address consumer, uint40 namedAt) private view returns (bool) {
         Delivery memory latest = _deliveries[key];
         return latest.namedAt < namedAt && namedAt <= latest.deliveredAt && latest.consumer != consumer
             && !_servedEarlier[key][consumer];
@@ -202,12 +206,12 @@ contract RemoteDeliveries is ConsumerCalls, IStarters {
         return keccak256(abi.encode(workflowId, phaseIndex, number));
     }
 
-    function _requirePast(uint64 time) private view {
+    function _requireNotInFuture(uint64 time) private view {
         uint256 latest = block.timestamp + MAX_CLOCK_SKEW;
         if (time > latest) revert StartedInFuture(latest, time);
     }
 
-    function _answersFor(address creator, address starter) internal view override returns (bool) {
+    function _trustsStarter(address creator, address starter) internal view override returns (bool) {
         return creator != address(0) && creator == _startedFor && starter == _starter;
     }
 
@@ -219,26 +223,33 @@ contract RemoteDeliveries is ConsumerCalls, IStarters {
         bytes32 reportHash,
         bytes calldata certificate
     ) private {
-        uint32 newest = verifier.latestReferenceTimestamp(operatorSet);
-        bytes32 about = ReportDigests.messageHash(homeChain, reports, reportId, newest, reportHash);
+        uint32 latestTable = verifier.latestReferenceTimestamp(operatorSet);
+        bytes32 expectedHash = ReportDigests.messageHash(homeChain, reports, reportId, latestTable, reportHash);
         uint256[] memory weights;
         if (isEcdsa) {
             IECDSACertificateVerifierTypes.ECDSACertificate memory cert =
                 abi.decode(certificate, (IECDSACertificateVerifierTypes.ECDSACertificate));
-            _requireAbout(newest, about, cert.referenceTimestamp, cert.messageHash);
+            _requireCertificateMatches(latestTable, expectedHash, cert.referenceTimestamp, cert.messageHash);
             (weights,) = IECDSACertificateVerifier(address(verifier)).verifyCertificate(operatorSet, cert);
         } else {
             IBN254CertificateVerifierTypes.BN254Certificate memory cert =
                 abi.decode(certificate, (IBN254CertificateVerifierTypes.BN254Certificate));
-            _requireAbout(newest, about, cert.referenceTimestamp, cert.messageHash);
+            _requireCertificateMatches(latestTable, expectedHash, cert.referenceTimestamp, cert.messageHash);
             weights = IBN254CertificateVerifier(address(verifier)).verifyCertificate(operatorSet, cert);
         }
-        uint256[] memory totals = verifier.getTotalStakeWeights(operatorSet, newest);
-        Quorum.enforce(weights, totals, threshold, newest, Quorum.Limits(minStake(), maxTableAge()));
+        uint256[] memory totals = verifier.getTotalStakeWeights(operatorSet, latestTable);
+        Quorum.enforce(weights, totals, threshold, latestTable, Quorum.Limits(minStake(), maxTableAge()));
     }
 
-    function _requireAbout(uint32 newest, bytes32 about, uint32 referenceTimestamp, bytes32 messageHash) private pure {
-        if (referenceTimestamp != newest) revert OtherTable(newest, referenceTimestamp);
-        if (messageHash != about) revert Errors.InvalidMessageHash(about, messageHash);
+    function _requireCertificateMatches(
+        uint32 latestTable,
+        bytes32 expectedHash,
+        uint32 referenceTimestamp,
+        bytes32 messageHash
+    ) private pure {
+        if (referenceTimestamp != latestTable) {
+            revert OtherTable(latestTable, referenceTimestamp);
+        }
+        if (messageHash != expectedHash) revert Errors.InvalidMessageHash(expectedHash, messageHash);
     }
 }

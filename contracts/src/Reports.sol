@@ -51,9 +51,9 @@ contract Reports is CertifiedResults {
         uint32 gasLimit,
         uint24 confirmations
     ) external {
-        Consumer storage named = _consumers[workflowId][phaseIndex][chainId];
-        _name(named, workflowId, consumer, gasLimit);
-        named.confirmations = confirmations;
+        Consumer storage stored = _consumers[workflowId][phaseIndex][chainId];
+        _setConsumer(stored, workflowId, consumer, gasLimit);
+        stored.confirmations = confirmations;
         emit RemoteConsumerSet(workflowId, phaseIndex, chainId, consumer, gasLimit, confirmations);
     }
 
@@ -68,7 +68,7 @@ contract Reports is CertifiedResults {
         returns (Report memory report)
     {
         report.chainId = chainId;
-        report.certified = _certified(executionId, phaseIndex, number, result);
+        report.certified = _loadCertifiedResult(executionId, phaseIndex, number, result);
         bytes32 workflowId = report.certified.workflowId;
         report.consumer = _consumers[workflowId][phaseIndex][chainId];
         if (report.consumer.account == address(0)) revert NoConsumer(workflowId, phaseIndex);

@@ -80,7 +80,7 @@ contract Schedules {
         payable
         returns (address schedule)
     {
-        return _made(timedSchedule, _schedules, abi.encode(terms), limits);
+        return _createClone(timedSchedule, _schedules, abi.encode(terms), limits);
     }
 
     /// @notice Creates an event schedule owned by the caller. Ether sent with the call funds the schedule.
@@ -89,7 +89,7 @@ contract Schedules {
         payable
         returns (address schedule)
     {
-        return _made(eventSchedule, _eventSchedules, abi.encode(terms, uint256(0)), limits);
+        return _createClone(eventSchedule, _eventSchedules, abi.encode(terms, uint256(0)), limits);
     }
 
     /// @notice Creates an event schedule like `createForEvents`, but only for events whose first data word is at least
@@ -99,7 +99,7 @@ contract Schedules {
         uint256 atLeast,
         ScheduleAccount.Limits calldata limits
     ) external payable returns (address schedule) {
-        return _made(eventSchedule, _eventSchedules, abi.encode(terms, atLeast), limits);
+        return _createClone(eventSchedule, _eventSchedules, abi.encode(terms, atLeast), limits);
     }
 
     // ── Views ────────────────────────────────────────────────────────────────────────────────────────
@@ -143,12 +143,12 @@ contract Schedules {
     function overview(address[] calldata asked) external view returns (Overview[] memory found) {
         found = new Overview[](asked.length);
         for (uint256 i = 0; i < asked.length; ++i) {
-            TimedSchedule one = TimedSchedule(payable(asked[i]));
-            found[i].terms = one.terms();
+            TimedSchedule instance = TimedSchedule(payable(asked[i]));
+            found[i].terms = instance.terms();
             found[i].terms.payload = "";
-            found[i].nextAt = one.nextAt();
-            (found[i].schedule, found[i].owner, found[i].balance) = (asked[i], one.owner(), asked[i].balance);
-            (found[i].limits, found[i].spending) = one.standing();
+            found[i].nextAt = instance.nextAt();
+            (found[i].schedule, found[i].owner, found[i].balance) = (asked[i], instance.owner(), asked[i].balance);
+            (found[i].limits, found[i].spending) = instance.standing();
         }
     }
 
@@ -156,11 +156,11 @@ contract Schedules {
     function eventOverview(address[] calldata asked) external view returns (EventOverview[] memory found) {
         found = new EventOverview[](asked.length);
         for (uint256 i = 0; i < asked.length; ++i) {
-            EventSchedule one = EventSchedule(payable(asked[i]));
-            found[i].terms = one.terms();
-            found[i].since = one.since();
-            (found[i].schedule, found[i].owner, found[i].balance) = (asked[i], one.owner(), asked[i].balance);
-            (found[i].limits, found[i].spending) = one.standing();
+            EventSchedule instance = EventSchedule(payable(asked[i]));
+            found[i].terms = instance.terms();
+            found[i].since = instance.since();
+            (found[i].schedule, found[i].owner, found[i].balance) = (asked[i], instance.owner(), asked[i].balance);
+            (found[i].limits, found[i].spending) = instance.standing();
         }
     }
 
@@ -195,7 +195,7 @@ contract Schedules {
     /// @dev Clones and initializes a schedule. The address is derived from the owner and the terms, so a reorg cannot
     /// assign it to another owner's schedule. If the owner already has a schedule with the same terms, the salt also
     /// includes the schedule count.
-    function _made(
+    function _createClone(
         address implementation,
         address[] storage all,
         bytes memory terms,

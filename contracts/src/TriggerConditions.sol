@@ -78,7 +78,7 @@ contract TriggerConditions is ITriggerConditions {
     {
         if (depth > MAX_DEPTH) revert TriggerTooDeep(MAX_DEPTH);
         if (++seen > MAX_CONDITIONS) revert TriggerTooManyConditions(MAX_CONDITIONS);
-        (TriggerConditionType kind, bytes calldata params) = _open(condition);
+        (TriggerConditionType kind, bytes calldata params) = _decode(condition);
         if (kind == TriggerConditionType.NOT) return _checkNode(params, dependencies, depth + 1, seen);
         if (kind == TriggerConditionType.ALL || kind == TriggerConditionType.ANY) {
             bytes[] calldata children = params.asList(MALFORMED);
@@ -94,12 +94,12 @@ contract TriggerConditions is ITriggerConditions {
         return seen;
     }
 
-    function _open(bytes calldata condition) private pure returns (TriggerConditionType, bytes calldata) {
+    function _decode(bytes calldata condition) private pure returns (TriggerConditionType, bytes calldata) {
         uint256 kind = condition.wordAt(0, MALFORMED);
-        StrictAbi.demand(kind <= type(uint8).max, MALFORMED);
-        StrictAbi.demand(condition.wordAt(WORD, MALFORMED) == 2 * WORD, MALFORMED);
+        StrictAbi.ensure(kind <= type(uint8).max, MALFORMED);
+        StrictAbi.ensure(condition.wordAt(WORD, MALFORMED) == 2 * WORD, MALFORMED);
         (bytes calldata params, uint256 end) = condition.bytesAt(2 * WORD, MALFORMED);
-        StrictAbi.demand(end == condition.length, MALFORMED);
+        StrictAbi.ensure(end == condition.length, MALFORMED);
         if (kind > uint256(type(TriggerConditionType).max)) revert TriggerUnknownType(uint8(kind));
         return (TriggerConditionType(kind), params);
     }
@@ -112,15 +112,15 @@ contract TriggerConditions is ITriggerConditions {
         } else if (kind == TriggerConditionType.RESULT_COMPARE) {
             _checkResultCompare(params, dependencies);
         } else if (kind == TriggerConditionType.PRICE_THRESHOLD) {
-            StrictAbi.demand(params.length == 2 * WORD, MALFORMED);
-            StrictAbi.demand(params.wordAt(WORD, MALFORMED) <= 1, MALFORMED);
+            StrictAbi.ensure(params.length == 2 * WORD, MALFORMED);
+            StrictAbi.ensure(params.wordAt(WORD, MALFORMED) <= 1, MALFORMED);
             _checkValue(params.wordAt(0, MALFORMED));
         } else if (kind == TriggerConditionType.ORACLE_VALUE) {
-            StrictAbi.demand(params.length == 2 * WORD, MALFORMED);
+            StrictAbi.ensure(params.length == 2 * WORD, MALFORMED);
             _checkValue(params.wordAt(0, MALFORMED));
         } else {
             // TIME_THRESHOLD, BLOCK_THRESHOLD and DATA_HASH take one word. NONE takes no parameters.
-            StrictAbi.demand(params.length == (kind == TriggerConditionType.NONE ? 0 : WORD), MALFORMED);
+            StrictAbi.ensure(params.length == (kind == TriggerConditionType.NONE ? 0 : WORD), MALFORMED);
         }
     }
 
@@ -129,12 +129,12 @@ contract TriggerConditions is ITriggerConditions {
     }
 
     function _checkMultiSig(bytes calldata params) private pure {
-        StrictAbi.demand(params.wordAt(0, MALFORMED) == 2 * WORD, MALFORMED);
+        StrictAbi.ensure(params.wordAt(0, MALFORMED) == 2 * WORD, MALFORMED);
         uint256 required = params.wordAt(WORD, MALFORMED);
         (bytes32[] calldata signers, uint256 end) = params.wordsAt(2 * WORD, MALFORMED);
-        StrictAbi.demand(end == params.length, MALFORMED);
+        StrictAbi.ensure(end == params.length, MALFORMED);
         for (uint256 i = 0; i < signers.length; ++i) {
-            StrictAbi.demand(uint256(signers[i]) <= type(uint160).max, MALFORMED);
+            StrictAbi.ensure(uint256(signers[i]) <= type(uint160).max, MALFORMED);
         }
         if (signers.length == 0 || signers.length > MAX_SIGNERS) {
             revert TriggerSignersOutOfRange(MAX_SIGNERS, signers.length);
@@ -151,9 +151,9 @@ contract TriggerConditions is ITriggerConditions {
 
     function _checkChainEvent(bytes calldata params) private pure {
         params.addressAt(0, MALFORMED);
-        StrictAbi.demand(params.wordAt(WORD, MALFORMED) == 2 * WORD, MALFORMED);
+        StrictAbi.ensure(params.wordAt(WORD, MALFORMED) == 2 * WORD, MALFORMED);
         (bytes32[] calldata topics, uint256 end) = params.wordsAt(2 * WORD, MALFORMED);
-        StrictAbi.demand(end == params.length, MALFORMED);
+        StrictAbi.ensure(end == params.length, MALFORMED);
         if (topics.length == 0 || topics.length > MAX_TOPICS) {
             revert TriggerTopicsOutOfRange(MAX_TOPICS, topics.length);
         }
@@ -161,10 +161,10 @@ contract TriggerConditions is ITriggerConditions {
     }
 
     function _checkResultCompare(bytes calldata params, uint32[] calldata dependencies) private pure {
-        StrictAbi.demand(params.length == 3 * WORD, MALFORMED);
+        StrictAbi.ensure(params.length == 3 * WORD, MALFORMED);
         uint256 phaseIndex = params.wordAt(0, MALFORMED);
         uint256 comparison = params.wordAt(WORD, MALFORMED);
-        StrictAbi.demand(phaseIndex <= type(uint32).max && comparison <= type(uint8).max, MALFORMED);
+        StrictAbi.ensure(phaseIndex <= type(uint32).max && comparison <= type(uint8).max, MALFORMED);
         if (comparison > uint256(type(Comparison).max)) revert TriggerUnknownComparison(uint8(comparison));
         for (uint256 i = 0; i < dependencies.length; ++i) {
             if (dependencies[i] == phaseIndex) return;
@@ -176,35 +176,35 @@ contract TriggerConditions is ITriggerConditions {
     // These functions assume that the condition has passed `_check`.
 
     function _holds(bytes calldata condition, Facts calldata facts, bytes calldata data) private view returns (bool) {
-        (TriggerConditionType kind, bytes calldata params) = _open(condition);
+        (TriggerConditionType kind, bytes calldata params) = _decode(condition);
         if (kind == TriggerConditionType.NONE) return true;
         if (kind == TriggerConditionType.TIME_THRESHOLD) return facts.timestamp >= params.wordAt(0, MALFORMED);
         if (kind == TriggerConditionType.BLOCK_THRESHOLD) return facts.blockNumber >= params.wordAt(0, MALFORMED);
         if (kind == TriggerConditionType.DATA_HASH) return uint256(keccak256(data)) == params.wordAt(0, MALFORMED);
-        if (kind == TriggerConditionType.RESULT_COMPARE) return _compares(params, facts);
+        if (kind == TriggerConditionType.RESULT_COMPARE) return _compareResult(params, facts);
         if (kind == TriggerConditionType.NOT) return !_holds(params, facts, data);
         if (kind == TriggerConditionType.ALL || kind == TriggerConditionType.ANY) {
-            return _combined(params, facts, data, kind == TriggerConditionType.ALL);
+            return _evaluateChildren(params, facts, data, kind == TriggerConditionType.ALL);
         }
         if (data.length == 0) return false;
         if (kind == TriggerConditionType.MULTI_SIG) return _isApproved(params, facts.approvalDigest, data);
-        if (kind == TriggerConditionType.CHAIN_EVENT) return _hasHappened(params, data);
-        StrictAbi.demand(data.length == WORD, DATA_MALFORMED);
+        if (kind == TriggerConditionType.CHAIN_EVENT) return _matchesLog(params, data);
+        StrictAbi.ensure(data.length == WORD, DATA_MALFORMED);
         int256 value = int256(data.wordAt(0, DATA_MALFORMED));
-        int256 other = int256(params.wordAt(0, MALFORMED));
+        int256 target = int256(params.wordAt(0, MALFORMED));
         uint256 last = params.wordAt(WORD, MALFORMED);
-        if (kind == TriggerConditionType.ORACLE_VALUE) return _distance(value, other) <= last;
-        return last == 0 ? value < other : value > other;
+        if (kind == TriggerConditionType.ORACLE_VALUE) return _distance(value, target) <= last;
+        return last == 0 ? value < target : value > target;
     }
 
-    function _combined(bytes calldata params, Facts calldata facts, bytes calldata data, bool all)
+    function _evaluateChildren(bytes calldata params, Facts calldata facts, bytes calldata data, bool all)
         private
         view
         returns (bool)
     {
         bytes[] calldata children = params.asList(MALFORMED);
         bytes[] calldata datas = data.asList(DATA_MALFORMED);
-        StrictAbi.demand(datas.length == children.length, DATA_MALFORMED);
+        StrictAbi.ensure(datas.length == children.length, DATA_MALFORMED);
         uint256 holding = 0;
         for (uint256 i = 0; i < children.length; ++i) {
             // Do not short-circuit, so that malformed data always reverts.
@@ -214,10 +214,10 @@ contract TriggerConditions is ITriggerConditions {
     }
 
     function _decide(bytes calldata condition, Facts calldata facts) private pure returns (Decision) {
-        (TriggerConditionType kind, bytes calldata params) = _open(condition);
+        (TriggerConditionType kind, bytes calldata params) = _decode(condition);
         if (kind == TriggerConditionType.NONE) return Decision.MET;
         if (kind == TriggerConditionType.RESULT_COMPARE) {
-            return _compares(params, facts) ? Decision.MET : Decision.UNMET;
+            return _compareResult(params, facts) ? Decision.MET : Decision.UNMET;
         }
         if (kind == TriggerConditionType.NOT) return _opposite(_decide(params, facts));
         if (kind != TriggerConditionType.ALL && kind != TriggerConditionType.ANY) return Decision.UNDECIDED;
@@ -226,9 +226,9 @@ contract TriggerConditions is ITriggerConditions {
         Decision decision = _opposite(decisive);
         bytes[] calldata children = params.asList(MALFORMED);
         for (uint256 i = 0; i < children.length; ++i) {
-            Decision one = _decide(children[i], facts);
-            if (one == decisive) return decisive;
-            if (one == Decision.UNDECIDED) decision = one;
+            Decision childDecision = _decide(children[i], facts);
+            if (childDecision == decisive) return decisive;
+            if (childDecision == Decision.UNDECIDED) decision = childDecision;
         }
         return decision;
     }
@@ -238,7 +238,7 @@ contract TriggerConditions is ITriggerConditions {
         return decision == Decision.MET ? Decision.UNMET : Decision.MET;
     }
 
-    function _compares(bytes calldata params, Facts calldata facts) private pure returns (bool) {
+    function _compareResult(bytes calldata params, Facts calldata facts) private pure returns (bool) {
         uint256 phaseIndex = params.wordAt(0, MALFORMED);
         uint256 i = 0;
         while (facts.dependencies[i] != phaseIndex) ++i;
@@ -257,9 +257,9 @@ contract TriggerConditions is ITriggerConditions {
 
     function _isApproved(bytes calldata params, bytes32 digest, bytes calldata data) private view returns (bool) {
         bytes[] calldata approvals = data.asList(DATA_MALFORMED);
-        StrictAbi.demand(approvals.length <= MAX_SIGNERS, DATA_MALFORMED);
+        StrictAbi.ensure(approvals.length <= MAX_SIGNERS, DATA_MALFORMED);
         for (uint256 i = 0; i < approvals.length; ++i) {
-            if (approvals[i].length != SIGNATURE_BYTES) _openContractApproval(approvals[i]);
+            if (approvals[i].length != SIGNATURE_BYTES) _decodeContractApproval(approvals[i]);
         }
         // Check the count first, because signature recovery is the expensive step.
         if (approvals.length < params.wordAt(WORD, MALFORMED)) return false;
@@ -281,16 +281,16 @@ contract TriggerConditions is ITriggerConditions {
         returns (address signer)
     {
         bool isContract = approval.length != SIGNATURE_BYTES;
-        if (isContract) (signer, approval) = _openContractApproval(approval);
+        if (isContract) (signer, approval) = _decodeContractApproval(approval);
         else signer = _recover(digest, approval);
         if (signer <= last || !_isListed(signers, signer)) return address(0);
         if (isContract && !_accepts(signer, digest, approval)) return address(0);
     }
 
-    function _openContractApproval(bytes calldata approval) private pure returns (address, bytes calldata) {
-        StrictAbi.demand(approval.wordAt(WORD, DATA_MALFORMED) == 2 * WORD, DATA_MALFORMED);
+    function _decodeContractApproval(bytes calldata approval) private pure returns (address, bytes calldata) {
+        StrictAbi.ensure(approval.wordAt(WORD, DATA_MALFORMED) == 2 * WORD, DATA_MALFORMED);
         (bytes calldata signature, uint256 end) = approval.bytesAt(2 * WORD, DATA_MALFORMED);
-        StrictAbi.demand(end == approval.length && signature.length <= MAX_CONTRACT_SIGNATURE_BYTES, DATA_MALFORMED);
+        StrictAbi.ensure(end == approval.length && signature.length <= MAX_CONTRACT_SIGNATURE_BYTES, DATA_MALFORMED);
         return (approval.addressAt(0, DATA_MALFORMED), signature);
     }
 
@@ -328,13 +328,13 @@ contract TriggerConditions is ITriggerConditions {
         return false;
     }
 
-    function _hasHappened(bytes calldata params, bytes calldata data) private pure returns (bool) {
+    function _matchesLog(bytes calldata params, bytes calldata data) private pure returns (bool) {
         address emitter = data.addressAt(0, DATA_MALFORMED);
-        StrictAbi.demand(data.wordAt(WORD, DATA_MALFORMED) == 3 * WORD, DATA_MALFORMED);
+        StrictAbi.ensure(data.wordAt(WORD, DATA_MALFORMED) == 3 * WORD, DATA_MALFORMED);
         (bytes32[] calldata topics, uint256 cursor) = data.wordsAt(3 * WORD, DATA_MALFORMED);
-        StrictAbi.demand(data.wordAt(2 * WORD, DATA_MALFORMED) == cursor, DATA_MALFORMED);
+        StrictAbi.ensure(data.wordAt(2 * WORD, DATA_MALFORMED) == cursor, DATA_MALFORMED);
         (, cursor) = data.bytesAt(cursor, DATA_MALFORMED);
-        StrictAbi.demand(cursor == data.length && topics.length <= MAX_TOPICS, DATA_MALFORMED);
+        StrictAbi.ensure(cursor == data.length && topics.length <= MAX_TOPICS, DATA_MALFORMED);
 
         (bytes32[] calldata filters,) = params.wordsAt(2 * WORD, MALFORMED);
         if (emitter != params.addressAt(0, MALFORMED) || topics.length < filters.length) return false;

@@ -89,9 +89,9 @@ contract WorkflowAVSRegistrar is IWorkflowAVSRegistrar {
     /// @dev Reverts unless EigenLayer's PermissionController authorizes the caller to act for the AVS. The AVS itself
     /// may be a contract that cannot call this registrar.
     function _requireAvs() private view {
-        bool may = IPermissionControllerHolder(allocationManager).permissionController()
+        bool authorized = IPermissionControllerHolder(allocationManager).permissionController()
             .canCall(avs, msg.sender, address(this), msg.sig);
-        if (!may) revert OnlyAvs(msg.sender);
+        if (!authorized) revert OnlyAvs(msg.sender);
     }
 
     function _checkCall(address avs_) private view {

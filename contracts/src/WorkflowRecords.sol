@@ -126,28 +126,28 @@ abstract contract WorkflowRecords is
 
     /// @dev Returns the operator set's latest table if its curve is still accepted and it has the required stake.
     /// Otherwise returns the encoded error.
-    function _newestTable(
-        StakeTables.Weighing memory weighing,
+    function _latestTable(
+        StakeTables.StakeCache memory stakeCache,
         PhaseConfig storage config,
         OperatorSet memory operatorSet
-    ) internal view returns (uint32 referenceTimestamp, bytes memory refusal) {
-        if (!_isEcdsa(config)) refusal = _bn254Refusal();
-        if (refusal.length != 0) return (0, refusal);
-        return StakeTables.newest(weighing, _verifierOf(config), operatorSet, _requiredStake(config));
+    ) internal view returns (uint32 referenceTimestamp, bytes memory errorData) {
+        if (!_isEcdsa(config)) errorData = _bn254CutoffError();
+        if (errorData.length != 0) return (0, errorData);
+        return StakeTables.latestTable(stakeCache, _verifierOf(config), operatorSet, _requiredStake(config));
     }
 
     /// @dev Returns the encoded Bn254Ended error if the BN254 cutoff has passed, and empty bytes otherwise.
-    function _bn254Refusal() internal view returns (bytes memory refusal) {
+    function _bn254CutoffError() internal view returns (bytes memory errorData) {
         uint32 lastSecond = _state().bn254End;
-        if (lastSecond == 0 || block.timestamp <= lastSecond) return refusal;
-        return StakeTables.errorOf(Bn254Ended.selector, lastSecond, block.timestamp);
+        if (lastSecond == 0 || block.timestamp <= lastSecond) return errorData;
+        return StakeTables.encodeError(Bn254Ended.selector, lastSecond, block.timestamp);
     }
 
     // ── Results and inputs ───────────────────────────────────────────────────────────────────────────
 
     /// @dev Returns the phase that supplies this phase's result: the phase itself or, if it failed, the last fallback
     /// that ran.
-    function _resultBearer(Workflow storage workflow, Execution storage execution, uint32 index)
+    function _resultSource(Workflow storage workflow, Execution storage execution, uint32 index)
         internal
         view
         returns (Phase storage phase)
@@ -186,7 +186,7 @@ abstract contract WorkflowRecords is
         uint32[] memory dependencies = _dependencies(config);
         bytes32[] memory resultHashes = new bytes32[](dependencies.length);
         for (uint256 i = 0; i < dependencies.length; ++i) {
-            resultHashes[i] = _resultHashOf(_resultBearer(workflow, execution, dependencies[i]));
+            resultHashes[i] = _resultHashOf(_resultSource(workflow, execution, dependencies[i]));
         }
         bytes32 payloadHash = execution.payloadHash;
         if (payloadHash == 0) payloadHash = keccak256(execution.payload);

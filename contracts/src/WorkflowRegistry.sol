@@ -113,7 +113,7 @@ contract WorkflowRegistry is IWorkflowRegistry, WorkflowRecords {
 
     /// @inheritdoc IWorkflowRegistry
     function setBn254End(uint32 lastSecond) external onlyRole(DEFAULT_ADMIN_ROLE) {
-        StakeTables.demandNone(_bn254Refusal());
+        StakeTables.revertIfError(_bn254CutoffError());
         _state().bn254End = lastSecond;
         emit Bn254EndSet(lastSecond);
     }
@@ -314,9 +314,9 @@ contract WorkflowRegistry is IWorkflowRegistry, WorkflowRecords {
     /// @dev Returns true if the account returns a non-zero EIP-712 domain separator. The ECDSA verifier does; the BN254
     /// verifier does not.
     function _hasDomain(address account) private view returns (bool) {
-        (bool success, bytes memory answer) =
+        (bool success, bytes memory returnData) =
             account.staticcall(abi.encodeCall(IECDSACertificateVerifier.domainSeparator, ()));
-        return success && answer.length == WORD && bytes32(answer) != 0;
+        return success && returnData.length == WORD && bytes32(returnData) != 0;
     }
 
     // ── Internals: registration ──────────────────────────────────────────────────────────────────────
@@ -385,11 +385,11 @@ contract WorkflowRegistry is IWorkflowRegistry, WorkflowRecords {
     ) private {
         workflow.rootMask = graph.rootMask;
         workflow.fallbackMask = graph.fallbackMask;
-        StakeTables.Weighing memory weighing;
+        StakeTables.StakeCache memory stakeCache;
         for (uint32 i = 0; i < phases.length; ++i) {
             _storePhase(workflow.phases.push(), phases[i], graph, i);
             if (options.length != 0) _storeOptions(workflow, options[i], i);
-            _checkOperatorSet(weighing, workflow, i);
+            _checkOperatorSet(stakeCache, workflow, i);
         }
     }
 
@@ -406,17 +406,17 @@ contract WorkflowRegistry is IWorkflowRegistry, WorkflowRecords {
         config.dependencyMask = graph.dependencyMasks[index];
         config.dependentMask = graph.dependentMasks[index];
         uint8 flags = phase.requiredStake == 0 ? FLAG_ANY_STAKE : 0;
-        if (graph.fallbackMask.has(index)) flags |= FLAG_STANDS_IN;
+        if (graph.fallbackMask.has(index)) flags |= FLAG_IS_FALLBACK;
         config.flags = flags;
         config.primary = graph.primaries[index];
         config.requiredStake = phase.requiredStake;
         config.name = phase.name;
-        if (!_rises(phase.dependencies)) config.dependencies = phase.dependencies;
+        if (!_isAscending(phase.dependencies)) config.dependencies = phase.dependencies;
         config.triggerCondition = phase.triggerCondition;
         config.metadata = phase.metadata;
     }
 
-    function _rises(uint32[] calldata indices) private pure returns (bool) {
+    function _isAscending(uint32[] calldata indices) private pure returns (bool) {
         uint256 last = 0;
         for (uint256 i = 0; i < indices.length; ++i) {
             uint256 next = indices[i];
@@ -441,13 +441,15 @@ contract WorkflowRegistry is IWorkflowRegistry, WorkflowRecords {
 
     /// @dev Checks that the phase's operator set has a table with enough stake, and that its staleness period covers
     /// the phase's timeout. Records which verifier the phase uses.
-    function _checkOperatorSet(StakeTables.Weighing memory weighing, Workflow storage workflow, uint32 index) private {
+    function _checkOperatorSet(StakeTables.StakeCache memory stakeCache, Workflow storage workflow, uint32 index)
+        private
+    {
         PhaseConfig storage config = _config(workflow, index);
         OperatorSet memory operatorSet = _operatorSet(workflow, config, index);
         bool ecdsa = _hasEcdsaKeys(operatorSet);
         if (ecdsa) config.flags |= FLAG_ECDSA;
-        (, bytes memory refusal) = _newestTable(weighing, config, operatorSet);
-        StakeTables.demandNone(refusal);
+        (, bytes memory errorData) = _latestTable(stakeCache, config, operatorSet);
+        StakeTables.revertIfError(errorData);
         uint32 maxStaleness = _verifierOf(config).maxOperatorTableStaleness(operatorSet);
         if (maxStaleness != 0 && config.timeout > maxStaleness) {
             revert TimeoutExceedsStaleness(index, maxStaleness, config.timeout);
@@ -458,8 +460,9 @@ contract WorkflowRegistry is IWorkflowRegistry, WorkflowRecords {
     /// EigenLayer's own chain, but on every chain its tables go to the verifier for that curve.
     function _hasEcdsaKeys(OperatorSet memory operatorSet) private view returns (bool) {
         State storage state = _state();
-        address other = state.ecdsaVerifier;
-        if (other == address(0) || ICertificateVerifier(other).latestReferenceTimestamp(operatorSet) == 0) {
+        address ecdsaAddress = state.ecdsaVerifier;
+        if (ecdsaAddress == address(0) || ICertificateVerifier(ecdsaAddress).latestReferenceTimestamp(operatorSet) == 0)
+        {
             return false;
         }
         if (ICertificateVerifier(state.verifier).latestReferenceTimestamp(operatorSet) != 0) {

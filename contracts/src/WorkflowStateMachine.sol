@@ -52,7 +52,7 @@ contract WorkflowStateMachine is ExecutionViews, PhaseTransitions, UUPSUpgradeab
 
     /// @dev The number of speculative rounds. Each aggregator proposes in one of them, so this equals
     /// WorkflowRegistry's MAX_AGGREGATORS.
-    uint32 private constant ROUNDS_AHEAD = 32;
+    uint32 private constant SPECULATIVE_ROUNDS = 32;
     /// @dev Gas reserved for each call in a batch on top of its limit, for the proxy's overhead and the
     /// BatchedCallReverted event.
     uint256 private constant BATCHED_CALL_GAS = 10_000;
@@ -134,8 +134,8 @@ contract WorkflowStateMachine is ExecutionViews, PhaseTransitions, UUPSUpgradeab
         Workflow storage workflow = _workflow(workflowId);
         if (payload.length > MAX_PAYLOAD_BYTES) revert PayloadTooLarge(MAX_PAYLOAD_BYTES, payload.length);
         uint32 phaseCount = uint32(workflow.phases.length);
-        StakeTables.Weighing memory weighing;
-        _requireStake(weighing, workflow, phaseCount);
+        StakeTables.StakeCache memory stakeCache;
+        _requireStake(stakeCache, workflow, phaseCount);
 
         executionId = PhaseDigests.executionId(workflowId, ++state.executionCount, msg.sender, payload);
         Execution storage execution = state.executions[executionId];
@@ -145,11 +145,11 @@ contract WorkflowStateMachine is ExecutionViews, PhaseTransitions, UUPSUpgradeab
         execution.status = ExecutionStatus.RUNNING;
         execution.phaseCount = uint8(phaseCount);
         execution.payload = payload;
-        if (payload.length > PhaseResults.MAX_HASHED_AGAIN) execution.payloadHash = keccak256(payload);
+        if (payload.length > PhaseResults.MAX_REHASHED_BYTES) execution.payloadHash = keccak256(payload);
         emit WorkflowExecutionStarted(executionId, workflowId, msg.sender, payload);
 
         for (uint64 roots = workflow.rootMask; roots != 0; roots = roots.withoutLowest()) {
-            StakeTables.demandNone(_start(weighing, executionId, execution, workflow, roots.lowest()));
+            StakeTables.revertIfError(_start(stakeCache, executionId, execution, workflow, roots.lowest()));
         }
         if (vault != address(0)) _pay(executionId, execution, workflowId, vault, payload);
     }
@@ -161,7 +161,7 @@ contract WorkflowStateMachine is ExecutionViews, PhaseTransitions, UUPSUpgradeab
         if (execution.initiator != msg.sender) revert NotTheInitiator(execution.initiator, msg.sender);
         execution.status = ExecutionStatus.CANCELLED;
         emit WorkflowCancelled(executionId, msg.sender);
-        _settleUp(executionId, execution);
+        _refundIfEnded(executionId, execution);
     }
 
     /// @dev Returns the workflow's short number, which is assigned on its first execution.
@@ -185,7 +185,7 @@ contract WorkflowStateMachine is ExecutionViews, PhaseTransitions, UUPSUpgradeab
         _requireRunning(execution);
         if (phase.status != PhaseStatus.CONDITIONAL_WAITING) revert PhaseNotWaiting(phase.status);
         PhaseConfig storage config = _config(workflow, phaseIndex);
-        _requireInTime(_deadlineFrom(phase.startedAt, workflow, execution, config));
+        _requireNotExpired(_deadlineFrom(phase.startedAt, workflow, execution, config));
         if (data.length > MAX_TRIGGER_DATA_BYTES) revert TriggerDataTooLarge(MAX_TRIGGER_DATA_BYTES, data.length);
         uint32 attempt = phase.attempt;
         Facts memory facts = _facts(workflow, execution, config);
@@ -214,11 +214,11 @@ contract WorkflowStateMachine is ExecutionViews, PhaseTransitions, UUPSUpgradeab
         _requireRunning(execution);
         Workflow storage workflow = _workflowOf(execution);
         PhaseConfig storage config = _config(workflow, phaseIndex);
-        _requireInTime(_deadlineFrom(phase.startedAt, workflow, execution, config));
+        _requireNotExpired(_deadlineFrom(phase.startedAt, workflow, execution, config));
         if (result.length > MAX_RESULT_BYTES) revert ResultTooLarge(MAX_RESULT_BYTES, result.length);
         if (!_isValidRound(config.phaseType, round)) revert InvalidRound(0, round);
 
-        IBN254CertificateVerifierTypes.BN254Certificate calldata cert = _certificateIn(certificate);
+        IBN254CertificateVerifierTypes.BN254Certificate calldata cert = _certificatePointer(certificate);
         OperatorSet memory operatorSet = _operatorSet(workflow, config, phaseIndex);
         uint32 attempt = phase.attempt;
         bytes32 resultHash = keccak256(result);
@@ -228,24 +228,24 @@ contract WorkflowStateMachine is ExecutionViews, PhaseTransitions, UUPSUpgradeab
             _inputsHash(workflow, execution, config, phase),
             resultHash
         );
-        _requireAbout(cert, phase.referenceTimestamp, messageHash);
+        _requireCertificateMatches(cert, phase.referenceTimestamp, messageHash);
         bool ecdsa = _isEcdsa(config);
         if (!ecdsa) {
-            StakeTables.demandNone(_bn254Refusal());
+            StakeTables.revertIfError(_bn254CutoffError());
             _requireSigned(cert);
         }
 
         phase.status = PhaseStatus.COMPLETED;
         phase.store(result, resultHash, workflow.hashOnlyMask.has(phaseIndex));
-        uint64 freed = _resolve(execution, workflow, phaseIndex);
+        uint64 unblocked = _resolve(execution, workflow, phaseIndex);
         uint256[] memory weights;
         address[] memory signers;
         if (ecdsa) (weights, signers) = _verifyEcdsa(operatorSet, certificate);
         else weights = IBN254CertificateVerifier(_state().verifier).verifyCertificate(operatorSet, cert);
         (uint256 signed, uint256 total) = _requireQuorum(config, operatorSet, cert.referenceTimestamp, weights);
         emit PhaseCompleted(executionId, phaseIndex, attempt, round, result, signed, total, msg.sender);
-        StakeTables.Weighing memory weighing;
-        _advance(weighing, executionId, execution, workflow, freed);
+        StakeTables.StakeCache memory stakeCache;
+        _advance(stakeCache, executionId, execution, workflow, unblocked);
         address vault = _vaultOf(execution);
         if (vault == address(0)) return;
         IFeeVaultTypes.Settlement memory settlement;
@@ -253,7 +253,7 @@ contract WorkflowStateMachine is ExecutionViews, PhaseTransitions, UUPSUpgradeab
         if (!ecdsa) settlement.nonSignerIndices = _nonSigners(cert);
         settlement.signedWeight = signed;
         _settle(executionId, IFeeVault(vault), phaseIndex, operatorSet, settlement, signers, gasAtEntry);
-        _settleUp(executionId, execution);
+        _refundIfEnded(executionId, execution);
     }
 
     /// @inheritdoc IWorkflowExecutions
@@ -269,24 +269,24 @@ contract WorkflowStateMachine is ExecutionViews, PhaseTransitions, UUPSUpgradeab
         if (block.timestamp <= deadline) revert DeadlineNotPassed(deadline, uint64(block.timestamp));
 
         uint64 overall = _deadlineOf(workflow, execution);
-        uint64 freed;
-        StakeTables.Weighing memory weighing;
+        uint64 unblocked;
+        StakeTables.StakeCache memory stakeCache;
         if (overall != 0 && block.timestamp > overall) {
             _timeOut(executionId, phaseIndex, phase, deadline);
             _fail(executionId, execution, phaseIndex);
         } else if (_isUnmet(workflow, execution, config, status)) {
             phase.status = PhaseStatus.SKIPPED;
             emit PhaseSkipped(executionId, phaseIndex, phase.attempt);
-            freed = _resolve(execution, workflow, phaseIndex);
+            unblocked = _resolve(execution, workflow, phaseIndex);
         } else if (phase.attempt < config.maxAttempts) {
             emit PhaseTimedOut(executionId, phaseIndex, phase.attempt, deadline);
-            freed = _open(weighing, executionId, execution, workflow, phaseIndex);
+            unblocked = _open(stakeCache, executionId, execution, workflow, phaseIndex);
         } else {
             _timeOut(executionId, phaseIndex, phase, deadline);
-            freed = _giveUp(weighing, executionId, execution, workflow, phaseIndex);
+            unblocked = _applyFailurePolicy(stakeCache, executionId, execution, workflow, phaseIndex);
         }
-        _advance(weighing, executionId, execution, workflow, freed);
-        _settleUp(executionId, execution);
+        _advance(stakeCache, executionId, execution, workflow, unblocked);
+        _refundIfEnded(executionId, execution);
     }
 
     // ── Batches ──────────────────────────────────────────────────────────────────────────────────────
@@ -335,18 +335,18 @@ contract WorkflowStateMachine is ExecutionViews, PhaseTransitions, UUPSUpgradeab
         if (execution.status != ExecutionStatus.RUNNING) revert ExecutionNotRunning(execution.status);
     }
 
-    function _requireInTime(uint64 deadline) private view {
+    function _requireNotExpired(uint64 deadline) private view {
         if (block.timestamp > deadline) revert DeadlinePassed(deadline, uint64(block.timestamp));
     }
 
     function _requireTriggerSource(Workflow storage workflow) private view {
         if (hasRole(TRIGGER_SOURCE_ROLE, msg.sender)) return;
-        if (!_isAmong(msg.sender, workflow.authorizedTriggers)) revert NotATriggerSource(msg.sender);
+        if (!_contains(msg.sender, workflow.authorizedTriggers)) revert NotATriggerSource(msg.sender);
     }
 
     /// @dev Reverts unless the operator set of every phase has the phase's required stake. Consecutive phases usually
     /// share an operator set, so the most recent check is cached.
-    function _requireStake(StakeTables.Weighing memory weighing, Workflow storage workflow, uint32 phaseCount)
+    function _requireStake(StakeTables.StakeCache memory stakeCache, Workflow storage workflow, uint32 phaseCount)
         private
         view
     {
@@ -358,8 +358,8 @@ contract WorkflowStateMachine is ExecutionViews, PhaseTransitions, UUPSUpgradeab
             uint256 required = _requiredStake(config);
             bool same = i != 0 && operatorSet.avs == last.avs && operatorSet.id == last.id;
             if (same && required <= lastRequired) continue;
-            (, bytes memory refusal) = _newestTable(weighing, config, operatorSet);
-            StakeTables.demandNone(refusal);
+            (, bytes memory errorData) = _latestTable(stakeCache, config, operatorSet);
+            StakeTables.revertIfError(errorData);
             (last, lastRequired) = (operatorSet, required);
         }
     }
@@ -367,7 +367,7 @@ contract WorkflowStateMachine is ExecutionViews, PhaseTransitions, UUPSUpgradeab
     /// @dev Returns true if the phase type allows this round. Only types with proposals have regular rounds after round
     /// 0. All types have the speculative rounds.
     function _isValidRound(PhaseType phaseType, uint32 round) private pure returns (bool) {
-        if (round >= FIRST_ROUND_AHEAD) return round < FIRST_ROUND_AHEAD + ROUNDS_AHEAD;
+        if (round >= FIRST_ROUND_AHEAD) return round < FIRST_ROUND_AHEAD + SPECULATIVE_ROUNDS;
         return round == 0 || phaseType == PhaseType.COORDINATION || phaseType == PhaseType.CONTINUOUS;
     }
 
@@ -386,7 +386,7 @@ contract WorkflowStateMachine is ExecutionViews, PhaseTransitions, UUPSUpgradeab
         return flags & FLAG_TRIGGERED_BY_SOURCE == 0 && _decisionOf(workflow, execution, config) != Decision.MET;
     }
 
-    function _isAmong(address account, address[] storage accounts) private view returns (bool) {
+    function _contains(address account, address[] storage accounts) private view returns (bool) {
         for (uint256 i = 0; i < accounts.length; ++i) {
             if (accounts[i] == account) return true;
         }
@@ -398,7 +398,7 @@ contract WorkflowStateMachine is ExecutionViews, PhaseTransitions, UUPSUpgradeab
     /// @dev Returns a calldata pointer to the certificate without decoding it. A bogus offset yields zeros or unrelated
     /// calldata, which fails verification. ECDSA certificates start with the same two words, so the pointer also serves
     /// to read their timestamp and message hash.
-    function _certificateIn(bytes calldata encoded)
+    function _certificatePointer(bytes calldata encoded)
         private
         pure
         returns (IBN254CertificateVerifierTypes.BN254Certificate calldata cert)
@@ -410,7 +410,7 @@ contract WorkflowStateMachine is ExecutionViews, PhaseTransitions, UUPSUpgradeab
 
     /// @dev Reverts unless the certificate is for the expected operator table and message hash. The verifier leaves
     /// both checks to its caller.
-    function _requireAbout(
+    function _requireCertificateMatches(
         IBN254CertificateVerifierTypes.BN254Certificate calldata cert,
         uint32 referenceTimestamp,
         bytes32 messageHash
@@ -497,7 +497,7 @@ contract WorkflowStateMachine is ExecutionViews, PhaseTransitions, UUPSUpgradeab
         address[] memory signers,
         uint256 gasAtEntry
     ) private {
-        if (_isAmong(msg.sender, _state().aggregators)) {
+        if (_contains(msg.sender, _state().aggregators)) {
             settlement.submitter = msg.sender;
         }
         settlement.avs = operatorSet.avs;
@@ -520,7 +520,7 @@ contract WorkflowStateMachine is ExecutionViews, PhaseTransitions, UUPSUpgradeab
     }
 
     /// @dev If the execution has ended, refunds the rest of its escrow.
-    function _settleUp(bytes32 executionId, Execution storage execution) private {
+    function _refundIfEnded(bytes32 executionId, Execution storage execution) private {
         if (execution.status == ExecutionStatus.RUNNING) return;
         address vault = _vaultOf(execution);
         if (vault != address(0)) IFeeVault(vault).close(executionId);

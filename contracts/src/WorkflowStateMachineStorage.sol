@@ -23,7 +23,7 @@ abstract contract WorkflowStateMachineStorage is IWorkflowStateMachineTypes {
         FailurePolicy onFailure; //   232
         uint8 fallbackPhase; //       240
         uint8 flags; // 248: a combination of the FLAG_ constants
-        uint8 primary; // 256: with FLAG_STANDS_IN, the phase for which this is the fallback
+        uint8 primary; // 256: with FLAG_IS_FALLBACK, the phase for which this is the fallback
         uint256 requiredStake;
         string name;
         uint32[] dependencies; // in definition order; empty if ascending, since `dependencyMask` then suffices
@@ -107,7 +107,7 @@ abstract contract WorkflowStateMachineStorage is IWorkflowStateMachineTypes {
     uint8 internal constant FLAG_TRIGGERED_BY_SOURCE = 1;
     uint8 internal constant FLAG_SKIP_IF_UNMET = 2;
     uint8 internal constant FLAG_FOREIGN_AVS = 4;
-    uint8 internal constant FLAG_STANDS_IN = 8;
+    uint8 internal constant FLAG_IS_FALLBACK = 8;
     /// @dev Set if `requiredStake` is zero, which saves a storage read when the phase starts.
     uint8 internal constant FLAG_ANY_STAKE = 16;
     /// @dev Set if the operator set has ECDSA keys, so that its tables and certificates belong to the ECDSA verifier.

@@ -177,11 +177,11 @@ contract AllocationManagerSlasher is ISlasher, AccessControl {
     /// Requirements: the caller has GUARDIAN_ROLE; the slash is pending; its veto window or the operator's cooldown has
     /// not ended.
     function veto(bytes32 evidenceId) external onlyRole(GUARDIAN_ROLE) {
-        Sentence storage sentence = _waiting(evidenceId);
-        uint256 executableAt = coolsUntil[_keyOf(sentence.operatorSet)][sentence.operator];
-        if (executableAt < sentence.executableAt) executableAt = sentence.executableAt;
+        Sentence storage pendingSlash = _requirePending(evidenceId);
+        uint256 executableAt = coolsUntil[_keyOf(pendingSlash.operatorSet)][pendingSlash.operator];
+        if (executableAt < pendingSlash.executableAt) executableAt = pendingSlash.executableAt;
         if (block.timestamp >= executableAt) revert WindowClosed(executableAt, block.timestamp);
-        sentence.stage = Stage.VETOED;
+        pendingSlash.stage = Stage.VETOED;
         emit SlashVetoed(evidenceId, msg.sender);
     }
 
@@ -189,8 +189,8 @@ contract AllocationManagerSlasher is ISlasher, AccessControl {
     /// Requirements: the slash is pending; its veto window and the operator's cooldown have ended; the evidence has not
     /// expired; the AllocationManager accepts the slash.
     function execute(bytes32 evidenceId) external {
-        Sentence storage sentence = _waiting(evidenceId);
-        if (block.timestamp < sentence.executableAt) revert WindowOpen(sentence.executableAt, block.timestamp);
+        Sentence storage pendingSlash = _requirePending(evidenceId);
+        if (block.timestamp < pendingSlash.executableAt) revert WindowOpen(pendingSlash.executableAt, block.timestamp);
         _execute(evidenceId);
     }
 
@@ -207,28 +207,32 @@ contract AllocationManagerSlasher is ISlasher, AccessControl {
     // ── Internals ────────────────────────────────────────────────────────────────────────────────────
 
     function _execute(bytes32 evidenceId) private {
-        Sentence storage sentence = _sentences[evidenceId];
-        bytes32 key = _keyOf(sentence.operatorSet);
+        Sentence storage pendingSlash = _sentences[evidenceId];
+        bytes32 key = _keyOf(pendingSlash.operatorSet);
         Terms storage terms = _terms[key];
-        if (terms.strategies.length == 0) revert NoTerms(sentence.operatorSet.avs, sentence.operatorSet.id);
-        _requireFresh(terms, sentence.misbehavedAt);
-        uint256 until = coolsUntil[key][sentence.operator];
-        if (block.timestamp < until) revert CoolingDown(sentence.operator, until);
+        if (terms.strategies.length == 0) revert NoTerms(pendingSlash.operatorSet.avs, pendingSlash.operatorSet.id);
+        _requireFresh(terms, pendingSlash.misbehavedAt);
+        uint256 until = coolsUntil[key][pendingSlash.operator];
+        if (block.timestamp < until) revert CoolingDown(pendingSlash.operator, until);
 
-        sentence.stage = Stage.DONE;
-        coolsUntil[key][sentence.operator] = block.timestamp + terms.coolDown;
+        pendingSlash.stage = Stage.DONE;
+        coolsUntil[key][pendingSlash.operator] = block.timestamp + terms.coolDown;
         (uint256 slashId,) = allocationManager.slashOperator(
-            sentence.operatorSet.avs,
+            pendingSlash.operatorSet.avs,
             IAllocationManagerSlashing.SlashingParams(
-                sentence.operator, sentence.operatorSet.id, terms.strategies, terms.wads, sentence.description
+                pendingSlash.operator,
+                pendingSlash.operatorSet.id,
+                terms.strategies,
+                terms.wads,
+                pendingSlash.description
             )
         );
-        emit SlashExecuted(evidenceId, sentence.operator, slashId);
+        emit SlashExecuted(evidenceId, pendingSlash.operator, slashId);
     }
 
-    function _waiting(bytes32 evidenceId) private view returns (Sentence storage sentence) {
-        sentence = _sentences[evidenceId];
-        if (sentence.stage != Stage.WAITING) revert NotWaiting(evidenceId, sentence.stage);
+    function _requirePending(bytes32 evidenceId) private view returns (Sentence storage pendingSlash) {
+        pendingSlash = _sentences[evidenceId];
+        if (pendingSlash.stage != Stage.WAITING) revert NotWaiting(evidenceId, pendingSlash.stage);
     }
 
     function _requireFresh(Terms storage terms, uint64 misbehavedAt) private view {

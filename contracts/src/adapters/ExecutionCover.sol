@@ -128,11 +128,11 @@ contract ExecutionCover is ReentrancyGuardTransient {
         returns (uint256 offerId)
     {
         if (machine.getWorkflow(workflowId).executionTimeout == 0) revert NoDeadline(workflowId);
-        _requireNothingAwaited(workflowId);
+        _requireInsurableConditions(workflowId);
         offerId = offers.length;
-        Offer storage made = offers.push();
-        (made.underwriter, made.free, made.workflowId) = (msg.sender, _plusValue(0), workflowId);
-        (made.most, made.premiumBps, made.payloadHash) = (most, premiumBps, payloadHash);
+        Offer storage offerData = offers.push();
+        (offerData.underwriter, offerData.free, offerData.workflowId) = (msg.sender, _plusValue(0), workflowId);
+        (offerData.most, offerData.premiumBps, offerData.payloadHash) = (most, premiumBps, payloadHash);
         emit Offered(offerId, workflowId, msg.sender, most, premiumBps);
     }
 
@@ -150,9 +150,9 @@ contract ExecutionCover is ReentrancyGuardTransient {
     /// @notice Moves unlocked capital from an offer to the underwriter's balance, which `withdraw` pays out.
     /// Requirements: the caller is the offer's underwriter (NotTheUnderwriter); the amount is unlocked (TooMuch).
     function reduce(uint256 offerId, uint96 amount) external {
-        Offer storage made = _offerOfCaller(offerId);
-        if (amount > made.free) revert TooMuch(made.free, amount);
-        made.free -= amount;
+        Offer storage offerData = _offerOfCaller(offerId);
+        if (amount > offerData.free) revert TooMuch(offerData.free, amount);
+        offerData.free -= amount;
         owed[msg.sender] += amount;
     }
 
@@ -171,17 +171,19 @@ contract ExecutionCover is ReentrancyGuardTransient {
         nonReentrant
         returns (bytes32 executionId)
     {
-        Offer storage made = offers[offerId];
-        if (keccak256(payload) != made.payloadHash) revert OtherPayload(made.payloadHash, keccak256(payload));
-        if (made.rests) revert OfferRests(offerId);
-        uint256 available = Math.min(made.free, made.most - made.covered);
+        Offer storage offerData = offers[offerId];
+        if (keccak256(payload) != offerData.payloadHash) {
+            revert OtherPayload(offerData.payloadHash, keccak256(payload));
+        }
+        if (offerData.rests) revert OfferRests(offerId);
+        uint256 available = Math.min(offerData.free, offerData.most - offerData.covered);
         if (amount == 0 || amount > available) revert TooMuch(available, amount);
-        uint256 premium = Math.ceilDiv(uint256(amount) * made.premiumBps, BASIS_POINTS);
+        uint256 premium = Math.ceilDiv(uint256(amount) * offerData.premiumBps, BASIS_POINTS);
         if (msg.value < premium) revert OtherPremium(premium, msg.value);
-        made.free -= amount;
-        made.covered += amount;
-        owed[made.underwriter] += premium;
-        executionId = _account().execute{value: msg.value - premium}(made.workflowId, payload);
+        offerData.free -= amount;
+        offerData.covered += amount;
+        owed[offerData.underwriter] += premium;
+        executionId = _account().execute{value: msg.value - premium}(offerData.workflowId, payload);
         _requireOperatorsUntilDeadline(executionId);
         _covers[executionId] = Cover(amount, uint160(offerId + 1));
         emit Covered(executionId, offerId, msg.sender, amount);
@@ -221,18 +223,18 @@ contract ExecutionCover is ReentrancyGuardTransient {
         (address buyer, uint96 amount, uint256 offerId) = covers(executionId);
         if (amount == 0) revert NothingCovered(executionId);
         Types.ExecutionView memory execution = machine.getExecution(executionId);
-        bool runs = execution.status == Types.ExecutionStatus.RUNNING;
+        bool isRunning = execution.status == Types.ExecutionStatus.RUNNING;
         // The deadline is inclusive: a result is still accepted at that exact timestamp.
-        if (runs && block.timestamp <= execution.deadline) revert NotOver(execution.deadline);
-        bool failed = runs || execution.status == Types.ExecutionStatus.FAILED;
-        Offer storage made = offers[offerId];
+        if (isRunning && block.timestamp <= execution.deadline) revert NotOver(execution.deadline);
+        bool failed = isRunning || execution.status == Types.ExecutionStatus.FAILED;
+        Offer storage offerData = offers[offerId];
         _covers[executionId].amount = 0;
-        made.covered -= amount;
+        offerData.covered -= amount;
         if (failed) {
-            made.rests = true;
+            offerData.rests = true;
             owed[buyer] += amount;
         } else {
-            made.free += amount;
+            offerData.free += amount;
         }
         emit Settled(executionId, offerId, failed);
     }
@@ -261,15 +263,15 @@ contract ExecutionCover is ReentrancyGuardTransient {
     function withdraw() external {
         uint256 amount = owed[msg.sender];
         owed[msg.sender] = 0;
-        (bool taken,) = msg.sender.call{value: amount}("");
-        if (!taken) revert EtherRefused(msg.sender);
+        (bool success,) = msg.sender.call{value: amount}("");
+        if (!success) revert EtherRefused(msg.sender);
     }
 
     // ── Internals ────────────────────────────────────────────────────────────────────────────────────
 
-    function _offerOfCaller(uint256 offerId) private view returns (Offer storage made) {
-        made = offers[offerId];
-        if (msg.sender != made.underwriter) revert NotTheUnderwriter(made.underwriter, msg.sender);
+    function _offerOfCaller(uint256 offerId) private view returns (Offer storage offerData) {
+        offerData = offers[offerId];
+        if (msg.sender != offerData.underwriter) revert NotTheUnderwriter(offerData.underwriter, msg.sender);
     }
 
     function _plusValue(uint96 free) private view returns (uint96) {
@@ -287,7 +289,7 @@ contract ExecutionCover is ReentrancyGuardTransient {
 
     /// @dev Reverts if a conditional phase could fail the execution. A buyer could withhold triggers and approvals, or
     /// predict events and prices.
-    function _requireNothingAwaited(bytes32 workflowId) private view {
+    function _requireInsurableConditions(bytes32 workflowId) private view {
         Types.PhaseDefinition[] memory phases = machine.getWorkflowPhases(workflowId);
         Types.PhaseOptions[] memory options = machine.getWorkflowOptions(workflowId);
         for (uint32 i = 0; i < phases.length; ++i) {
@@ -306,9 +308,9 @@ contract ExecutionCover is ReentrancyGuardTransient {
         }
         if (kind == Triggers.TriggerConditionType.NOT) return _comparesResults(params);
         if (kind != Triggers.TriggerConditionType.ALL && kind != Triggers.TriggerConditionType.ANY) return false;
-        bytes[] memory within = abi.decode(params, (bytes[]));
-        for (uint256 i = 0; i < within.length; ++i) {
-            if (!_comparesResults(within[i])) return false;
+        bytes[] memory children = abi.decode(params, (bytes[]));
+        for (uint256 i = 0; i < children.length; ++i) {
+            if (!_comparesResults(children[i])) return false;
         }
         return true;
     }
@@ -318,14 +320,14 @@ contract ExecutionCover is ReentrancyGuardTransient {
     function _requireOperatorsUntilDeadline(bytes32 executionId) private view {
         Types.ExecutionView memory execution = machine.getExecution(executionId);
         for (uint32 i = 0; i < execution.phaseCount; ++i) {
-            uint256 lastSecond = _lastSecondOf(machine.getPhase(executionId, i));
+            uint256 lastSecond = _operatorsValidUntil(machine.getPhase(executionId, i));
             if (lastSecond < execution.deadline) revert OperatorsEndEarly(i, lastSecond, execution.deadline);
         }
     }
 
     /// @dev Returns the last timestamp at which the phase's latest operator table is within its staleness period and
     /// its curve is accepted.
-    function _lastSecondOf(Types.PhaseView memory phase) private view returns (uint256 lastSecond) {
+    function _operatorsValidUntil(Types.PhaseView memory phase) private view returns (uint256 lastSecond) {
         bool ecdsa = phase.curve == Types.CurveType.ECDSA;
         ICertificateVerifier verifier = ICertificateVerifier(ecdsa ? machine.ecdsaVerifier() : machine.verifier());
         OperatorSet memory operators = OperatorSet(phase.avs, phase.operatorSetId);

@@ -90,11 +90,12 @@ contract ParticipationLedger {
 
         OperatorSet memory operatorSet = OperatorSet(phase.avs, phase.operatorSetId);
         bytes32 key = tableKeyOf(operatorSet, phase.referenceTimestamp);
-        uint256[] memory absent = _absentIn(cert, verifier.getOperatorCount(operatorSet, phase.referenceTimestamp));
+        uint256[] memory absent =
+            _nonSignerBitmap(cert, verifier.getOperatorCount(operatorSet, phase.referenceTimestamp));
         if (!isReported[executionId][phaseIndex]) {
             isReported[executionId][phaseIndex] = true;
-            _enter(executionId, phaseIndex, key, absent, cert);
-        } else if (!_credit(executionId, phaseIndex, key, absent)) {
+            _recordFirstReport(executionId, phaseIndex, key, absent, cert);
+        } else if (!_creditLateSigners(executionId, phaseIndex, key, absent)) {
             revert AlreadyReported(executionId, phaseIndex);
         }
         emit PhaseReported(executionId, phaseIndex, key, cert.nonSignerWitnesses.length);
@@ -123,7 +124,7 @@ contract ParticipationLedger {
 
     // ── Internals ────────────────────────────────────────────────────────────────────────────────────
 
-    function _enter(
+    function _recordFirstReport(
         bytes32 executionId,
         uint32 phaseIndex,
         bytes32 key,
@@ -140,16 +141,16 @@ contract ParticipationLedger {
     }
 
     /// @dev Credits the signers that earlier certificates for the phase lacked.
-    /// @return anybody True if at least one signer was credited.
-    function _credit(bytes32 executionId, uint32 phaseIndex, bytes32 key, uint256[] memory absent)
+    /// @return credited True if at least one signer was credited.
+    function _creditLateSigners(bytes32 executionId, uint32 phaseIndex, bytes32 key, uint256[] memory absent)
         private
-        returns (bool anybody)
+        returns (bool credited)
     {
         for (uint256 word = 0; word < absent.length; ++word) {
             uint256 before = missing[executionId][phaseIndex][word];
             uint256 late = before & ~absent[word];
             if (late == 0) continue;
-            anybody = true;
+            credited = true;
             missing[executionId][phaseIndex][word] = before & absent[word];
             for (uint256 i = 0; late >> i != 0; ++i) {
                 if (late >> i & 1 == 1) --missedBy[key][uint32(word * WORD_BITS + i)];
@@ -157,7 +158,7 @@ contract ParticipationLedger {
         }
     }
 
-    function _absentIn(IBN254CertificateVerifierTypes.BN254Certificate calldata cert, uint256 count)
+    function _nonSignerBitmap(IBN254CertificateVerifierTypes.BN254Certificate calldata cert, uint256 count)
         private
         pure
         returns (uint256[] memory absent)

@@ -129,7 +129,7 @@ contract ParticipationRewards is AccessControl {
             if (operator <= previous) revert OperatorsNotAscending(previous, operator);
             previous = operator;
             rewards[i] = IRewardsCoordinatorDirected.OperatorReward(
-                operator, _earned(operatorSet, referenceTimestamp, rows[i], operator)
+                operator, _accrueReward(operatorSet, referenceTimestamp, rows[i], operator)
             );
             total += rewards[i].amount;
         }
@@ -142,10 +142,12 @@ contract ParticipationRewards is AccessControl {
     // ── Internals ────────────────────────────────────────────────────────────────────────────────────
 
     /// @dev Computes an operator's outstanding reward and marks those phases as rewarded.
-    function _earned(OperatorSet calldata operatorSet, uint32 referenceTimestamp, Row calldata row, address operator)
-        private
-        returns (uint256 amount)
-    {
+    function _accrueReward(
+        OperatorSet calldata operatorSet,
+        uint32 referenceTimestamp,
+        Row calldata row,
+        address operator
+    ) private returns (uint256 amount) {
         bytes32 key = ledger.tableKeyOf(operatorSet, referenceTimestamp);
         uint256 signed = ledger.signedBy(operatorSet, referenceTimestamp, row.operatorIndex);
         uint256 phases = signed - rewardedPhases[key][row.operatorIndex];

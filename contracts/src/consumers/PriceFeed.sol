@@ -87,10 +87,10 @@ contract PriceFeed is ResultConsumer, IAggregatorV3, IAggregator {
         if (result.length != 32 || answer != int192(answer)) revert NotAPrice(result);
         // The caller controls the delivery order of parallel phases and overlapping executions, so enforce the order
         // here.
-        uint64 asked = certified.phaseStartedAt;
-        if (asked < _latestPhaseStart) revert OldAnswer(_latestPhaseStart, asked);
+        uint64 phaseStart = certified.phaseStartedAt;
+        if (phaseStart < _latestPhaseStart) revert OldAnswer(_latestPhaseStart, phaseStart);
         uint48 roundId = _latest + 1;
-        (_latest, _latestPhaseStart) = (roundId, uint40(asked));
+        (_latest, _latestPhaseStart) = (roundId, uint40(phaseStart));
         _rounds[roundId % HISTORY] = Round(int192(answer), certified.startedAt);
     }
 }

@@ -60,8 +60,8 @@ abstract contract ResultConsumer is IResultConsumer {
     /// @inheritdoc IResultConsumer
     function onResult(CertifiedResult calldata certified) external {
         if (msg.sender != deliveries) revert NotDeliveries(msg.sender);
-        bool known = keccak256(bytes(certified.workflowName)) == workflowNameHash;
-        if (!known || certified.creator != workflowCreator) {
+        bool nameMatches = keccak256(bytes(certified.workflowName)) == workflowNameHash;
+        if (!nameMatches || certified.creator != workflowCreator) {
             revert OtherWorkflow(certified.creator, certified.workflowName);
         }
         if (!_isTrusted(certified.initiator)) revert InitiatorNotTrusted(certified.initiator);

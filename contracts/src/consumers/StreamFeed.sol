@@ -30,9 +30,9 @@ contract StreamFeed is IAggregatorV3, IAggregator, IPriceById {
 
     /// @dev The number of seconds by which a value may be ahead of the block timestamp. Operators sign between blocks,
     /// and gas estimation runs against an older block.
-    uint256 private constant LEAD = 60;
+    uint256 private constant MAX_CLOCK_LEAD = 60;
     /// @dev The minimum time for which the latest value's workflow version locks out earlier versions.
-    uint256 private constant VERSION_HOLD = 1 days;
+    uint256 private constant VERSION_LOCKOUT = 1 days;
 
     // These are immutables because each storage read costs 2,100 gas.
     uint256 public immutable homeChain;
@@ -102,18 +102,18 @@ contract StreamFeed is IAggregatorV3, IAggregator, IPriceById {
     /// the operator table holds `minStake` (RequiredStakeNotMet) and is no older than `maxTableAge` (TableExpired); the
     /// workflow version is not locked out (OldVersion).
     function update(bytes calldata proof) public {
-        StreamProofs.Proof memory told = abi.decode(proof, (StreamProofs.Proof));
-        if (told.time <= _time) return;
-        if (told.time > block.timestamp + LEAD) revert TooEarly(told.time);
-        if (told.time + maxAge < block.timestamp) revert TooOld(told.time);
-        int256 answer = told.value.length == 32 ? int256(uint256(bytes32(told.value))) : int256(0);
-        if (told.value.length != 32 || answer != int192(answer)) revert NotAPrice(told.value);
-        uint32 referenceTimestamp = StreamProofs.verify(_source(), told, Quorum.Limits(minStake(), maxTableAge()));
-        if (told.version < workflowVersion && !_mayRollBack(told, referenceTimestamp)) {
-            revert OldVersion(workflowVersion, told.version);
+        StreamProofs.Proof memory decoded = abi.decode(proof, (StreamProofs.Proof));
+        if (decoded.time <= _time) return;
+        if (decoded.time > block.timestamp + MAX_CLOCK_LEAD) revert TooEarly(decoded.time);
+        if (decoded.time + maxAge < block.timestamp) revert TooOld(decoded.time);
+        int256 answer = decoded.value.length == 32 ? int256(uint256(bytes32(decoded.value))) : int256(0);
+        if (decoded.value.length != 32 || answer != int192(answer)) revert NotAPrice(decoded.value);
+        uint32 referenceTimestamp = StreamProofs.verify(_source(), decoded, Quorum.Limits(minStake(), maxTableAge()));
+        if (decoded.version < workflowVersion && !_mayRollBack(decoded, referenceTimestamp)) {
+            revert OldVersion(workflowVersion, decoded.version);
         }
-        (_answer, _time, workflowVersion) = (int192(answer), uint32(told.time), told.version);
-        emit AnswerUpdated(answer, told.time, told.time);
+        (_answer, _time, workflowVersion) = (int192(answer), uint32(decoded.time), decoded.version);
+        emit AnswerUpdated(answer, decoded.time, decoded.time);
     }
 
     /// @notice Calls `update` for each proof. This is the Pyth-compatible entry point, and it charges no fee.
@@ -204,7 +204,7 @@ contract StreamFeed is IAggregatorV3, IAggregator, IPriceById {
     /// still running therefore cannot roll the feed back, even though its retries pin the latest table.
     function _mayRollBack(StreamProofs.Proof memory proof, uint32 referenceTimestamp) private view returns (bool) {
         return proof.version >= firstVersion && proof.attempt == 1 && referenceTimestamp > _time
-            && proof.time > _time + VERSION_HOLD;
+            && proof.time > _time + VERSION_LOCKOUT;
     }
 
     function _source() private view returns (StreamProofs.Source memory) {

@@ -42,8 +42,8 @@ contract WorkflowStarter is ResultConsumer {
     /// @notice Sends this contract's entire ether balance to the workflow's creator. Only the creator may call this
     /// function.
     function giveBack() external onlyCreator {
-        (bool taken,) = _creatorHere().call{value: address(this).balance}("");
-        if (!taken) revert CreatorTakesNoEther();
+        (bool success,) = _creatorHere().call{value: address(this).balance}("");
+        if (!success) revert CreatorTakesNoEther();
     }
 
     /// @notice Sends this contract's refunds and overpayments from a fee vault to the workflow's creator. Anyone may

@@ -22,7 +22,7 @@ library GasPayments {
     uint256 private constant ZERO_BYTE_GAS = 4;
     uint256 private constant OTHER_BYTE_GAS = 16;
     /// @dev Gas reserved for the code that runs after the payment.
-    uint256 private constant REST_GAS = 2_000;
+    uint256 private constant RESERVED_GAS = 2_000;
 
     /// @notice Starts measuring gas. Intrinsic and calldata gas are included only if an EOA calls the contract
     /// directly. In other cases, that gas may already have been reimbursed or may not have been paid.
@@ -30,13 +30,13 @@ library GasPayments {
     /// @param data The variable-length part of the calldata.
     function start(address machine, bytes calldata data) internal view returns (Meter memory meter) {
         meter.gasAtStart = gasleft();
-        (bool known, uint256 vault) = _ask(machine, IWorkflowRegistry.feeVault.selector);
-        if (!known || vault == 0) return meter;
-        (known, meter.paidBefore) = _ask(address(uint160(vault)), IFeeCredits.gasPaidBack.selector);
-        if (!known) return meter;
+        (bool found, uint256 vault) = _staticcallWord(machine, IWorkflowRegistry.feeVault.selector);
+        if (!found || vault == 0) return meter;
+        (found, meter.paidBefore) = _staticcallWord(address(uint160(vault)), IFeeCredits.gasPaidBack.selector);
+        if (!found) return meter;
         meter.vault = address(uint160(vault));
         if (msg.sender == tx.origin && msg.sender.code.length == 0) {
-            meter.gasAtStart += TRANSACTION_GAS + _priceOf(data);
+            meter.gasAtStart += TRANSACTION_GAS + _calldataGas(data);
         }
     }
 
@@ -48,26 +48,26 @@ library GasPayments {
             abi.encodeCall(IFeeCredits.payGas, (payer, msg.sender, meter.gasAtStart - gasleft(), meter.paidBefore));
         assembly ("memory-safe") {
             let left := gas()
-            if gt(left, REST_GAS) {
-                pop(call(sub(left, REST_GAS), vault, 0, add(payment, 0x20), mload(payment), 0, 0))
+            if gt(left, RESERVED_GAS) {
+                pop(call(sub(left, RESERVED_GAS), vault, 0, add(payment, 0x20), mload(payment), 0, 0))
             }
         }
     }
 
-    function _ask(address account, bytes4 selector) private view returns (bool answers, uint256 word) {
-        bytes memory answer;
-        (answers, answer) = account.staticcall(abi.encodeWithSelector(selector));
-        answers = answers && answer.length == 32;
-        if (answers) word = abi.decode(answer, (uint256));
+    function _staticcallWord(address account, bytes4 selector) private view returns (bool success, uint256 word) {
+        bytes memory returnData;
+        (success, returnData) = account.staticcall(abi.encodeWithSelector(selector));
+        success = success && returnData.length == 32;
+        if (success) word = abi.decode(returnData, (uint256));
     }
 
     /// @dev Returns the calldata gas of `data`.
-    function _priceOf(bytes calldata data) private pure returns (uint256) {
-        uint256 others = 0;
+    function _calldataGas(bytes calldata data) private pure returns (uint256) {
+        uint256 nonZero = 0;
         for (uint256 i = 0; i < data.length; i += 32) {
-            others += _nonZeroBytes(uint256(bytes32(data[i:])));
+            nonZero += _nonZeroBytes(uint256(bytes32(data[i:])));
         }
-        return data.length * ZERO_BYTE_GAS + others * (OTHER_BYTE_GAS - ZERO_BYTE_GAS);
+        return data.length * ZERO_BYTE_GAS + nonZero * (OTHER_BYTE_GAS - ZERO_BYTE_GAS);
     }
 
     function _nonZeroBytes(uint256 word) private pure returns (uint256) {

@@ -13,7 +13,7 @@ library PhaseResults {
     uint256 internal constant MAX_STORED_BYTES = 4_096;
     /// @dev Up to this length, rereading and rehashing a value for each dependent phase is cheaper than storing its
     /// hash.
-    uint256 internal constant MAX_HASHED_AGAIN = 128;
+    uint256 internal constant MAX_REHASHED_BYTES = 128;
 
     uint256 private constant BYTE_BITS = 8;
     /// @dev Flag in the top bit of `resultLength`, set if the result is stored in `smallResult`. The length itself
@@ -33,7 +33,7 @@ library PhaseResults {
             phase.resultLength = length;
             bool whole = length <= MAX_STORED_BYTES && !hashOnly;
             if (whole) phase.longResult = result;
-            if (!whole || length > MAX_HASHED_AGAIN) phase.resultWord = resultHash;
+            if (!whole || length > MAX_REHASHED_BYTES) phase.resultWord = resultHash;
             return;
         }
         uint256 number = uint256(bytes32(result)) >> (WORD - length) * BYTE_BITS;
@@ -53,7 +53,7 @@ library PhaseResults {
     /// @notice Returns the keccak256 hash of a completed phase's result, whether or not the bytes are stored.
     function hashOf(WorkflowStateMachineStorage.Phase storage phase) internal view returns (bytes32 hash) {
         uint256 length = lengthOf(phase);
-        if (length <= WORD) return keccak256(_ofAWord(phase, length));
+        if (length <= WORD) return keccak256(_readShortResult(phase, length));
         hash = phase.resultWord;
         if (hash == 0) hash = keccak256(phase.longResult);
     }
@@ -61,10 +61,10 @@ library PhaseResults {
     /// @notice Returns the phase's result. Empty if there is no result or only its hash is stored.
     function read(WorkflowStateMachineStorage.Phase storage phase) internal view returns (bytes memory result) {
         uint256 length = lengthOf(phase);
-        return length > WORD ? phase.longResult : _ofAWord(phase, length);
+        return length > WORD ? phase.longResult : _readShortResult(phase, length);
     }
 
-    function _ofAWord(WorkflowStateMachineStorage.Phase storage phase, uint256 length)
+    function _readShortResult(WorkflowStateMachineStorage.Phase storage phase, uint256 length)
         private
         view
         returns (bytes memory result)

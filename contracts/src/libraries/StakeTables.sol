@@ -11,13 +11,13 @@ library StakeTables {
     /// @dev The gas budget per call for reading tables' total stake: a quarter of the transaction gas cap (EIP-7825).
     /// The ECDSA verifier sums the whole table on each read, which takes 1.2 million gas for the largest table, and
     /// third parties can enlarge an operator set after a workflow is registered.
-    uint256 private constant MOST_WEIGHING_GAS = 4_000_000;
+    uint256 private constant STAKE_LOOKUP_GAS_BUDGET = 4_000_000;
 
     /// @notice Caches the most recent total stake lookup within a call, and tracks the gas spent on such lookups.
     /// @param operatorSet The operator set's AVS and ID, packed into one word.
     /// @param total The table's total stake, in the first stake weight type.
     /// @param gasUsed The gas spent on all lookups in this call.
-    struct Weighing {
+    struct StakeCache {
         uint256 operatorSet;
         uint256 total;
         uint256 gasUsed;
@@ -27,30 +27,30 @@ library StakeTables {
     /// stake. Once the gas budget is used up, the stake check is skipped, so the caller must repeat it when a result is
     /// submitted.
     /// @param requiredStake The minimum stake in the first stake weight type. Zero stake is always insufficient.
-    function newest(
-        Weighing memory weighing,
+    function latestTable(
+        StakeCache memory stakeCache,
         ICertificateVerifier verifier,
         OperatorSet memory operatorSet,
         uint256 requiredStake
-    ) internal view returns (uint32 referenceTimestamp, bytes memory refusal) {
+    ) internal view returns (uint32 referenceTimestamp, bytes memory errorData) {
         referenceTimestamp = verifier.latestReferenceTimestamp(operatorSet);
         if (referenceTimestamp == 0) {
             bytes4 missing = IWorkflowStateMachineErrors.TableMissing.selector;
-            return (0, errorOf(missing, uint160(operatorSet.avs), operatorSet.id));
+            return (0, encodeError(missing, uint160(operatorSet.avs), operatorSet.id));
         }
         uint256 key = uint256(uint160(operatorSet.avs)) << 32 | operatorSet.id;
-        if (key != weighing.operatorSet) {
-            if (weighing.gasUsed >= MOST_WEIGHING_GAS) return (referenceTimestamp, refusal);
+        if (key != stakeCache.operatorSet) {
+            if (stakeCache.gasUsed >= STAKE_LOOKUP_GAS_BUDGET) return (referenceTimestamp, errorData);
             uint256 gasBefore = gasleft();
-            weighing.total = _stakeIn(verifier, operatorSet, referenceTimestamp);
+            stakeCache.total = _totalStake(verifier, operatorSet, referenceTimestamp);
             unchecked {
-                weighing.gasUsed += gasBefore - gasleft();
+                stakeCache.gasUsed += gasBefore - gasleft();
             }
-            weighing.operatorSet = key;
+            stakeCache.operatorSet = key;
         }
-        uint256 total = weighing.total;
+        uint256 total = stakeCache.total;
         if (total == 0 || total < requiredStake) {
-            refusal = errorOf(IWorkflowStateMachineErrors.RequiredStakeNotMet.selector, requiredStake, total);
+            errorData = encodeError(IWorkflowStateMachineErrors.RequiredStakeNotMet.selector, requiredStake, total);
         }
     }
 
@@ -64,19 +64,19 @@ library StakeTables {
         uint32 referenceTimestamp,
         uint64 deadline,
         uint32 maxTableAge
-    ) internal view returns (bytes memory refusal) {
+    ) internal view returns (bytes memory errorData) {
         uint64 maxStaleness = verifier.maxOperatorTableStaleness(operatorSet);
         if (maxStaleness == 0 || (maxTableAge != 0 && maxTableAge < maxStaleness)) maxStaleness = maxTableAge;
         uint64 freshUntil = referenceTimestamp + maxStaleness;
         if (maxStaleness != 0 && deadline > freshUntil) {
-            refusal = abi.encodeWithSelector(IWorkflowStateMachineErrors.TableStale.selector, deadline, freshUntil);
+            errorData = abi.encodeWithSelector(IWorkflowStateMachineErrors.TableStale.selector, deadline, freshUntil);
         }
     }
 
     /// @dev Returns a table's total stake, or zero if the ECDSA verifier reverts because the table is empty or its
     /// weights overflow. A revert without data may be an out-of-gas error caused by the caller, so it is propagated
     /// instead of being treated as zero stake.
-    function _stakeIn(ICertificateVerifier verifier, OperatorSet memory operatorSet, uint32 referenceTimestamp)
+    function _totalStake(ICertificateVerifier verifier, OperatorSet memory operatorSet, uint32 referenceTimestamp)
         private
         view
         returns (uint256 total)
@@ -90,15 +90,15 @@ library StakeTables {
 
     /// @notice Encodes an error with two word-sized arguments. Sharing this function keeps WorkflowRegistry below the
     /// contract size limit.
-    function errorOf(bytes4 selector, uint256 first, uint256 second) internal pure returns (bytes memory) {
+    function encodeError(bytes4 selector, uint256 first, uint256 second) internal pure returns (bytes memory) {
         return abi.encodeWithSelector(selector, first, second);
     }
 
     /// @notice Reverts with the given encoded error, unless it is empty.
-    function demandNone(bytes memory refusal) internal pure {
-        if (refusal.length == 0) return;
+    function revertIfError(bytes memory errorData) internal pure {
+        if (errorData.length == 0) return;
         assembly ("memory-safe") {
-            revert(add(refusal, 0x20), mload(refusal))
+            revert(add(errorData, 0x20), mload(errorData))
         }
     }
 }

@@ -90,18 +90,18 @@ library StreamProofs {
             revert NotAThreshold(source.threshold);
         }
         if (proof.tick == 0) revert NotATick();
-        bytes32 about = messageHash(source, proof);
+        bytes32 expectedHash = messageHash(source, proof);
         uint256[] memory weights;
         if (source.isEcdsa) {
             IECDSACertificateVerifierTypes.ECDSACertificate memory cert =
                 abi.decode(proof.certificate, (IECDSACertificateVerifierTypes.ECDSACertificate));
-            if (cert.messageHash != about) revert OtherStream(about, cert.messageHash);
+            if (cert.messageHash != expectedHash) revert OtherStream(expectedHash, cert.messageHash);
             referenceTimestamp = cert.referenceTimestamp;
             (weights,) = IECDSACertificateVerifier(address(source.verifier)).verifyCertificate(source.operatorSet, cert);
         } else {
             IBN254CertificateVerifierTypes.BN254Certificate memory cert =
                 abi.decode(proof.certificate, (IBN254CertificateVerifierTypes.BN254Certificate));
-            if (cert.messageHash != about) revert OtherStream(about, cert.messageHash);
+            if (cert.messageHash != expectedHash) revert OtherStream(expectedHash, cert.messageHash);
             referenceTimestamp = cert.referenceTimestamp;
             weights = IBN254CertificateVerifier(address(source.verifier)).verifyCertificate(source.operatorSet, cert);
         }

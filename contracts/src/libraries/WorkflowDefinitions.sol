@@ -43,7 +43,7 @@ library WorkflowDefinitions {
         uint32 executionTimeout,
         ITriggerConditions triggerConditions
     ) internal pure returns (Graph memory graph) {
-        if (!_fits(name)) {
+        if (!_isValidName(name)) {
             revert IWorkflowStateMachineErrors.NameLengthOutOfRange(MAX_NAME_BYTES, bytes(name).length);
         }
         if (phases.length == 0 || phases.length > MAX_PHASES) {
@@ -58,15 +58,15 @@ library WorkflowDefinitions {
         _checkConditions(phases, triggerConditions);
         WorkflowOptions.Fallbacks memory fallbacks =
             WorkflowOptions.check(phases, options, executionTimeout, graph.dependencyMasks);
-        _setApart(graph, fallbacks);
+        _excludeFallbacks(graph, fallbacks);
     }
 
-    function _fits(string calldata name) private pure returns (bool) {
+    function _isValidName(string calldata name) private pure returns (bool) {
         return bytes(name).length != 0 && bytes(name).length <= MAX_NAME_BYTES;
     }
 
     function _checkPhase(uint32 index, IWorkflowStateMachineTypes.PhaseDefinition calldata phase) private pure {
-        if (!_fits(phase.name)) {
+        if (!_isValidName(phase.name)) {
             revert IWorkflowStateMachineErrors.PhaseNameLengthOutOfRange(
                 index, MAX_NAME_BYTES, bytes(phase.name).length
             );
@@ -77,8 +77,8 @@ library WorkflowDefinitions {
         IWorkflowStateMachineTypes.PhaseType kind = phase.phaseType;
         bool continuous = kind == IWorkflowStateMachineTypes.PhaseType.CONTINUOUS;
         bool conditional = kind == IWorkflowStateMachineTypes.PhaseType.CONDITIONAL;
-        uint16 least = continuous || conditional ? 0 : 1;
-        if (phase.consensusThreshold < least || phase.consensusThreshold > MAX_THRESHOLD) {
+        uint16 minThreshold = continuous || conditional ? 0 : 1;
+        if (phase.consensusThreshold < minThreshold || phase.consensusThreshold > MAX_THRESHOLD) {
             revert IWorkflowStateMachineErrors.ThresholdOutOfRange(index, MAX_THRESHOLD, phase.consensusThreshold);
         }
         if (phase.metadata.length > MAX_METADATA_BYTES) {
@@ -159,7 +159,7 @@ library WorkflowDefinitions {
 
     /// @dev Removes fallback phases from the root and dependent masks, so that they start only when their primary phase
     /// fails.
-    function _setApart(Graph memory graph, WorkflowOptions.Fallbacks memory fallbacks) private pure {
+    function _excludeFallbacks(Graph memory graph, WorkflowOptions.Fallbacks memory fallbacks) private pure {
         graph.fallbackMask = fallbacks.mask;
         graph.primaries = fallbacks.primaries;
         graph.rootMask &= ~fallbacks.mask;

@@ -35,13 +35,13 @@ library WorkflowOptions {
         fallbacks.primaries = new uint8[](phases.length);
         if (options.length == 0) return fallbacks;
         for (uint32 i = 0; i < phases.length; ++i) {
-            _checkOne(i, phases[i].phaseType, options[i]);
+            _checkPhaseOptions(i, phases[i].phaseType, options[i]);
         }
         for (uint32 i = 0; i < phases.length; ++i) {
-            if (_isBackedUp(options[i])) _checkFallback(i, options[i].fallbackPhase, dependencyMasks, fallbacks);
-            else if (options[i].fallbackPhase != 0) _refuseFallback(i, options[i].fallbackPhase, phases.length);
+            if (_hasFallback(options[i])) _checkFallback(i, options[i].fallbackPhase, dependencyMasks, fallbacks);
+            else if (options[i].fallbackPhase != 0) _rejectFallback(i, options[i].fallbackPhase, phases.length);
         }
-        _checkNobodyWaits(phases, fallbacks.mask);
+        _checkNoFallbackDependents(phases, fallbacks.mask);
         _checkAcyclic(options);
     }
 
@@ -59,7 +59,7 @@ library WorkflowOptions {
         return true;
     }
 
-    function _checkOne(
+    function _checkPhaseOptions(
         uint32 index,
         IWorkflowStateMachineTypes.PhaseType phaseType,
         IWorkflowStateMachineTypes.PhaseOptions calldata options
@@ -73,33 +73,38 @@ library WorkflowOptions {
         }
     }
 
-    function _isBackedUp(IWorkflowStateMachineTypes.PhaseOptions calldata options) private pure returns (bool) {
+    function _hasFallback(IWorkflowStateMachineTypes.PhaseOptions calldata options) private pure returns (bool) {
         return options.onFailure == IWorkflowStateMachineTypes.FailurePolicy.FALLBACK;
     }
 
     /// @dev Validates one phase's fallback and adds it to `fallbacks`.
-    function _checkFallback(uint32 index, uint32 standIn, uint64[] memory dependencyMasks, Fallbacks memory fallbacks)
+    function _checkFallback(
+        uint32 index,
+        uint32 fallbackIndex,
+        uint64[] memory dependencyMasks,
+        Fallbacks memory fallbacks
+    ) private pure {
+        if (fallbackIndex == index || fallbackIndex >= dependencyMasks.length) {
+            _rejectFallback(index, fallbackIndex, dependencyMasks.length);
+        }
+        if (dependencyMasks[fallbackIndex] != dependencyMasks[index]) {
+            revert IWorkflowStateMachineErrors.FallbackDependenciesDiffer(index, fallbackIndex);
+        }
+        if (fallbacks.mask.has(fallbackIndex)) {
+            revert IWorkflowStateMachineErrors.FallbackShared(fallbackIndex, fallbacks.primaries[fallbackIndex], index);
+        }
+        fallbacks.mask |= PhaseSets.only(fallbackIndex);
+        fallbacks.primaries[fallbackIndex] = uint8(index);
+    }
+
+    function _rejectFallback(uint32 index, uint32 fallbackIndex, uint256 phaseCount) private pure {
+        revert IWorkflowStateMachineErrors.FallbackOutOfRange(index, fallbackIndex, phaseCount);
+    }
+
+    function _checkNoFallbackDependents(IWorkflowStateMachineTypes.PhaseDefinition[] calldata phases, uint64 mask)
         private
         pure
     {
-        if (standIn == index || standIn >= dependencyMasks.length) {
-            _refuseFallback(index, standIn, dependencyMasks.length);
-        }
-        if (dependencyMasks[standIn] != dependencyMasks[index]) {
-            revert IWorkflowStateMachineErrors.FallbackDependenciesDiffer(index, standIn);
-        }
-        if (fallbacks.mask.has(standIn)) {
-            revert IWorkflowStateMachineErrors.FallbackShared(standIn, fallbacks.primaries[standIn], index);
-        }
-        fallbacks.mask |= PhaseSets.only(standIn);
-        fallbacks.primaries[standIn] = uint8(index);
-    }
-
-    function _refuseFallback(uint32 index, uint32 standIn, uint256 phaseCount) private pure {
-        revert IWorkflowStateMachineErrors.FallbackOutOfRange(index, standIn, phaseCount);
-    }
-
-    function _checkNobodyWaits(IWorkflowStateMachineTypes.PhaseDefinition[] calldata phases, uint64 mask) private pure {
         for (uint32 i = 0; i < phases.length; ++i) {
             uint32[] calldata dependencies = phases[i].dependencies;
             for (uint256 j = 0; j < dependencies.length; ++j) {
@@ -114,10 +119,10 @@ library WorkflowOptions {
     /// starting in it, and the loop always terminates.
     function _checkAcyclic(IWorkflowStateMachineTypes.PhaseOptions[] calldata options) private pure {
         for (uint32 i = 0; i < options.length; ++i) {
-            uint32 standIn = i;
-            while (_isBackedUp(options[standIn])) {
-                standIn = options[standIn].fallbackPhase;
-                if (standIn == i) revert IWorkflowStateMachineErrors.FallbackCycle(i);
+            uint32 fallbackIndex = i;
+            while (_hasFallback(options[fallbackIndex])) {
+                fallbackIndex = options[fallbackIndex].fallbackPhase;
+                if (fallbackIndex == i) revert IWorkflowStateMachineErrors.FallbackCycle(i);
             }
         }
     }

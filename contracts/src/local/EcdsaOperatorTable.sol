@@ -325,9 +325,9 @@ contract EcdsaOperatorTable is IEcdsaOperatorTable, Ownable {
         signers = _signersOf(calculateCertificateDigest(cert.referenceTimestamp, cert.messageHash), cert.sig);
         signedStakes = new uint256[](table.totalWeights.length);
         for (uint256 i = 0; i < signers.length; ++i) {
-            uint256 place = table.places[signers[i]];
-            if (place == 0) revert VerificationFailed();
-            uint256[] storage weights = table.entries[place - 1].weights;
+            uint256 position = table.places[signers[i]];
+            if (position == 0) revert VerificationFailed();
+            uint256[] storage weights = table.entries[position - 1].weights;
             for (uint256 column = 0; column < signedStakes.length; ++column) {
                 signedStakes[column] += weights[column];
             }
@@ -342,8 +342,9 @@ contract EcdsaOperatorTable is IEcdsaOperatorTable, Ownable {
             bytes calldata signature = signatures[i * SIGNATURE_BYTES:(i + 1) * SIGNATURE_BYTES];
             bytes32 r = bytes32(signature[:WORD]);
             bytes32 s = bytes32(signature[WORD:2 * WORD]);
-            (address signer, ECDSA.RecoverError refusal,) = ECDSA.tryRecover(digest, uint8(signature[2 * WORD]), r, s);
-            if (refusal != ECDSA.RecoverError.NoError) revert InvalidSignature();
+            (address signer, ECDSA.RecoverError recoverError,) =
+                ECDSA.tryRecover(digest, uint8(signature[2 * WORD]), r, s);
+            if (recoverError != ECDSA.RecoverError.NoError) revert InvalidSignature();
             if (i != 0 && signer <= signers[i - 1]) revert SignersNotOrdered();
             signers[i] = signer;
         }

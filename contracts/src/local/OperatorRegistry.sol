@@ -126,11 +126,11 @@ abstract contract OperatorRegistry is IOperatorTable, Ownable, EIP712 {
     /// @inheritdoc IOperatorTable
     function deregisterOperator(OperatorSet calldata operatorSet, address operator) external onlyOwner {
         Set storage set = _configured(operatorSet);
-        uint256 place = set.places[operator];
-        if (place == 0) revert OperatorNotRegistered(operator);
+        uint256 position = set.places[operator];
+        if (position == 0) revert OperatorNotRegistered(operator);
         address last = set.members[set.members.length - 1];
-        set.members[place - 1] = last;
-        set.places[last] = place;
+        set.members[position - 1] = last;
+        set.places[last] = position;
         set.members.pop();
         delete set.places[operator];
         delete set.stakeIndex[operator];
@@ -162,8 +162,8 @@ abstract contract OperatorRegistry is IOperatorTable, Ownable, EIP712 {
         if (set.places[operator] == 0) revert OperatorNotRegistered(operator);
         _slashedFor[evidenceId] = true;
         emit OperatorSlashed(evidenceId, operator, operatorSet, description);
-        uint256[] memory nothing = new uint256[](set.columns);
-        _setWeights(operatorSet, set, operator, _stakes[set.stakeIndex[operator]].keyIndex, nothing);
+        uint256[] memory zeroWeights = new uint256[](set.columns);
+        _setWeights(operatorSet, set, operator, _stakes[set.stakeIndex[operator]].keyIndex, zeroWeights);
     }
 
     // ── Operator tables (owner only) ─────────────────────────────────────────────────────────────────

@@ -37,7 +37,7 @@ contract EventSchedule is ScheduleAccount {
 
     /// @notice Records the latest execution started for an event.
     /// @param execution The last 12 bytes of the execution ID.
-    struct Beginning {
+    struct LatestStart {
         address starter;
         uint96 execution;
     }
@@ -70,14 +70,14 @@ contract EventSchedule is ScheduleAccount {
     /// logs are extended with the workflow and phase.
     uint256 private constant LOGGED_TOPICS = 4;
     /// @dev Equals the state machine's MAX_PAYLOAD_BYTES.
-    uint256 private constant MOST_PAYLOAD = 8_192;
+    uint256 private constant MAX_PAYLOAD_BYTES = 8_192;
     /// @dev The data length of a `PhaseCompleted` event with the longest result. The caller sends event data as
     /// calldata, and the gas for longer data might not be fully reimbursed.
-    uint256 private constant MOST_DATA = 16_608;
+    uint256 private constant MAX_EVENT_DATA_BYTES = 16_608;
 
     /// @notice The first block whose events count: the block in which the schedule was created or last resumed.
     uint64 public since;
-    mapping(bytes32 payloadHash => Beginning) private _begun;
+    mapping(bytes32 payloadHash => LatestStart) private _begun;
     /// @dev The time of an event's first start. Written only on the first restart, so that an event with one execution
     /// uses one storage slot.
     mapping(bytes32 payloadHash => uint64) private _firstStartedAt;
@@ -94,11 +94,11 @@ contract EventSchedule is ScheduleAccount {
     /// token allowance (FeeNotPaid) and are not reimbursed; the schedule keeps any excess ether.
     function start(Log calldata log) external payable nonReentrant returns (bytes32 executionId) {
         uint256 gasAtEntry = gasleft();
-        (Terms memory own, uint256 least) = abi.decode(Clones.fetchCloneArgs(address(this)), (Terms, uint256));
-        if (!_matches(own.topics, log.topics) || !_reaches(least, log.data)) revert OtherEvent();
-        bytes memory payload = _payloadOf(own.emitter, log);
+        (Terms memory config, uint256 least) = abi.decode(Clones.fetchCloneArgs(address(this)), (Terms, uint256));
+        if (!_matches(config.topics, log.topics) || !_meetsMinimum(least, log.data)) revert OtherEvent();
+        bytes memory payload = _payloadOf(config.emitter, log);
         if (_begun[keccak256(payload)].starter != address(0)) revert AlreadyStarted();
-        return _run(own, log.transactionHash, payload, gasAtEntry);
+        return _run(config, log.transactionHash, payload, gasAtEntry);
     }
 
     /// @notice Starts a new execution for an event whose latest execution ended without a result, for example because
@@ -110,7 +110,7 @@ contract EventSchedule is ScheduleAccount {
     function restart(bytes32 executionId) external payable nonReentrant returns (bytes32 again) {
         uint256 gasAtEntry = gasleft();
         (bytes memory payload, uint64 firstStartedAt) = _prepareRestart(executionId);
-        if (_runsOn(executionId)) revert NothingToRestart(executionId);
+        if (_timeOutAndCheckRunning(executionId)) revert NothingToRestart(executionId);
         Types.ExecutionStatus status = machine.getExecution(executionId).status;
         // Only the owner's `cancel` leaves an event's latest execution cancelled, and only the owner may reverse that
         // decision.
@@ -122,7 +122,7 @@ contract EventSchedule is ScheduleAccount {
             uint64 closedAt = firstStartedAt + RESTART_WINDOW;
             if (block.timestamp > closedAt) revert RestartWindowClosed(closedAt);
         }
-        return _runAgain(payload, gasAtEntry);
+        return _rerun(payload, gasAtEntry);
     }
 
     /// @notice Cancels an event's running execution and starts a new one. Operators reject an execution that started
@@ -135,7 +135,7 @@ contract EventSchedule is ScheduleAccount {
     function replace(bytes32 executionId) external nonReentrant returns (bytes32 again) {
         uint256 gasAtEntry = gasleft();
         (bytes memory payload,) = _prepareRestart(executionId);
-        if (!_runsOn(executionId)) revert NothingToRestart(executionId);
+        if (!_timeOutAndCheckRunning(executionId)) revert NothingToRestart(executionId);
         if (msg.sender != owner) {
             bytes32 key = keccak256(payload);
             bool isProtected = _isOwnerOrListed(_begun[key].starter) && _hasProgressToLose(executionId);
@@ -145,7 +145,7 @@ contract EventSchedule is ScheduleAccount {
             _hasReplaced[key][msg.sender] = true;
         }
         machine.cancelExecution(executionId);
-        return _runAgain(payload, gasAtEntry);
+        return _rerun(payload, gasAtEntry);
     }
 
     /// @notice Always reverts with NothingOwed, because starts are reimbursed immediately.
@@ -173,7 +173,7 @@ contract EventSchedule is ScheduleAccount {
 
     // ── Internals ────────────────────────────────────────────────────────────────────────────────────
 
-    function _begin() internal override {
+    function _activate() internal override {
         since = uint64(block.number);
     }
 
@@ -189,20 +189,21 @@ contract EventSchedule is ScheduleAccount {
         firstStartedAt = _firstStartedAt[key];
     }
 
-    function _runAgain(bytes memory payload, uint256 gasAtEntry) private returns (bytes32) {
+    function _rerun(bytes memory payload, uint256 gasAtEntry) private returns (bytes32) {
         (,, bytes32 transactionHash) = abi.decode(payload, (bytes32, address, bytes32));
         return _run(terms(), transactionHash, payload, gasAtEntry);
     }
 
-    function _run(Terms memory own, bytes32 transactionHash, bytes memory payload, uint256 gasAtEntry)
+    function _run(Terms memory config, bytes32 transactionHash, bytes memory payload, uint256 gasAtEntry)
         private
         returns (bytes32 executionId)
     {
         if (spending.isPaused || limits.runs == 0) revert Paused();
         bool isPaidFor = _isOwnerOrListed(msg.sender);
         uint256 spent;
-        (executionId, spent) = _execute(own.creator, own.workflowName, payload, isPaidFor ? address(this) : msg.sender);
-        _begun[keccak256(payload)] = Beginning(msg.sender, uint96(uint256(executionId)));
+        (executionId, spent) =
+            _execute(config.creator, config.workflowName, payload, isPaidFor ? address(this) : msg.sender);
+        _begun[keccak256(payload)] = LatestStart(msg.sender, uint96(uint256(executionId)));
         spent = isPaidFor ? _settle(spent, gasAtEntry) : 0;
         emit Started(uint256(transactionHash), executionId, msg.sender, spent);
     }
@@ -243,7 +244,7 @@ contract EventSchedule is ScheduleAccount {
     /// instead skip event verification.
     function _payloadOf(address emitter, Log calldata log) private pure returns (bytes memory payload) {
         payload = abi.encode(EVENT, emitter, log.transactionHash, log.index, log.topics, log.data);
-        if (payload.length <= MOST_PAYLOAD || log.data.length > MOST_DATA) return payload;
+        if (payload.length <= MAX_PAYLOAD_BYTES || log.data.length > MAX_EVENT_DATA_BYTES) return payload;
         bytes memory hashed = abi.encode(emitter, keccak256(log.data));
         return abi.encode(EVENT, address(0), log.transactionHash, log.index, log.topics, hashed);
     }
@@ -259,7 +260,7 @@ contract EventSchedule is ScheduleAccount {
         return true;
     }
 
-    function _reaches(uint256 least, bytes calldata data) private pure returns (bool) {
+    function _meetsMinimum(uint256 least, bytes calldata data) private pure returns (bool) {
         return least == 0 || (data.length >= 32 && uint256(bytes32(data)) >= least);
     }
 }

@@ -93,7 +93,7 @@ abstract contract ScheduleAccount is ReentrancyGuardTransient {
     uint256 public constant TRANSACTION_GAS = 23_800;
     uint256 public constant PAYMENT_GAS = 11_500;
     uint256 private constant LOWEST_BITS = type(uint256).max / 255;
-    uint32 internal constant ALL = type(uint32).max;
+    uint32 internal constant UNLIMITED_RUNS = type(uint32).max;
 
     IWorkflowStateMachine public immutable machine;
     address private immutable FACTORY;
@@ -123,14 +123,14 @@ abstract contract ScheduleAccount is ReentrancyGuardTransient {
         if (msg.sender != FACTORY || owner != address(0)) revert AlreadySetUp();
         owner = owner_;
         _setLimits(limits_);
-        _begin();
+        _activate();
     }
 
     // ── Owner functions ──────────────────────────────────────────────────────────────────────────────
 
     /// @notice Pauses or resumes the schedule. Occurrences and events from the paused period are not started later.
     function setPaused(bool isPaused) external onlyOwner {
-        if (!isPaused && spending.isPaused) _begin();
+        if (!isPaused && spending.isPaused) _activate();
         spending.isPaused = isPaused;
         emit PausedSet(isPaused);
     }
@@ -172,12 +172,12 @@ abstract contract ScheduleAccount is ReentrancyGuardTransient {
     // ── Shared by all schedule types ─────────────────────────────────────────────────────────────────
 
     /// @dev Called on creation and on resume. Only occurrences from this point on may become due.
-    function _begin() internal virtual;
+    function _activate() internal virtual;
 
     /// @dev Applies the overlap policy. Returns true if the occurrence is skipped because the previous execution is
     /// still running, and reverts if the policy is WAIT.
     function _isSkipped(Overlap overlap, uint256 occurrence) internal returns (bool) {
-        if (overlap == Overlap.START || !_runsOn(lastExecution)) return false;
+        if (overlap == Overlap.START || !_timeOutAndCheckRunning(lastExecution)) return false;
         if (overlap == Overlap.WAIT) revert StillRunning(lastExecution);
         emit Skipped(occurrence, lastExecution);
         return true;
@@ -185,7 +185,7 @@ abstract contract ScheduleAccount is ReentrancyGuardTransient {
 
     /// @dev Returns true if the execution is running and no phase is past its deadline. After a missed deadline, a
     /// retry or fallback may still follow, but only a `checkPhaseTimeout` transaction can determine that.
-    function _seemsToRun(bytes32 executionId) internal view returns (bool) {
+    function _isRunningOnTime(bytes32 executionId) internal view returns (bool) {
         if (executionId == 0) return false;
         Types.ExecutionView memory execution = machine.getExecution(executionId);
         if (execution.status != Types.ExecutionStatus.RUNNING) return false;
@@ -242,24 +242,24 @@ abstract contract ScheduleAccount is ReentrancyGuardTransient {
     }
 
     function _send(address recipient, uint256 amount) internal {
-        (bool taken,) = recipient.call{value: amount}("");
-        if (!taken) revert EtherRefused(recipient);
+        (bool success,) = recipient.call{value: amount}("");
+        if (!success) revert EtherRefused(recipient);
     }
 
     // ── Internals ────────────────────────────────────────────────────────────────────────────────────
 
     /// @dev Times out every phase that is past its deadline, and returns true if the execution is still running.
-    function _runsOn(bytes32 executionId) internal returns (bool) {
+    function _timeOutAndCheckRunning(bytes32 executionId) internal returns (bool) {
         if (executionId == 0) return false;
         Types.ExecutionView memory execution = machine.getExecution(executionId);
         for (uint32 i = 0; i < execution.phaseCount && execution.status == Types.ExecutionStatus.RUNNING; ++i) {
             if (machine.getPhaseStatus(executionId, i) != Types.PhaseStatus.TIMED_OUT) continue;
             try machine.checkPhaseTimeout(executionId, i) {
                 execution = machine.getExecution(executionId);
-            } catch (bytes memory refusal) {
+            } catch (bytes memory errorData) {
                 // PhaseNotActive means that the phase was already timed out. Revert on any other error, because the
                 // caller could have caused it by supplying too little gas.
-                if (bytes4(refusal) != IWorkflowStateMachineErrors.PhaseNotActive.selector) {
+                if (bytes4(errorData) != IWorkflowStateMachineErrors.PhaseNotActive.selector) {
                     revert StillRunning(executionId);
                 }
             }

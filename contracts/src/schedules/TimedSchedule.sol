@@ -61,28 +61,28 @@ contract TimedSchedule is ScheduleAccount {
     function start() external nonReentrant returns (bytes32 executionId) {
         uint256 gasAtEntry = gasleft();
         if (spending.isPaused) revert Paused();
-        Terms memory own = terms();
-        (uint256 occurrence, uint256 later) = _due(own);
+        Terms memory config = terms();
+        (uint256 occurrence, uint256 later) = _due(config);
         if (occurrence == 0) revert NotDue(later);
 
         if (occurrence > nextAt) emit Missed(nextAt, occurrence);
-        nextAt = _following(own, occurrence);
-        if (_isSkipped(own.overlap, occurrence)) {
+        nextAt = _nextOccurrence(config, occurrence);
+        if (_isSkipped(config.overlap, occurrence)) {
             _settle(0, gasAtEntry);
             return 0;
         }
-        if (limits.runs != ALL) --limits.runs;
+        if (limits.runs != UNLIMITED_RUNS) --limits.runs;
         uint256 fee;
-        (executionId, fee) = _executed(own);
+        (executionId, fee) = _startExecution(config);
         emit Started(occurrence, executionId, msg.sender, _settle(fee, gasAtEntry));
     }
 
     /// @notice Starts an extra execution immediately, without affecting the scheduled occurrences. Only the owner may
     /// call this function.
     function startNow() external onlyOwner nonReentrant returns (bytes32 executionId) {
-        Terms memory own = terms();
+        Terms memory config = terms();
         uint256 fee;
-        (executionId, fee) = _executed(own);
+        (executionId, fee) = _startExecution(config);
         emit Started(0, executionId, msg.sender, fee);
     }
 
@@ -95,19 +95,19 @@ contract TimedSchedule is ScheduleAccount {
     /// @notice Returns the occurrence that `start` would start or skip now, given enough funds, or zero if none is due.
     function due() external view returns (uint256 occurrence) {
         if (spending.isPaused) return 0;
-        Terms memory own = terms();
-        (occurrence,) = _due(own);
-        if (occurrence != 0 && own.overlap == Overlap.WAIT && _seemsToRun(lastExecution)) return 0;
+        Terms memory config = terms();
+        (occurrence,) = _due(config);
+        if (occurrence != 0 && config.overlap == Overlap.WAIT && _isRunningOnTime(lastExecution)) return 0;
     }
 
     /// @notice Returns the timestamps of up to `most` future occurrences, in ascending order.
     function upcoming(uint256 most) external view returns (uint256[] memory found) {
-        Terms memory own = terms();
+        Terms memory config = terms();
         found = new uint256[](most);
         uint256 length = 0;
         uint256 last = nextAt > block.timestamp ? nextAt - 1 : block.timestamp;
         while (length < most && last != NEVER) {
-            last = _following(own, last);
+            last = _nextOccurrence(config, last);
             if (last != NEVER) found[length++] = last;
         }
         assembly ("memory-safe") {
@@ -117,44 +117,44 @@ contract TimedSchedule is ScheduleAccount {
 
     // ── Internals ────────────────────────────────────────────────────────────────────────────────────
 
-    function _begin() internal override {
-        nextAt = _following(terms(), block.timestamp - 1);
+    function _activate() internal override {
+        nextAt = _nextOccurrence(terms(), block.timestamp - 1);
         if (nextAt == NEVER) revert NeverDue();
     }
 
-    function _executed(Terms memory own) private returns (bytes32 executionId, uint256 fee) {
-        (executionId, fee) = _execute(own.creator, own.workflowName, own.payload, address(this));
-        if (own.overlap != Overlap.START) lastExecution = executionId;
+    function _startExecution(Terms memory config) private returns (bytes32 executionId, uint256 fee) {
+        (executionId, fee) = _execute(config.creator, config.workflowName, config.payload, address(this));
+        if (config.overlap != Overlap.START) lastExecution = executionId;
     }
 
     /// @dev Returns the occurrence to start now. If none is due, returns zero and the time of the next occurrence, if
     /// any.
-    function _due(Terms memory own) private view returns (uint256 occurrence, uint256 later) {
+    function _due(Terms memory config) private view returns (uint256 occurrence, uint256 later) {
         if (limits.runs == 0 || nextAt == NEVER) return (0, 0);
         if (nextAt > block.timestamp) return (0, nextAt);
-        if (own.catchUp == 0) return (_latest(own), 0);
-        if (nextAt + own.catchUp >= block.timestamp) return (nextAt, 0);
-        later = _following(own, block.timestamp - own.catchUp - 1);
+        if (config.catchUp == 0) return (_latestOccurrence(config), 0);
+        if (nextAt + config.catchUp >= block.timestamp) return (nextAt, 0);
+        later = _nextOccurrence(config, block.timestamp - config.catchUp - 1);
         if (later == NEVER) return (0, 0);
         if (later > block.timestamp) return (0, later);
         return (later, 0);
     }
 
     /// @dev Returns the first occurrence after `timestamp`, or NEVER.
-    function _following(Terms memory own, uint256 timestamp) private pure returns (uint40) {
+    function _nextOccurrence(Terms memory config, uint256 timestamp) private pure returns (uint40) {
         uint256 next;
-        if (own.interval == 0) {
-            next = own.cron.next(Math.max(timestamp, own.firstAt));
+        if (config.interval == 0) {
+            next = config.cron.next(Math.max(timestamp, config.firstAt));
         } else {
-            next = own.firstAt;
-            if (timestamp >= next) next += ((timestamp - next) / own.interval + 1) * own.interval;
+            next = config.firstAt;
+            if (timestamp >= next) next += ((timestamp - next) / config.interval + 1) * config.interval;
         }
-        return next == 0 || next >= (own.endsAt == 0 ? NEVER : own.endsAt) ? NEVER : uint40(next);
+        return next == 0 || next >= (config.endsAt == 0 ? NEVER : config.endsAt) ? NEVER : uint40(next);
     }
 
     /// @dev Returns the most recent occurrence at or before the current time. The caller must ensure that one exists.
-    function _latest(Terms memory own) private view returns (uint256) {
-        uint256 until = own.endsAt == 0 ? block.timestamp : Math.min(block.timestamp, own.endsAt - 1);
-        return own.interval == 0 ? own.cron.latest(until) : until - (until - own.firstAt) % own.interval;
+    function _latestOccurrence(Terms memory config) private view returns (uint256) {
+        uint256 until = config.endsAt == 0 ? block.timestamp : Math.min(block.timestamp, config.endsAt - 1);
+        return config.interval == 0 ? config.cron.latest(until) : until - (until - config.firstAt) % config.interval;
     }
 }

@@ -43,7 +43,7 @@ contract Governor is ResultConsumer {
         bytes data;
     }
 
-    uint256 private constant MOST_BYTES = 7_000;
+    uint256 private constant MAX_CALLDATA_BYTES = 7_000;
     uint256 private constant AGAINST = 1;
     uint256 private constant IN_FAVOUR = 2;
 
@@ -80,8 +80,8 @@ contract Governor is ResultConsumer {
     /// @param votingPeriod The length of the vote, in seconds.
     function propose(bytes calldata data, uint256 votingPeriod) external returns (uint256 proposal) {
         if (votingPeriod == 0 || votingPeriod > 6 days) revert PeriodOutOfRange(votingPeriod);
-        if (data.length > MOST_BYTES) revert CallTooLong(MOST_BYTES, data.length);
-        _countProposer();
+        if (data.length > MAX_CALLDATA_BYTES) revert CallTooLong(MAX_CALLDATA_BYTES, data.length);
+        _recordProposer();
         proposal = ++count;
         uint256 votingEnds = block.timestamp + votingPeriod;
         _proposals[proposal] = Proposal(uint64(votingEnds), uint64(block.number - 1), uint32(votingPeriod), false, data);
@@ -90,23 +90,23 @@ contract Governor is ResultConsumer {
 
     /// @notice Casts the caller's vote. Voting again replaces the earlier vote.
     function vote(uint256 proposal, bool inFavour) external {
-        Proposal storage open = _open(proposal);
+        Proposal storage open = _requireOpen(proposal);
         if (block.timestamp >= open.votingEnds) revert WrongTime(open.votingEnds);
-        uint256 own = token.getPastVotes(msg.sender, open.snapshot);
-        if (own == 0) revert TooFewVotes(1, 0);
-        (uint256 slot, uint256 place) = (proposal / 128, proposal % 128 * 2);
+        uint256 votingPower = token.getPastVotes(msg.sender, open.snapshot);
+        if (votingPower == 0) revert TooFewVotes(1, 0);
+        (uint256 slot, uint256 shift) = (proposal / 128, proposal % 128 * 2);
         uint256 voted = _voted[msg.sender][slot];
-        uint256 before = voted >> place & 3;
-        if (before != 0) votes[proposal][before == IN_FAVOUR] -= own;
-        votes[proposal][inFavour] += own;
-        _voted[msg.sender][slot] = voted ^ (before ^ (inFavour ? IN_FAVOUR : AGAINST)) << place;
+        uint256 before = voted >> shift & 3;
+        if (before != 0) votes[proposal][before == IN_FAVOUR] -= votingPower;
+        votes[proposal][inFavour] += votingPower;
+        _voted[msg.sender][slot] = voted ^ (before ^ (inFavour ? IN_FAVOUR : AGAINST)) << shift;
         emit Voted(proposal, msg.sender, inFavour);
     }
 
     /// @notice Permanently blocks a proposal that has not been executed. Only the owner may call this function.
     function veto(uint256 proposal) external {
         if (msg.sender != owner) revert NotTheOwner(msg.sender);
-        _open(proposal).isOver = true;
+        _requireOpen(proposal).isOver = true;
         emit Vetoed(proposal);
     }
 
@@ -135,7 +135,7 @@ contract Governor is ResultConsumer {
 
     function _act(CertifiedResult calldata certified) internal override {
         uint256 id = abi.decode(certified.result, (uint256));
-        Proposal storage proposal = _open(id);
+        Proposal storage proposal = _requireOpen(id);
         if (block.timestamp < proposal.votingEnds) revert WrongTime(proposal.votingEnds);
         proposal.isOver = true;
         emit Executed(id);
@@ -148,16 +148,16 @@ contract Governor is ResultConsumer {
 
     /// @dev Enforces the proposal threshold and the daily limit. All proposers on a day use the same snapshot block, so
     /// transferring tokens does not allow a second proposal.
-    function _countProposer() private {
+    function _recordProposer() private {
         uint256 today = block.timestamp / 1 days;
         if (today != _day) (_day, _daySnapshot) = (uint128(today), uint128(block.number - 1));
-        uint256 own = token.getPastVotes(msg.sender, _daySnapshot);
-        if (own < leastToPropose) revert TooFewVotes(leastToPropose, own);
+        uint256 votingPower = token.getPastVotes(msg.sender, _daySnapshot);
+        if (votingPower < leastToPropose) revert TooFewVotes(leastToPropose, votingPower);
         if (_proposedOn[msg.sender] == today) revert TooEarly((today + 1) * 1 days);
         _proposedOn[msg.sender] = today;
     }
 
-    function _open(uint256 id) private view returns (Proposal storage proposal) {
+    function _requireOpen(uint256 id) private view returns (Proposal storage proposal) {
         proposal = _proposals[id];
         if (proposal.votingEnds == 0 || proposal.isOver) revert NotOpen(id);
     }

@@ -80,10 +80,10 @@ contract Treasury is ResultConsumer {
 
     /// @dev Checks the share price before a move and the loss after it. Anyone can deliver a result, so an attacker
     /// could sandwich the delivery between calls that manipulate a vault's price.
-    modifier atAFairPrice(IVault vault, uint256 assets, uint256 seen) {
+    modifier checkPriceAndLoss(IVault vault, uint256 assets, uint256 seen) {
         uint256 price = vault.convertToAssets(SHARE);
-        uint256 apart = price > seen ? price - seen : seen - price;
-        if (apart > seen / TOLERANCE) revert OtherPrice(address(vault), seen, price);
+        uint256 deviation = price > seen ? price - seen : seen - price;
+        if (deviation > seen / TOLERANCE) revert OtherPrice(address(vault), seen, price);
         uint256 before = asset.balanceOf(address(this)) + vault.maxWithdraw(address(this));
         _;
         uint256 afterwards = asset.balanceOf(address(this)) + vault.maxWithdraw(address(this));
@@ -110,8 +110,8 @@ contract Treasury is ResultConsumer {
     function main() external view returns (uint256 place) {
         uint256 most = 0;
         for (uint256 i = 0; i < vaults.length; ++i) {
-            try this.heldIn{gas: _part()}(vaults[i]) returns (uint256 there) {
-                if (there > most) (most, place) = (there, i);
+            try this.heldIn{gas: _gasPerVault()}(vaults[i]) returns (uint256 assetsHeld) {
+                if (assetsHeld > most) (most, place) = (assetsHeld, i);
             } catch {}
         }
     }
@@ -132,37 +132,37 @@ contract Treasury is ResultConsumer {
         uint256 idle = asset.balanceOf(address(this));
         for (uint256 i = 0; i < vaults.length && idle < mostAtOnce; ++i) {
             if (i == best) continue;
-            try this.fetch{gas: _part()}(vaults[i], mostAtOnce - idle, numbers[i + 1]) {}
+            try this.fetch{gas: _gasPerVault()}(vaults[i], mostAtOnce - idle, numbers[i + 1]) {}
             catch {
                 emit LeftOut(vaults[i]);
             }
             idle = asset.balanceOf(address(this));
         }
         uint256 moved = idle < mostAtOnce ? idle : mostAtOnce;
-        if (moved != 0) _put(vaults[best], moved, numbers[best + 1]);
+        if (moved != 0) _depositInto(vaults[best], moved, numbers[best + 1]);
         emit Moved(vaults[best], moved);
     }
 
     /// @notice Withdraws up to `most` assets from a vault. Only the treasury calls this function, as an external call,
     /// so that one failing vault does not revert the whole move.
     function fetch(IVault vault, uint256 most, uint256 seen) external onlyBy(address(this)) {
-        uint256 there = heldIn(vault);
-        uint256 assets = there < most ? there : most;
-        if (assets != 0) _take(vault, assets, seen);
+        uint256 assetsHeld = heldIn(vault);
+        uint256 assets = assetsHeld < most ? assetsHeld : most;
+        if (assets != 0) _withdrawFrom(vault, assets, seen);
     }
 
-    function _take(IVault vault, uint256 assets, uint256 seen) private atAFairPrice(vault, assets, seen) {
+    function _withdrawFrom(IVault vault, uint256 assets, uint256 seen) private checkPriceAndLoss(vault, assets, seen) {
         vault.withdraw(assets, address(this), address(this));
     }
 
-    function _put(IVault vault, uint256 assets, uint256 seen) private atAFairPrice(vault, assets, seen) {
+    function _depositInto(IVault vault, uint256 assets, uint256 seen) private checkPriceAndLoss(vault, assets, seen) {
         asset.approve(address(vault), assets);
         vault.deposit(assets, address(this));
         asset.approve(address(vault), 0);
     }
 
     /// @dev Returns the gas budget for one vault, so that no vault can consume the gas that the others need.
-    function _part() private view returns (uint256) {
+    function _gasPerVault() private view returns (uint256) {
         return gasleft() / (vaults.length + 1);
     }
 }

@@ -305,7 +305,7 @@ contract TaskMailbox is ITaskMailbox, Initializable, ReentrancyGuardTransient {
         if (task.executorOperatorSetTaskConfig.curveType == CurveType.BN254) {
             IBN254CertificateVerifierTypes.BN254Certificate memory cert =
                 abi.decode(executorCert, (IBN254CertificateVerifierTypes.BN254Certificate));
-            _requireAbout(task, messageHash, cert.referenceTimestamp, cert.messageHash);
+            _requireCertificateMatches(task, messageHash, cert.referenceTimestamp, cert.messageHash);
             if (cert.signature.X == 0 && cert.signature.Y == 0) revert EmptyCertificateSignature();
             IBN254CertificateVerifier verifier = IBN254CertificateVerifier(BN254_CERTIFICATE_VERIFIER);
             if (consensus.consensusType == ConsensusType.NONE) verifier.verifyCertificate(operatorSet, cert);
@@ -313,7 +313,7 @@ contract TaskMailbox is ITaskMailbox, Initializable, ReentrancyGuardTransient {
         } else {
             IECDSACertificateVerifierTypes.ECDSACertificate memory cert =
                 abi.decode(executorCert, (IECDSACertificateVerifierTypes.ECDSACertificate));
-            _requireAbout(task, messageHash, cert.referenceTimestamp, cert.messageHash);
+            _requireCertificateMatches(task, messageHash, cert.referenceTimestamp, cert.messageHash);
             if (cert.sig.length == 0) revert EmptyCertificateSignature();
             IECDSACertificateVerifier verifier = IECDSACertificateVerifier(ECDSA_CERTIFICATE_VERIFIER);
             if (consensus.consensusType == ConsensusType.NONE) verifier.verifyCertificate(operatorSet, cert);
@@ -322,11 +322,15 @@ contract TaskMailbox is ITaskMailbox, Initializable, ReentrancyGuardTransient {
         if (!isEnough) revert ThresholdNotMet();
     }
 
-    function _requireAbout(Task storage task, bytes32 messageHash, uint32 certTimestamp, bytes32 certMessageHash)
-        private
-        view
-    {
-        if (certTimestamp != task.operatorTableReferenceTimestamp) revert InvalidReferenceTimestamp();
+    function _requireCertificateMatches(
+        Task storage task,
+        bytes32 messageHash,
+        uint32 certTimestamp,
+        bytes32 certMessageHash
+    ) private view {
+        if (certTimestamp != task.operatorTableReferenceTimestamp) {
+            revert InvalidReferenceTimestamp();
+        }
         if (certMessageHash != messageHash) revert InvalidMessageHash();
     }
 

@@ -32,10 +32,10 @@ contract Vault {
 
     function withdraw(uint256 amount) external {
         if (paused) revert IsPaused();
-        uint256 own = owedTo[msg.sender];
-        if (own > amount) own = amount; // the bug: the full amount is paid even if the caller deposited less
-        owed -= own;
-        owedTo[msg.sender] -= own;
+        uint256 debited = owedTo[msg.sender];
+        if (debited > amount) debited = amount; // the bug: the full amount is paid even if the caller deposited less
+        owed -= debited;
+        owedTo[msg.sender] -= debited;
         emit Withdrawn(msg.sender, amount);
         (bool paid,) = msg.sender.call{value: amount}("");
         if (!paid) revert NotPaid(amount);
