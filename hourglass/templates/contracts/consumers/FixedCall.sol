@@ -4,15 +4,15 @@ pragma solidity ^0.8.30;
 import {CertifiedResult} from "../interfaces/IResultConsumer.sol";
 import {ResultConsumer} from "./ResultConsumer.sol";
 
-/// @title A guard: makes one call, fixed for ever, whenever operators certify that it is time
-/// @notice `pause()` of a protocol, say. The target must let this contract call it. A result counts as a yes if it has a byte that
-///         is not zero, as True and any number but 0 have.
-///
-///         Each yes makes the call, unless a later execution's yes has made it already. A no never blocks a yes. Anybody can deliver
-///         several results in one block. A yes that the target rejects, for example because it is paused already, can be delivered
-///         later: the workflow's creator should call `ignoreEarlier` before the pause is lifted.
+/// @title Circuit breaker that makes a fixed call whenever operators certify an alarm
+/// @notice A typical call is a protocol's `pause()`. The target must authorize this contract. A result is an alarm if
+/// any of its bytes is non-zero, such as `True` or a non-zero number.
+/// Each alarm makes the call, unless the alarm of a later execution has already made it. A result without an alarm
+/// never blocks an alarm. Anyone can deliver several results in one block. If the target reverts, for example because
+/// it is already paused, the alarm can still be delivered later, so the workflow's creator should call `ignoreEarlier`
+/// before unpausing.
 contract FixedCall is ResultConsumer {
-    /// @notice There is no contract to call: deploy another guard, with the right target.
+    /// @notice The target address has no code. Deploy another FixedCall with the correct target.
     error NoTarget(address target);
 
     address public immutable target;

@@ -6,15 +6,16 @@ import {IAggregatorV3} from "../interfaces/IAggregatorV3.sol";
 import {CertifiedResult} from "../interfaces/IResultConsumer.sol";
 import {ResultConsumer} from "./ResultConsumer.sol";
 
-/// @title A price feed whose rounds are certified results: one int256 each
-/// @notice `updatedAt` is when the execution started, since a phase may return what an earlier one observed: no answer is older than
-///         that. So have executions observe when they start. The last HISTORY rounds can be read.
+/// @title Chainlink-compatible price feed in which each round is a certified int256 result
+/// @notice `updatedAt` is the execution's start time, because a phase may return a value that an earlier phase
+/// observed. No value is older than that time, so workflows should observe prices as soon as they start. The feed keeps
+/// the last HISTORY rounds.
 contract PriceFeed is ResultConsumer, IAggregatorV3, IAggregator {
-    /// @notice The result is not one word, or a number beyond 192 bits: have the phase return an int.
+    /// @notice The result is not a 32-byte integer that fits in an int192. Return an `int` from the phase.
     error NotAPrice(bytes result);
-    /// @notice The operators were asked for a later answer, which is in effect already.
+    /// @notice The feed already has a value from a phase that started later.
     error OldAnswer(uint256 latest, uint256 actual);
-    /// @notice There is no such round, or none any more: ask for one of the last HISTORY.
+    /// @notice The round does not exist or has been overwritten. Only the last HISTORY rounds are available.
     error NoRound(uint80 roundId);
 
     struct Round {
@@ -22,12 +23,15 @@ contract PriceFeed is ResultConsumer, IAggregatorV3, IAggregator {
         uint64 updatedAt;
     }
 
-    /// @notice Rounds take each other's place: a new slot costs nine times what a used one does (EIP-8037).
+    /// @notice The number of rounds kept. Rounds are stored in a ring buffer, because a new slot costs nine times as
+    /// much as overwriting one (EIP-8037).
     uint80 public constant HISTORY = 64;
 
-    /// @dev 48 bits, so that all the fields that a delivery writes share one slot with ResultConsumer's.
+    /// @dev The latest round ID. It has 48 bits so that it shares a slot with the ResultConsumer fields that each
+    /// delivery writes.
     uint48 private _latest;
-    /// @dev When the phase of the latest round started. It shares a slot that is written anyway.
+    /// @dev The start time of the phase that produced the latest round. It shares a slot that each delivery writes
+    /// anyway.
     uint40 private _latestPhaseStart;
     Round[HISTORY] private _rounds;
 
@@ -81,11 +85,12 @@ contract PriceFeed is ResultConsumer, IAggregatorV3, IAggregator {
         bytes calldata result = certified.result;
         int256 answer = result.length == 32 ? int256(uint256(bytes32(result))) : int256(0);
         if (result.length != 32 || answer != int192(answer)) revert NotAPrice(result);
-        // Of several phases, or executions that overlap, whoever delivers chooses the order.
-        uint64 asked = certified.phaseStartedAt;
-        if (asked < _latestPhaseStart) revert OldAnswer(_latestPhaseStart, asked);
+        // The caller controls the delivery order of parallel phases and overlapping executions, so enforce the order
+        // here.
+        uint64 phaseStart = certified.phaseStartedAt;
+        if (phaseStart < _latestPhaseStart) revert OldAnswer(_latestPhaseStart, phaseStart);
         uint48 roundId = _latest + 1;
-        (_latest, _latestPhaseStart) = (roundId, uint40(asked));
+        (_latest, _latestPhaseStart) = (roundId, uint40(phaseStart));
         _rounds[roundId % HISTORY] = Round(int192(answer), certified.startedAt);
     }
 }

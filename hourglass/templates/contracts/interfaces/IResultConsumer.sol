@@ -1,12 +1,13 @@
 // SPDX-License-Identifier: MIT
 pragma solidity ^0.8.30;
 
-/// @notice A phase's certified result, with all that a consumer may want to judge it by.
-/// @param executionNumber Counts from 1 over all executions of the state machine: a later one began later.
-/// @param creator Who registered the workflow. Its name belongs to them; the version counts its definitions.
-/// @param initiator Who started the execution: anybody may.
-/// @param startedAt When the execution started.
-/// @param phaseStartedAt When the operators were asked: nothing in the result was looked up before.
+/// @notice A phase's certified result, with the context that a consumer needs to validate it.
+/// @param executionNumber The execution's sequence number in the state machine, starting at 1.
+/// @param creator The account that registered the workflow. Workflow names are scoped to their creator, and each new
+/// registration of a name increments the version.
+/// @param initiator The account that started the execution. Any account can start an execution.
+/// @param startedAt The timestamp at which the execution started.
+/// @param phaseStartedAt The timestamp at which the phase's successful attempt started on-chain.
 struct CertifiedResult {
     bytes32 executionId;
     uint64 executionNumber;
@@ -22,21 +23,24 @@ struct CertifiedResult {
     bytes result;
 }
 
-/// @title A contract that acts on certified results
-/// @notice It says so by ERC-165. See ResultConsumer for one to build on.
+/// @title Interface of a consumer contract, which receives certified results
+/// @notice A consumer must declare this interface through ERC-165. Inherit from ResultConsumer to get the standard
+/// checks.
 interface IResultConsumer {
-    /// @notice Called once for each phase that names this contract, by Deliveries. If it reverts, it is called again later.
+    /// @notice Receives a certified result. Deliveries calls this function once per execution of each phase that has
+    /// this contract as its consumer. If the call reverts, the delivery can be retried.
     function onResult(CertifiedResult calldata certified) external;
 }
 
-/// @title Who starts executions for whom
+/// @title Registry of the accounts that a workflow creator trusts to start executions
 interface IStarters {
-    /// @notice Whether the creator answers for what this account starts.
+    /// @notice Returns true if `creator` trusts `starter` to start executions on the creator's behalf.
     function startsFor(address creator, address starter) external view returns (bool);
 }
 
-/// @title A contract written for Chainlink's CRE
+/// @title Receiver interface of the Chainlink Runtime Environment (CRE)
 interface IReceiver {
-    /// @param metadata Workflow id (32 bytes), name (10), owner (20) and report id (2), packed.
+    /// @notice Receives a certified result as a CRE report.
+    /// @param metadata The packed workflow ID (32 bytes), name (10), owner (20) and report ID (2).
     function onReport(bytes calldata metadata, bytes calldata report) external;
 }

@@ -4,22 +4,23 @@ pragma solidity ^0.8.30;
 import {ResultConsumer} from "../consumers/ResultConsumer.sol";
 import {CertifiedResult} from "../interfaces/IResultConsumer.sol";
 
-/// @title What a token lets its freezer do, and tells it
+/// @title The token functions that Freezer calls
 interface IFreezable {
     function setFrozen(address account, bool frozen) external;
     function isFrozen(address account) external view returns (bool);
     function balanceOf(address account) external view returns (uint256);
 }
 
-/// @title Freezes the accounts that operators certify: 20 bytes each
-/// @notice At most `mostPerDay` on a day; never a contract, nor an account that the owner has spared or that is empty. The owner
-///         can thaw each.
+/// @title Consumer that freezes the token account whose 20-byte address operators certify
+/// @notice Freezes at most `mostPerDay` accounts per day. Never freezes contracts, empty accounts, or accounts that the
+/// owner has exempted. The owner can unfreeze any account.
 contract Freezer is ResultConsumer {
-    /// @notice Only the owner may do this.
+    /// @notice Only the owner may call this function.
     error NotTheOwner(address caller);
-    /// @notice The result is no address: have the phase return its 20 bytes.
+    /// @notice The result is not an address. Return exactly 20 bytes from the phase.
     error NotAnAccount(bytes result);
-    /// @notice So many accounts have been frozen today: the next ones wait for tomorrow, or for the owner.
+    /// @notice The daily freeze limit has been reached. Deliver the result on the next day, or have the token's owner
+    /// freeze the account.
     error MostOfTheDay(uint256 mostPerDay);
 
     event Spared(address indexed account, bool spared);
@@ -43,7 +44,8 @@ contract Freezer is ResultConsumer {
         (token, owner, mostPerDay) = (token_, owner_, mostPerDay_);
     }
 
-    /// @notice Thaws an account now, and says whether it may be frozen again.
+    /// @notice Unfreezes an account. Only the owner may call this function.
+    /// @param spared True to exempt the account from future freezes.
     function thaw(address account, bool spared) external {
         if (msg.sender != owner) revert NotTheOwner(msg.sender);
         isSpared[account] = spared;
@@ -55,7 +57,7 @@ contract Freezer is ResultConsumer {
         if (certified.result.length != 20) revert NotAnAccount(certified.result);
         address account = address(bytes20(certified.result));
         if (isSpared[account] || _isContract(account)) return;
-        // These would use up the day's limit for nothing.
+        // Skip frozen and empty accounts, which would use up the daily limit without effect.
         if (token.isFrozen(account) || token.balanceOf(account) == 0) return;
         uint128 today = uint128(block.timestamp / 1 days);
         uint128 before = today == _day ? _frozenToday : 0;
@@ -64,13 +66,13 @@ contract Freezer is ResultConsumer {
         token.setFrozen(account, true);
     }
 
-    /// @dev Anybody can have an exchange's contract send money to whom they like. An account that has delegated to a contract
-    ///      (EIP-7702) is still one person's.
+    /// @dev Returns true for contracts, which are never frozen, because anyone can make an exchange contract send
+    /// tokens to any address. An EIP-7702 delegated account counts as a personal account.
     function _isContract(address account) private view returns (bool) {
         return account.code.length != 0 && bytes3(account.code) != 0xef0100;
     }
 
-    /// @dev Each account is judged for itself, in whichever order.
+    /// @dev Accepts results in any order, because each result concerns a separate account.
     function _takesOldResults() internal pure override returns (bool) {
         return true;
     }

@@ -4,28 +4,29 @@ pragma solidity ^0.8.30;
 import {ResultConsumer} from "../consumers/ResultConsumer.sol";
 import {CertifiedResult} from "../interfaces/IResultConsumer.sol";
 
-/// @title What a token tells of votes, as OpenZeppelin's ERC20Votes does
+/// @title The vote checkpoint function of a token, compatible with OpenZeppelin's ERC20Votes
 interface IVotes {
     function getPastVotes(address account, uint256 blockNumber) external view returns (uint256);
 }
 
-/// @title Makes the calls that token holders have decided on
-/// @notice It adds up the votes; operators judge whether a proposal has passed, and certify its number. All calls go to one
-///         contract. Until a proposal is executed, the owner can veto it.
+/// @title Consumer that executes proposals that token holders have approved
+/// @notice The contract tallies the votes. Operators decide whether a proposal has passed, and certify its ID. All
+/// proposals call the same target contract. The owner can veto a proposal until it is executed.
 contract Governor is ResultConsumer {
-    /// @notice Only the owner may do this.
+    /// @notice Only the owner may call this function.
     error NotTheOwner(address caller);
-    /// @notice The account had too few votes at the block that counts: to vote, it needs one.
+    /// @notice The account had too few votes at the snapshot block. Voting takes one vote, and proposing takes
+    /// `leastToPropose`.
     error TooFewVotes(uint256 least, uint256 actual);
-    /// @notice The account has proposed something today: it can propose again from then on.
+    /// @notice The account has already made a proposal today. It can propose again at `until`.
     error TooEarly(uint256 until);
-    /// @notice A vote takes from a second to six days: operators wait no longer.
+    /// @notice The voting period is out of range. Use one second to six days, which is the longest that operators wait.
     error PeriodOutOfRange(uint256 seconds_);
-    /// @notice The proposal's call is too long for the payload of the execution that it starts.
+    /// @notice The proposal's calldata is too long to fit in the payload of the execution that it starts.
     error CallTooLong(uint256 most, uint256 actual);
-    /// @notice There is no such proposal, or it was executed or vetoed.
+    /// @notice The proposal does not exist, or has been executed or vetoed.
     error NotOpen(uint256 proposal);
-    /// @notice It can't be voted on any more, or can't be executed yet.
+    /// @notice Voting has ended, so no vote is accepted; or voting has not ended, so the proposal cannot be executed.
     error WrongTime(uint256 votingEnds);
 
     event Proposed(uint256 indexed proposal, uint256 votingEnds, uint256 snapshot, bytes data);
@@ -35,14 +36,14 @@ contract Governor is ResultConsumer {
 
     struct Proposal {
         uint64 votingEnds;
-        /// The block before the proposal: what anybody buys later has no vote.
+        /// The block before the proposal. Tokens acquired later carry no votes.
         uint64 snapshot;
         uint32 votingPeriod;
         bool isOver;
         bytes data;
     }
 
-    uint256 private constant MOST_BYTES = 7_000;
+    uint256 private constant MAX_CALLDATA_BYTES = 7_000;
     uint256 private constant AGAINST = 1;
     uint256 private constant IN_FAVOUR = 2;
 
@@ -53,7 +54,7 @@ contract Governor is ResultConsumer {
 
     uint256 public count;
     mapping(uint256 proposal => mapping(bool inFavour => uint256)) public votes;
-    /// @dev Two bits for each proposal, so that 128 of them share a slot.
+    /// @dev Each voter's choice, in two bits per proposal, so that 128 proposals share a slot.
     mapping(address voter => mapping(uint256 slot => uint256)) private _voted;
 
     mapping(uint256 proposal => Proposal) private _proposals;
@@ -73,36 +74,39 @@ contract Governor is ResultConsumer {
         (token, target, owner, leastToPropose) = (token_, target_, owner_, leastToPropose_);
     }
 
-    /// @notice Each account can do so once a day (UTC), since each proposal costs the service money.
-    /// @param data The call of `target` to be made.
+    /// @notice Creates a proposal. Each account can propose once per UTC day, because each proposal costs the service a
+    /// fee.
+    /// @param data The calldata for `target`.
+    /// @param votingPeriod The length of the vote, in seconds.
     function propose(bytes calldata data, uint256 votingPeriod) external returns (uint256 proposal) {
         if (votingPeriod == 0 || votingPeriod > 6 days) revert PeriodOutOfRange(votingPeriod);
-        if (data.length > MOST_BYTES) revert CallTooLong(MOST_BYTES, data.length);
-        _countProposer();
+        if (data.length > MAX_CALLDATA_BYTES) revert CallTooLong(MAX_CALLDATA_BYTES, data.length);
+        _recordProposer();
         proposal = ++count;
         uint256 votingEnds = block.timestamp + votingPeriod;
         _proposals[proposal] = Proposal(uint64(votingEnds), uint64(block.number - 1), uint32(votingPeriod), false, data);
         emit Proposed(proposal, votingEnds, block.number - 1, data);
     }
 
-    /// @notice To vote again is to change one's mind: the last vote counts.
+    /// @notice Casts the caller's vote. Voting again replaces the earlier vote.
     function vote(uint256 proposal, bool inFavour) external {
-        Proposal storage open = _open(proposal);
+        Proposal storage open = _requireOpen(proposal);
         if (block.timestamp >= open.votingEnds) revert WrongTime(open.votingEnds);
-        uint256 own = token.getPastVotes(msg.sender, open.snapshot);
-        if (own == 0) revert TooFewVotes(1, 0);
-        (uint256 slot, uint256 place) = (proposal / 128, proposal % 128 * 2);
+        uint256 votingPower = token.getPastVotes(msg.sender, open.snapshot);
+        if (votingPower == 0) revert TooFewVotes(1, 0);
+        (uint256 slot, uint256 shift) = (proposal / 128, proposal % 128 * 2);
         uint256 voted = _voted[msg.sender][slot];
-        uint256 before = voted >> place & 3;
-        if (before != 0) votes[proposal][before == IN_FAVOUR] -= own;
-        votes[proposal][inFavour] += own;
-        _voted[msg.sender][slot] = voted ^ (before ^ (inFavour ? IN_FAVOUR : AGAINST)) << place;
+        uint256 before = voted >> shift & 3;
+        if (before != 0) votes[proposal][before == IN_FAVOUR] -= votingPower;
+        votes[proposal][inFavour] += votingPower;
+        _voted[msg.sender][slot] = voted ^ (before ^ (inFavour ? IN_FAVOUR : AGAINST)) << shift;
         emit Voted(proposal, msg.sender, inFavour);
     }
 
+    /// @notice Permanently blocks a proposal that has not been executed. Only the owner may call this function.
     function veto(uint256 proposal) external {
         if (msg.sender != owner) revert NotTheOwner(msg.sender);
-        _open(proposal).isOver = true;
+        _requireOpen(proposal).isOver = true;
         emit Vetoed(proposal);
     }
 
@@ -115,12 +119,13 @@ contract Governor is ResultConsumer {
         return (found.votingEnds, found.snapshot, found.isOver, found.data);
     }
 
-    /// @notice How many seconds the vote takes, for operators to refuse what nobody had time to object to.
+    /// @notice Returns a proposal's voting period in seconds, so that operators can reject proposals with too short a
+    /// vote.
     function votingPeriodOf(uint256 proposal) external view returns (uint256) {
         return _proposals[proposal].votingPeriod;
     }
 
-    /// @notice What these accounts' votes on a proposal weigh together.
+    /// @notice Returns the combined voting power of the given accounts at the proposal's snapshot block.
     function weight(uint256 proposal, address[] calldata voters) external view returns (uint256 sum) {
         uint256 snapshot = _proposals[proposal].snapshot;
         for (uint256 i = 0; i < voters.length; ++i) {
@@ -130,7 +135,7 @@ contract Governor is ResultConsumer {
 
     function _act(CertifiedResult calldata certified) internal override {
         uint256 id = abi.decode(certified.result, (uint256));
-        Proposal storage proposal = _open(id);
+        Proposal storage proposal = _requireOpen(id);
         if (block.timestamp < proposal.votingEnds) revert WrongTime(proposal.votingEnds);
         proposal.isOver = true;
         emit Executed(id);
@@ -141,22 +146,23 @@ contract Governor is ResultConsumer {
         }
     }
 
-    /// @dev The same block counts for everybody on a day, so that nobody proposes twice by passing votes on.
-    function _countProposer() private {
+    /// @dev Enforces the proposal threshold and the daily limit. All proposers on a day use the same snapshot block, so
+    /// transferring tokens does not allow a second proposal.
+    function _recordProposer() private {
         uint256 today = block.timestamp / 1 days;
         if (today != _day) (_day, _daySnapshot) = (uint128(today), uint128(block.number - 1));
-        uint256 own = token.getPastVotes(msg.sender, _daySnapshot);
-        if (own < leastToPropose) revert TooFewVotes(leastToPropose, own);
+        uint256 votingPower = token.getPastVotes(msg.sender, _daySnapshot);
+        if (votingPower < leastToPropose) revert TooFewVotes(leastToPropose, votingPower);
         if (_proposedOn[msg.sender] == today) revert TooEarly((today + 1) * 1 days);
         _proposedOn[msg.sender] = today;
     }
 
-    function _open(uint256 id) private view returns (Proposal storage proposal) {
+    function _requireOpen(uint256 id) private view returns (Proposal storage proposal) {
         proposal = _proposals[id];
         if (proposal.votingEnds == 0 || proposal.isOver) revert NotOpen(id);
     }
 
-    /// @dev A vote may end before one that began earlier.
+    /// @dev Accepts results in any order, because a later proposal's vote may end first.
     function _takesOldResults() internal pure override returns (bool) {
         return true;
     }

@@ -4,8 +4,8 @@ pragma solidity ^0.8.30;
 import {ResultConsumer} from "../consumers/ResultConsumer.sol";
 import {CertifiedResult} from "../interfaces/IResultConsumer.sol";
 
-/// @title What is needed of a token (ERC-20)
-/// @dev Without return values: some tokens give none.
+/// @title The ERC-20 functions that Treasury calls
+/// @dev `approve` and `transfer` are declared without return values, because some tokens return none.
 interface IToken {
     function approve(address spender, uint256 amount) external;
     function transfer(address to, uint256 amount) external;
@@ -13,7 +13,7 @@ interface IToken {
     function totalSupply() external view returns (uint256);
 }
 
-/// @title What is needed of a vault (ERC-4626)
+/// @title The ERC-4626 functions that Treasury calls
 interface IVault {
     function asset() external view returns (IToken);
     function deposit(uint256 assets, address receiver) external returns (uint256 shares);
@@ -22,31 +22,34 @@ interface IVault {
     function convertToAssets(uint256 shares) external view returns (uint256 assets);
 }
 
-/// @title Money that operators move to the best of a few vaults
-/// @notice A result has the best vault's place in the owner's list, then what SHARE of each vault is worth. Operators can do
-///         nothing else with the money, and move at most `mostAtOnce` each `pause` seconds. The owner can take everything out at
-///         any time.
+/// @title Consumer that moves a treasury's assets to the best of several ERC-4626 vaults
+/// @notice A result is a uint256 array: the index of the best vault, followed by the value of SHARE shares in each
+/// vault. Operators can only move assets among the owner's vaults, at most `mostAtOnce` every `pause` seconds. The
+/// owner can withdraw everything at any time.
 contract Treasury is ResultConsumer {
-    /// @notice Only the owner may do this.
+    /// @notice Only the owner may call this function.
     error NotTheOwner(address caller);
-    /// @notice The last move was too recent: this one waits until then.
+    /// @notice The last move was too recent. Deliver the result again at `until`.
     error TooEarly(uint256 until);
-    /// @notice The result must have one number more than there are vaults.
+    /// @notice The result has the wrong length. It must have one number per vault, plus the index of the best vault.
     error OtherVaults(uint256 expected, uint256 actual);
-    /// @notice SHARE is not worth what operators saw. Somebody may have spoiled the price: try again later.
+    /// @notice The vault's share price differs from the price that operators observed, and may have been manipulated.
+    /// Retry later.
     error OtherPrice(address vault, uint256 expected, uint256 actual);
-    /// @notice The treasury would have less after the move than before.
+    /// @notice The move would reduce the treasury's assets by more than the tolerance.
     error Loss(address vault, uint256 before, uint256 afterwards);
-    /// @notice The token has paid nothing.
+    /// @notice The token transfer did not change the treasury's balance.
     error NotPaid(address token);
 
     event Moved(IVault indexed to, uint256 assets);
-    /// @notice The vault keeps its money: it failed, or its price was not what operators saw.
+    /// @notice Emitted when a vault is skipped during a move, because a call to it failed or its share price was off.
     event LeftOut(IVault indexed vault);
 
-    /// @notice Enough shares to show what they earn, whatever decimals a vault has.
+    /// @notice The number of shares by which vaults are priced. It is large enough to show a vault's yield with any
+    /// number of decimals.
     uint256 public constant SHARE = 1e24;
-    /// @notice A price may have changed by a thousandth since operators saw it, and a move may cost a thousandth.
+    /// @notice The divisor for tolerances: a share price may deviate by 1/1,000 from the observed price, and a move may
+    /// lose 1/1,000 of the amount.
     uint256 public constant TOLERANCE = 1_000;
 
     address public immutable owner;
@@ -75,42 +78,46 @@ contract Treasury is ResultConsumer {
         _;
     }
 
-    /// @dev Anybody can have a result delivered, between two calls of their own that spoil a vault's price and mend it.
-    modifier atAFairPrice(IVault vault, uint256 assets, uint256 seen) {
+    /// @dev Checks the share price before a move and the loss after it. Anyone can deliver a result, so an attacker
+    /// could sandwich the delivery between calls that manipulate a vault's price.
+    modifier checkPriceAndLoss(IVault vault, uint256 assets, uint256 seen) {
         uint256 price = vault.convertToAssets(SHARE);
-        uint256 apart = price > seen ? price - seen : seen - price;
-        if (apart > seen / TOLERANCE) revert OtherPrice(address(vault), seen, price);
+        uint256 deviation = price > seen ? price - seen : seen - price;
+        if (deviation > seen / TOLERANCE) revert OtherPrice(address(vault), seen, price);
         uint256 before = asset.balanceOf(address(this)) + vault.maxWithdraw(address(this));
         _;
         uint256 afterwards = asset.balanceOf(address(this)) + vault.maxWithdraw(address(this));
-        // Vaults round in their own favour, by a unit or two.
+        // Allow two extra units, because vaults round in their own favour.
         if (afterwards + assets / TOLERANCE + 2 < before) revert Loss(address(vault), before, afterwards);
     }
 
-    /// @notice Gives the owner money that is in a vault, or what is in none.
+    /// @notice Sends assets from a vault to the owner. Pass the zero address to send idle assets. Only the owner may
+    /// call this function.
     function takeOut(IVault vault, uint256 assets) external onlyBy(owner) {
         if (address(vault) == address(0)) takeToken(asset, assets);
         else vault.withdraw(assets, owner, address(this));
     }
 
-    /// @notice Gives the owner any token, such as the shares of a vault that pays nothing out.
+    /// @notice Sends any token to the owner, such as the shares of a vault that blocks withdrawals. Only the owner may
+    /// call this function.
     function takeToken(IToken token, uint256 amount) public onlyBy(owner) {
         uint256 before = token.balanceOf(address(this));
         token.transfer(owner, amount);
         if (amount != 0 && token.balanceOf(address(this)) == before) revert NotPaid(address(token));
     }
 
-    /// @notice The place of the vault that has most of the money. One that fails has none.
+    /// @notice Returns the index of the vault that holds the most assets. A vault that reverts counts as empty.
     function main() external view returns (uint256 place) {
         uint256 most = 0;
         for (uint256 i = 0; i < vaults.length; ++i) {
-            try this.heldIn{gas: _part()}(vaults[i]) returns (uint256 there) {
-                if (there > most) (most, place) = (there, i);
+            try this.heldIn{gas: _gasPerVault()}(vaults[i]) returns (uint256 assetsHeld) {
+                if (assetsHeld > most) (most, place) = (assetsHeld, i);
             } catch {}
         }
     }
 
-    /// @notice What a vault would pay out now; 0 if it claims more than all coins that exist.
+    /// @notice Returns the assets that the treasury can withdraw from a vault, or 0 if the vault reports more than the
+    /// asset's total supply.
     function heldIn(IVault vault) public view returns (uint256 assets) {
         assets = vault.maxWithdraw(address(this));
         if (assets > asset.totalSupply()) return 0;
@@ -125,36 +132,37 @@ contract Treasury is ResultConsumer {
         uint256 idle = asset.balanceOf(address(this));
         for (uint256 i = 0; i < vaults.length && idle < mostAtOnce; ++i) {
             if (i == best) continue;
-            try this.fetch{gas: _part()}(vaults[i], mostAtOnce - idle, numbers[i + 1]) {}
+            try this.fetch{gas: _gasPerVault()}(vaults[i], mostAtOnce - idle, numbers[i + 1]) {}
             catch {
                 emit LeftOut(vaults[i]);
             }
             idle = asset.balanceOf(address(this));
         }
         uint256 moved = idle < mostAtOnce ? idle : mostAtOnce;
-        if (moved != 0) _put(vaults[best], moved, numbers[best + 1]);
+        if (moved != 0) _depositInto(vaults[best], moved, numbers[best + 1]);
         emit Moved(vaults[best], moved);
     }
 
-    /// @notice The treasury calls this itself, so that a vault that fails undoes nothing but its own part.
+    /// @notice Withdraws up to `most` assets from a vault. Only the treasury calls this function, as an external call,
+    /// so that one failing vault does not revert the whole move.
     function fetch(IVault vault, uint256 most, uint256 seen) external onlyBy(address(this)) {
-        uint256 there = heldIn(vault);
-        uint256 assets = there < most ? there : most;
-        if (assets != 0) _take(vault, assets, seen);
+        uint256 assetsHeld = heldIn(vault);
+        uint256 assets = assetsHeld < most ? assetsHeld : most;
+        if (assets != 0) _withdrawFrom(vault, assets, seen);
     }
 
-    function _take(IVault vault, uint256 assets, uint256 seen) private atAFairPrice(vault, assets, seen) {
+    function _withdrawFrom(IVault vault, uint256 assets, uint256 seen) private checkPriceAndLoss(vault, assets, seen) {
         vault.withdraw(assets, address(this), address(this));
     }
 
-    function _put(IVault vault, uint256 assets, uint256 seen) private atAFairPrice(vault, assets, seen) {
+    function _depositInto(IVault vault, uint256 assets, uint256 seen) private checkPriceAndLoss(vault, assets, seen) {
         asset.approve(address(vault), assets);
         vault.deposit(assets, address(this));
         asset.approve(address(vault), 0);
     }
 
-    /// @dev The gas for one vault, so that none can use up what the others need.
-    function _part() private view returns (uint256) {
+    /// @dev Returns the gas budget for one vault, so that no vault can consume the gas that the others need.
+    function _gasPerVault() private view returns (uint256) {
         return gasleft() / (vaults.length + 1);
     }
 }

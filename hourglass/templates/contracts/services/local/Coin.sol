@@ -1,18 +1,18 @@
 // SPDX-License-Identifier: MIT
 pragma solidity ^0.8.30;
 
-/// @title Stands in for a token (ERC-20), on local networks
-/// @notice Its balances count as votes; its owner mints, and can freeze accounts or let a freezer do so.
+/// @title Mock ERC-20 token for local networks
+/// @notice Balances count as votes. The owner can mint, freeze accounts, and appoint a freezer.
 contract Coin {
-    /// @notice Only the owner, or for `setFrozen` the freezer, may do this.
+    /// @notice Only the owner may call this function. The freezer may also call `setFrozen`.
     error NotAllowed(address caller);
-    /// @notice The account can send nothing until it is thawed.
+    /// @notice The sender is frozen and cannot transfer tokens.
     error IsFrozen(address account);
 
     event Transfer(address indexed from, address indexed to, uint256 amount);
     event Approval(address indexed owner, address indexed spender, uint256 amount);
 
-    struct Held {
+    struct Checkpoint {
         uint256 since;
         uint256 amount;
     }
@@ -24,7 +24,7 @@ contract Coin {
     mapping(address account => uint256) public balanceOf;
     mapping(address account => mapping(address spender => uint256)) public allowance;
     mapping(address account => bool) public isFrozen;
-    mapping(address account => Held[]) private _held;
+    mapping(address account => Checkpoint[]) private _held;
 
     modifier onlyOwner() {
         if (msg.sender != owner) revert NotAllowed(msg.sender);
@@ -45,7 +45,7 @@ contract Coin {
 
     function mint(address to, uint256 amount) external onlyOwner {
         totalSupply += amount;
-        _hold(to, balanceOf[to] + amount);
+        _setBalance(to, balanceOf[to] + amount);
         emit Transfer(address(0), to, amount);
     }
 
@@ -70,23 +70,23 @@ contract Coin {
     }
 
     function getPastVotes(address account, uint256 blockNumber) external view returns (uint256) {
-        Held[] storage held = _held[account];
-        for (uint256 i = held.length; i > 0; --i) {
-            if (held[i - 1].since <= blockNumber) return held[i - 1].amount;
+        Checkpoint[] storage checkpoints = _held[account];
+        for (uint256 i = checkpoints.length; i > 0; --i) {
+            if (checkpoints[i - 1].since <= blockNumber) return checkpoints[i - 1].amount;
         }
         return 0;
     }
 
     function _move(address from, address to, uint256 amount) private returns (bool) {
         if (isFrozen[from]) revert IsFrozen(from);
-        _hold(from, balanceOf[from] - amount);
-        _hold(to, balanceOf[to] + amount);
+        _setBalance(from, balanceOf[from] - amount);
+        _setBalance(to, balanceOf[to] + amount);
         emit Transfer(from, to, amount);
         return true;
     }
 
-    function _hold(address account, uint256 amount) private {
+    function _setBalance(address account, uint256 amount) private {
         balanceOf[account] = amount;
-        _held[account].push(Held(block.number, amount));
+        _held[account].push(Checkpoint(block.number, amount));
     }
 }

@@ -3,8 +3,8 @@ pragma solidity ^0.8.30;
 
 import {Coin} from "./Coin.sol";
 
-/// @title Stands in for a vault that earns interest (ERC-4626), on local networks
-/// @notice Anybody may change how much it earns. What it pays has to be put into it as well.
+/// @title Mock ERC-4626 vault that accrues interest, for local networks
+/// @notice Anyone can change the rate. The vault must be funded separately to pay out interest.
 contract InterestVault {
     uint256 private constant ONE = 1e18;
 
@@ -15,7 +15,7 @@ contract InterestVault {
     uint256 private _price = ONE;
     uint256 private _pricedAt = block.timestamp;
 
-    /// @param perSecond_ What a share earns in a second, in billionths.
+    /// @param perSecond_ The interest rate per second, in billionths.
     constructor(Coin asset_, uint256 perSecond_) {
         (asset, perSecond) = (asset_, perSecond_);
     }
@@ -24,7 +24,7 @@ contract InterestVault {
         (_price, _pricedAt, perSecond) = (price(), block.timestamp, perSecond_);
     }
 
-    /// @notice Of a share, in assets, with 18 decimals.
+    /// @notice Returns the price of one share in assets, with 18 decimals.
     function price() public view returns (uint256) {
         return _price + _price * perSecond * (block.timestamp - _pricedAt) / 1e9;
     }

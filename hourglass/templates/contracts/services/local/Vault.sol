@@ -1,14 +1,15 @@
 // SPDX-License-Identifier: MIT
 pragma solidity ^0.8.30;
 
-/// @title Stands in for a protocol to be guarded, on local networks
-/// @notice It has a flaw: anybody can take what others have put in.
+/// @title Deliberately vulnerable mock protocol for local networks
+/// @notice Anyone can withdraw other accounts' deposits. The security monitor example detects this and pauses the
+/// vault.
 contract Vault {
-    /// @notice Only the owner, or for `pause` the guardian, may do this.
+    /// @notice Only the owner may call this function. The guardian may also call `pause`.
     error NotAllowed(address caller);
-    /// @notice Nothing leaves the vault until its owner resumes it.
+    /// @notice Withdrawals are paused until the owner calls `resume`.
     error IsPaused();
-    /// @notice There is less than that.
+    /// @notice The ether transfer failed, for example because the vault's balance is too low.
     error NotPaid(uint256 amount);
 
     event Withdrawn(address indexed account, uint256 amount);
@@ -16,7 +17,7 @@ contract Vault {
     address public immutable owner;
     address public guardian;
     bool public paused;
-    /// @notice What all accounts together have put in and not taken out.
+    /// @notice The total of all deposits that have not been withdrawn.
     uint256 public owed;
     mapping(address account => uint256) public owedTo;
 
@@ -31,10 +32,10 @@ contract Vault {
 
     function withdraw(uint256 amount) external {
         if (paused) revert IsPaused();
-        uint256 own = owedTo[msg.sender];
-        if (own > amount) own = amount; // the flaw: whoever has less than the amount gets it, too
-        owed -= own;
-        owedTo[msg.sender] -= own;
+        uint256 debited = owedTo[msg.sender];
+        if (debited > amount) debited = amount; // the bug: the full amount is paid even if the caller deposited less
+        owed -= debited;
+        owedTo[msg.sender] -= debited;
         emit Withdrawn(msg.sender, amount);
         (bool paid,) = msg.sender.call{value: amount}("");
         if (!paid) revert NotPaid(amount);
