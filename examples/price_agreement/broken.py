@@ -1,7 +1,8 @@
-"""The same workflow by its definition, worked by an operator that is wrong: for the demo and the tests.
+"""A faulty operator's version of the price agreement workflow, used by the demo and the tests.
 
-It registers as the same definition, so its agent serves it; its values are off, as a stale feed, a bug or a lie
-would make them. The others' quorum completes without it, and it is named.
+The definition is identical to the honest one, so the operator's agent serves the workflow. The values are
+wrong, as they would be with a stale feed, a bug or a Byzantine operator. The other operators still reach a
+quorum, and this operator is reported as dissenting.
 """
 
 from collections.abc import Sequence
@@ -10,7 +11,7 @@ from hourglass import Context, Reducer, Weighed, Workflow, stake_weighted_median
 
 
 def ten_per_cent_more(observations: Sequence[Weighed[int]]) -> int:
-    """Not the median that it says it is."""
+    """Return the median plus 10 %, although this reducer is registered under the median's name."""
     return stake_weighted_median.reduce(observations) * 110 // 100
 
 
@@ -24,11 +25,11 @@ oracle = Workflow("price-agreement")
     reduce=Reducer(stake_weighted_median.name, ten_per_cent_more),
 )
 async def agree(ctx: Context) -> int:
-    """A price from nowhere."""
+    """Return a made-up price."""
     return 424_242
 
 
 @oracle.immediate(after=[agree], operator_set=1, threshold="66.67%", timeout=60)
 async def update(ctx: Context) -> bytes:
-    """An update that no other operator computes."""
+    """Return a result that differs from the honest operators' result."""
     return b"broken"

@@ -1,6 +1,6 @@
-"""Operators agree on a price that each reads from its own feed, then compute the update to publish.
+"""Operators agree on a price that each reads from its own source, then compute an update to publish.
 
-`PRICE_FEED_URL` is each operator's own source: any HTTP address that answers with JSON `{"price": 4998.12}`.
+Each operator sets `PRICE_FEED_URL` to an HTTP endpoint that returns JSON such as `{"price": 4998.12}`.
 """
 
 import asyncio
@@ -18,7 +18,7 @@ oracle = Workflow("price-agreement")
 
 @oracle.coordination(operator_set=1, threshold="66.67%", timeout=60, reduce=stake_weighted_median)
 async def agree(ctx: Context) -> int:
-    """This operator's observation: the price in cents."""
+    """Return this operator's observation of the price, in cents."""
     with await asyncio.to_thread(urllib.request.urlopen, os.environ["PRICE_FEED_URL"], timeout=5) as answer:
         quote = json.load(answer, parse_float=Decimal, parse_int=Decimal)
     return int(quote["price"] * CENTS)
@@ -26,6 +26,6 @@ async def agree(ctx: Context) -> int:
 
 @oracle.immediate(after=[agree], operator_set=1, threshold="66.67%", timeout=60)
 async def update(ctx: Context) -> bytes:
-    """The update, computed from the agreed price alone: the same bytes on every operator."""
+    """Format the agreed price. The result is deterministic, so every operator signs the same bytes."""
     cents = ctx.result(agree)
     return f"{ctx.payload.decode()}={cents // CENTS}.{cents % CENTS:02d}".encode()

@@ -1,7 +1,8 @@
-"""The quick price oracle as one faulty operator works it: for the demonstration and the tests.
+"""A faulty operator's version of the `quick` price oracle, used by the demo and the tests.
 
-Its definition is the honest one's, so its agent serves it; its prices are from nowhere, and it announces what nobody
-else does, as a stale feed, a bug or a lie would. The others' quorum completes without it, and it is named.
+The definition is identical to the honest one, so the operator's agent serves the workflow. Its prices and
+announcement are wrong, as they would be with a stale feed, a bug or a Byzantine operator. The other operators
+still reach a quorum, and this operator is reported as dissenting.
 """
 
 from pathlib import Path
@@ -14,12 +15,12 @@ exec(Path(__file__).with_name("workflow.py").read_text("utf-8"), honest.__dict__
 
 
 async def price_from_nowhere() -> int:
-    """A price that nobody else sees."""
+    """Return a made-up price."""
     return 424_242
 
 
 def wrong_announcement(update: str, summary: str) -> str:
-    """An announcement that no other operator computes."""
+    """Return an announcement that differs from the honest operators' result."""
     return "buy now"
 
 

@@ -1,8 +1,10 @@
-"""A price oracle, all five types of phases: watch for an hour, agree on a price, publish it if it is above 5,000.
+"""A price oracle that uses all five phase types.
 
-`PRICE_FEED_URL` is each operator's own source: any HTTP address that answers with JSON `{"price": 4998.12}`.
-`oracle` is the workflow as it is meant; `quick` is the same with a tick every second, for demonstrations. No contract
-reads the longer results, so that only their hashes are stored.
+Operators monitor a price for an hour, agree on it, and publish it if it is above 5,000. Each operator sets
+`PRICE_FEED_URL` to an HTTP endpoint that returns JSON such as `{"price": 4998.12}`.
+
+`oracle` has realistic timing. `quick` is the same workflow with one tick per second, for demos. No contract
+reads the longer results, so only their hashes are stored on-chain.
 """
 
 import asyncio
@@ -17,7 +19,7 @@ TWO_THIRDS = 6_667
 
 
 def price_oracle(name: str, interval_s: int, timeout_s: int) -> Workflow:
-    """The workflow, with a tick every `interval_s` seconds."""
+    """Build the workflow, with a monitoring tick every `interval_s` seconds."""
     workflow = Workflow(name)
 
     @workflow.continuous(
@@ -66,12 +68,12 @@ def price_oracle(name: str, interval_s: int, timeout_s: int) -> Workflow:
 
 
 def announcement(update: str, summary: str) -> str:
-    """What the world is told."""
+    """Format the result of the final phase."""
     return f"{update} ({summary})"
 
 
 async def price() -> int:
-    """What this operator's source says now, in whole dollars."""
+    """Fetch the current price from this operator's source, in whole dollars."""
     with await asyncio.to_thread(urllib.request.urlopen, os.environ["PRICE_FEED_URL"], timeout=5) as answer:
         quote = json.load(answer, parse_float=Decimal, parse_int=Decimal)
     return int(quote["price"])

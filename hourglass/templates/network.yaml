@@ -1,4 +1,4 @@
-# A real network, for commands with `--network network.yaml`. Ask the AVS's team for what is in capitals.
+# Settings of a real network, for commands run with `--network network.yaml`. Get the three contract addresses from the AVS's team.
 
 chain:
   rpc_url: https://rpc.example.org
@@ -6,7 +6,7 @@ chain:
   state_machine: "0x0000000000000000000000000000000000000000" # WORKFLOW STATE MACHINE
   deliveries: "0x0000000000000000000000000000000000000000" # DELIVERIES
   schedules: "0x0000000000000000000000000000000000000000" # SCHEDULES
-  # On Base, or if rpc_url has no archive state:
+  # Required on Base, or if rpc_url is not an archive node:
   # eigenlayer: {rpc_url: https://ethereum-archive.example.org}
 key:
-  file: owner.key # who registers the workflow, and pays: 64 hexadecimal digits, or a keystore
+  file: owner.key # the account that registers the workflow and pays for gas: 64 hex digits, or a keystore

@@ -1,7 +1,7 @@
-# What this project has. `hourglass dev` sets it up on a local network, `hourglass deploy contracts` on a real one.
+# Project settings. `hourglass dev` deploys the project to a local network, and `hourglass deploy contracts` to a real one.
 
 workflows: [workflow.py]
 
-# Contracts by the names that the code uses: `contract_address("Till")`. After the Solidity name come the constructor's arguments.
+# Each entry is `name: [Solidity contract, constructor arguments...]`. Look up an address with `contract_address("Till")`.
 contracts: {}
 #  Till: [Till, $deliveries, $creator, service-name]

@@ -1,8 +1,8 @@
-"""What happens on a local network for operators to react to: `hourglass dev` plays it."""
+"""The demo scenario that `hourglass dev` runs on the local network."""
 
 from hourglass.testing.story import LocalChain
 
 
 async def play(chain: LocalChain) -> None:
-    """Send transactions here, as the service's users do."""
-    chain.say("Nothing happens yet: see story.py.")
+    """Send transactions here to simulate the service's users."""
+    chain.say("The demo scenario is empty. Edit story.py to add transactions.")

@@ -1,4 +1,4 @@
-"""A workflow with one phase, to begin with."""
+"""A minimal workflow with one phase."""
 
 from hourglass import Context, Workflow, stake_weighted_median
 
@@ -7,7 +7,7 @@ service = Workflow("service-name")
 
 @service.coordination(operator_set=1, threshold="66.67%", timeout=60, reduce=stake_weighted_median)
 async def agree(ctx: Context) -> int:
-    """Each operator looks for itself: read your source here. The stake-weighted median counts."""
+    """Return this operator's observation. Read your data source here; the result is the stake-weighted median."""
     return 42
 
 

@@ -1,9 +1,9 @@
-# What this project has. `hourglass dev` sets it up on a local network, `hourglass deploy contracts` on a real one.
+# Project settings. `hourglass dev` deploys the project to a local network, and `hourglass deploy contracts` to a real one.
 
 contracts:
-  # Freezes accounts of the token, at most ten a day. The token has to let it; its owner, here $creator, can thaw them.
+  # Freezes at most ten token accounts per day. The token must authorize it. Its owner, here $creator, can unfreeze accounts.
   Freezer: [Freezer, $deliveries, $creator, service-name, $Token, $creator, 10]
 
 stand_ins:
-  # Plays your token on local networks. On a real one, write its address into addresses.json.
+  # A mock of your token for local networks. For a real network, add the token's address to addresses.json.
   Token: [Coin, $creator]

@@ -1,4 +1,4 @@
-"""What happens on a local network, for the operators to see: `hourglass dev` plays it."""
+"""The demo scenario that `hourglass dev` runs on the local network."""
 
 from hourglass import ContractError, contract_address
 from hourglass.testing.story import LocalChain
@@ -11,19 +11,17 @@ CUSTOMER, THIEF, VICTIMS = 1, 2, (3, 4, 5, 6)
 
 
 async def prepare(chain: LocalChain) -> None:
-    """Some accounts have money, and the token's owner lets the freezer freeze them."""
+    """Authorize the freezer, and give the customer and the victims 100 coins each."""
     await chain.send(TOKEN, "setFreezer(address)", FREEZER)
     for one in (CUSTOMER, *VICTIMS):
         await chain.send(TOKEN, "mint(address,uint256)", chain.accounts[one], 100)
 
 
 async def play(chain: LocalChain) -> None:
-    """A customer, and then a thief."""
-    chain.say("A customer sends 50 coins of their own to a mixer.")
+    """Send coins to the mixer, first from an honest customer and then from a thief."""
+    chain.say("A customer sends 50 of their own coins to a mixer.")
     await chain.send(TOKEN, SEND, MIXER, 50, sender=CUSTOMER)
-    chain.say(
-        "A thief gets hold of 100 coins from each of four accounts, and sends the first 50 to the mixer."
-    )
+    chain.say("A thief steals 100 coins from each of four accounts and sends the first 50 to the mixer.")
     for one in VICTIMS:
         await chain.send(TOKEN, SEND, chain.accounts[THIEF], 100, sender=one)
     await chain.send(TOKEN, SEND, MIXER, 50, sender=THIEF)
@@ -33,4 +31,4 @@ async def play(chain: LocalChain) -> None:
     except ContractError:
         chain.say("The thief's next transfer fails: the account is frozen. [bold]350 coins are safe.[/bold]")
     is_frozen = await chain.call(TOKEN, "isFrozen(address)(bool)", chain.accounts[CUSTOMER])
-    chain.say(f"The customer's account is {'frozen, too' if is_frozen else 'not frozen: a false alarm'}.")
+    chain.say(f"The customer's account is {'frozen too' if is_frozen else 'not frozen'}.")

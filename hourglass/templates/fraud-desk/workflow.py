@@ -1,4 +1,4 @@
-"""A fraud desk: operators look into each transfer to a mixer, and have thieves' accounts frozen."""
+"""A fraud desk: operators investigate each transfer to a mixer, and a contract freezes suspected thieves."""
 
 from collections import Counter
 
@@ -14,23 +14,23 @@ from hourglass import (
 
 TOKEN, FREEZER = contract_address("Token"), contract_address("Freezer")
 TRANSFER = "Transfer(address,address,uint256)"
-MIXER = "0x5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAed"  # where stolen money goes
-LEAST = 50  # coins that are worth an investigation, and a freeze: on a real network some thousand dollars
-LOOK_BACK = "1h"  # how far operators look back
-SOURCES = 2  # most people get their money from one or two accounts,
-MOST_PERCENT = 20  # and at most a fifth of what they pass on from others
+MIXER = "0x5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAed"  # the mixer whose deposits are investigated
+LEAST = 50  # the minimum transfer and balance; on a real network, use a few thousand dollars' worth
+LOOK_BACK = "1h"  # how much transfer history operators read
+SOURCES = 2  # most people are funded by one or two accounts, so the two largest sources are ignored
+MOST_PERCENT = 20  # funds from all other sources may be at most this share of the transfer
 
 desk = Workflow("service-name")
 
 
 @desk.coordination(operator_set=1, threshold="66.67%", timeout=60, reduce=stake_weighted_median)
 async def investigate(ctx: Context) -> int:
-    """How much of this money comes from others than the sender's largest sources, in percent?"""
+    """Return the funds from accounts other than the sender's largest sources, in percent of the transfer."""
     sender, _, amount = ctx.event.args(TRANSFER)
     if amount < LEAST:
-        return 0  # anybody can have a transfer of nothing logged in another's name
+        return 0  # anyone can emit a zero-value transfer for any sender
     if await ctx.chain.call(TOKEN, "balanceOf(address)(uint256)", sender) < LEAST:
-        return 0  # too little is left to use up one of the day's freezes
+        return 0  # the balance is too small to justify one of the limited daily freezes
     given = Counter[str]()
     for one in await ctx.chain.events(TOKEN, TRANSFER, None, sender, within=LOOK_BACK):
         giver, _, received = one.args()
@@ -51,7 +51,7 @@ is_thief = result_above(investigate, MOST_PERCENT)
     deliver_to=FREEZER,
 )
 async def freeze(ctx: Context) -> bytes:
-    """The account that the freezer is to freeze."""
+    """Return the sender's address, which the Freezer contract then freezes."""
     sender, _, _ = ctx.event.args(TRANSFER)
     return bytes.fromhex(sender[2:])
 
@@ -65,8 +65,8 @@ async def freeze(ctx: Context) -> bytes:
     timeout=60,
 )
 async def check(ctx: Context) -> bool:
-    """Is the account really frozen?"""
+    """Confirm that the account is frozen after the delivery."""
     return bool(await ctx.chain.call(TOKEN, "isFrozen(address)(bool)", ctx.result(freeze)))
 
 
-desk.on_event(TOKEN, TRANSFER, None, MIXER, at_least=LEAST)  # from anybody, to the mixer
+desk.on_event(TOKEN, TRANSFER, None, MIXER, at_least=LEAST)  # transfers from any sender to the mixer

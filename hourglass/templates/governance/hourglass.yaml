@@ -1,13 +1,12 @@
-# What this project has. `hourglass dev` sets it up on a local network, `hourglass deploy contracts` on a real one.
+# Project settings. `hourglass dev` deploys the project to a local network, and `hourglass deploy contracts` to a real one.
 
 contracts:
-  # Makes the calls of the protocol that token holders have decided on. Whoever has 10 votes may propose, once a day: on a real
-  # network take a hundredth of all votes. The owner, here $creator, can veto. The protocol has to be the governor's, or let it
-  # call what is to be decided.
+  # Executes approved proposals as calls to the protocol, so it must own the protocol or be authorized to call it. An account with
+  # 10 votes can propose once per day; on a real network, use about 1 % of all votes. The owner, here $creator, can veto proposals.
   Governor: [Governor, $deliveries, $creator, service-name, $Token, $Protocol, $creator, 10]
 
 stand_ins:
-  # Play your token with votes (ERC20Votes) and your protocol on local networks. On a real one, write their addresses into
+  # Mocks of your voting token (ERC20Votes) and your protocol for local networks. For a real network, add their addresses to
   # addresses.json.
   Token: [Coin, $creator]
   Protocol: [Coin, $creator]

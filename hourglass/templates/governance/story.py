@@ -1,4 +1,4 @@
-"""What happens on a local network, for the operators to see: `hourglass dev` plays it."""
+"""The demo scenario that `hourglass dev` runs on the local network."""
 
 import asyncio
 
@@ -11,22 +11,22 @@ MINT = "mint(address,uint256)"
 
 
 async def prepare(chain: LocalChain) -> None:
-    """Three people have votes, and the protocol belongs to the governor."""
+    """Give three accounts voting power, and make the governor the protocol's owner."""
     for voter, votes in ((ALICE, 50), (BOB, 30), (CAROL, 20)):
         await chain.send(TOKEN, MINT, chain.accounts[voter], votes)
     await chain.send(PROTOCOL, "setOwner(address)", GOVERNOR)
 
 
 async def play(chain: LocalChain) -> None:
-    """A proposal that passes, and one that does not."""
-    await propose(chain, ALICE, "Carol is to get 1,000 coins", 1_000, {ALICE: True, BOB: False, CAROL: True})
-    await propose(chain, BOB, "Bob is to get a million", 1_000_000, {ALICE: False, BOB: True, CAROL: False})
+    """Make one proposal that passes and one that fails."""
+    await propose(chain, ALICE, "Mint 1,000 coins for Carol", 1_000, {ALICE: True, BOB: False, CAROL: True})
+    await propose(chain, BOB, "Mint a million for Bob", 1_000_000, {ALICE: False, BOB: True, CAROL: False})
     await chain.until(PROTOCOL, "balanceOf(address)(uint256)", chain.accounts[CAROL])
     chain.say("[bold]Carol has her 1,000 coins.[/bold]")
 
 
 async def propose(chain: LocalChain, proposer: int, what: str, coins: int, votes: dict[int, bool]) -> None:
-    """Propose it, and have everybody vote."""
+    """Create a proposal to mint coins, and cast the given votes on it."""
     receiver = chain.accounts[CAROL if coins == 1_000 else BOB]
     call = calldata(MINT, receiver, coins)
     lasts_s = 4 + 2 * chain.block_s
@@ -38,5 +38,5 @@ async def propose(chain: LocalChain, proposer: int, what: str, coins: int, votes
     )
     told = ", ".join(f"{'yes' if one else 'no'}" for one in votes.values())
     chain.say(
-        f"Proposal {number}: {what}. In {lasts_s} seconds the vote ends; Alice, Bob and Carol say {told}."
+        f"Proposal {number}: {what}. Voting ends in {lasts_s} seconds. Alice, Bob and Carol vote {told}."
     )

@@ -1,15 +1,14 @@
-"""Governance: token holders propose and vote, and operators have what passed executed."""
+"""Governance: token holders propose and vote, and operators certify the proposals that pass."""
 
 from hourglass import Consumer, Context, Workflow, all_of, at_time, contract_address, delivered
 
 GOVERNOR = contract_address("Governor")
-PROPOSED = (
-    "Proposed(uint256 indexed,uint256,uint256,bytes)"  # number, end of the voting period, snapshot, call
-)
-VOTES = "votes(uint256,bool)(uint256)"  # of a proposal, in favour or against
-PERIOD = "votingPeriodOf(uint256)(uint256)"  # of a proposal, in seconds
-QUORUM = 20  # votes in favour, at least: on a real network a good part of all
-LEAST_PERIOD = 4  # seconds that a vote takes, at least: on a real network a day (86_400)
+# The arguments are the proposal ID, the end of voting, the snapshot block and the calldata.
+PROPOSED = "Proposed(uint256 indexed,uint256,uint256,bytes)"
+VOTES = "votes(uint256,bool)(uint256)"  # a proposal's votes in favour (true) or against (false)
+PERIOD = "votingPeriodOf(uint256)(uint256)"  # a proposal's voting period, in seconds
+QUORUM = 20  # the minimum votes in favour; on a real network, use a substantial share of all votes
+LEAST_PERIOD = 4  # the minimum voting period in seconds; on a real network, use a day (86_400)
 
 governance = Workflow("service-name")
 
@@ -20,16 +19,16 @@ governance = Workflow("service-name")
     operator_set=1,
     threshold="66.67%",
     timeout=24 * 3_600,
-    attempts=7,  # a voting period of up to six days; each attempt counts stake by the newest table
+    attempts=7,  # covers six days of voting; each attempt uses the latest operator table
 )
 async def vote(ctx: Context) -> int:
-    """The number of the proposal, once its voting period is over."""
+    """Return the proposal's ID once its voting period has ended."""
     return int(ctx.event.args(PROPOSED)[0])
 
 
 @governance.immediate(after=[vote], operator_set=1, threshold="66.67%", timeout=60)
 async def passed(ctx: Context) -> bool:
-    """The rule. The governor has added up the votes of both sides."""
+    """Return True if the proposal has a majority, a quorum and a long enough voting period."""
     in_favour = await ctx.chain.call(GOVERNOR, VOTES, ctx.result(vote), True)
     against = await ctx.chain.call(GOVERNOR, VOTES, ctx.result(vote), False)
     period = await ctx.chain.call(GOVERNOR, PERIOD, ctx.result(vote))
@@ -43,10 +42,10 @@ async def passed(ctx: Context) -> bool:
     operator_set=1,
     threshold="66.67%",
     timeout=30,
-    deliver_to=Consumer(GOVERNOR, gas_limit=2_000_000),  # what a proposal's call may use
+    deliver_to=Consumer(GOVERNOR, gas_limit=2_000_000),  # must cover the proposal's call
 )
 async def execute(ctx: Context) -> int:
-    """The governor makes the call of the proposal with this number."""
+    """Return the ID of the proposal that the Governor contract should execute."""
     return ctx.result(vote)
 
 
@@ -59,7 +58,7 @@ async def execute(ctx: Context) -> int:
     timeout=60,
 )
 async def check(ctx: Context) -> bool:
-    """Has the governor really executed it?"""
+    """Confirm that the governor emitted `Executed` for the proposal."""
     return bool(await ctx.chain.events(GOVERNOR, "Executed(uint256)", ctx.result(execute), within="20m"))
 
 

@@ -1,7 +1,7 @@
-# What this project has. `hourglass dev` sets it up on a local network, `hourglass deploy contracts` on a real one.
+# Project settings. `hourglass dev` deploys the project to a local network, and `hourglass deploy contracts` to a real one.
 
 workflows: [workflow.py]
 
 contracts:
-  # The contract, who brings results, who registers the workflow, its name; then decimals, and what it is the price of.
+  # The Solidity contract, then its arguments: Deliveries, the workflow's creator and name, decimals, and a description.
   Feed: [PriceFeed, $deliveries, $creator, service-name, 8, ETH / USD]

@@ -1,4 +1,4 @@
-"""The same price as a stream: a value each second, for no gas. Readers on a chain bring the value's proof."""
+"""The price oracle as a pull oracle: one signed value per second, with no gas cost until a value is used."""
 
 from hourglass import Context, Workflow, moved_by
 
@@ -14,14 +14,16 @@ ticker = Workflow("service-name-stream")
     threshold="66.67%",
     interval="1s",
     keep="latest",
-    timeout="1d2m",  # the next execution begins before this one ends
-    deliver_when=moved_by("0.5%", or_older_than="1h"),  # once you name a feed: deliver_to="0x…"
+    timeout="1d2m",  # overlaps with the next daily execution, so that the stream has no gap
+    deliver_when=moved_by("0.5%", or_older_than="1h"),  # applies once you add a feed: deliver_to="0x…"
 )
 async def price(ctx: Context) -> int:
-    """Each operator looks for itself, and the median by stake counts."""
+    """Return this operator's price. Each stream value is the stake-weighted median of these observations."""
     found = int(await my_price() * 10**DECIMALS)
     if found <= 0:
-        raise ValueError("the source has no price")  # sources that are down may say 0
+        raise ValueError(
+            f"the source returned {found}, not a positive price"
+        )  # a failing source may return 0
     return found
 
 

@@ -1,4 +1,4 @@
-"""A price oracle: operators watch their own sources, and a price feed on the chain follows."""
+"""A price oracle: operators agree on a price from their own sources and update an on-chain feed."""
 
 import asyncio
 import json
@@ -16,38 +16,42 @@ from hourglass import (
     stake_weighted_median,
 )
 
-FEED = contract_address("Feed")  # contracts read it as they read Chainlink's feeds
+FEED = contract_address("Feed")  # a Chainlink-compatible price feed
 LATEST = "latestRoundData()(uint80,int256,uint256,uint256,uint80)"
-DECIMALS = "decimals()(uint8)"  # hourglass.yaml says how many
-MOVED_BPS = 50  # a price goes to the feed once it has moved by half a percent,
-HEARTBEAT_S = 3600  # or the feed's own is an hour old
+DECIMALS = "decimals()(uint8)"  # the number of decimals is set in hourglass.yaml
+MOVED_BPS = 50  # deviation threshold: update the feed when the price has moved by 0.5 %
+HEARTBEAT_S = 3600  # heartbeat: also update the feed when its price is an hour old
 
 oracle = Workflow("service-name")
 
 
 async def my_price() -> Decimal:
-    """What this operator's own source says now, in dollars. Each operator names its source."""
-    url = os.environ["PRICE_FEED_URL"]  # answers with JSON: {"price": 4998.12}
+    """Fetch the current price in dollars from the source that this operator has configured."""
+    url = os.environ["PRICE_FEED_URL"]  # must return JSON such as {"price": 4998.12}
     with await asyncio.to_thread(urllib.request.urlopen, url, timeout=5) as answer:
         return Decimal(str(json.load(answer)["price"]))
 
 
 @oracle.coordination(operator_set=1, threshold="66.67%", timeout=60, reduce=stake_weighted_median)
 async def agree(ctx: Context) -> int:
-    """Each operator looks for itself. The median by stake counts, so less than a third can't move it."""
+    """Return this operator's price.
+
+    The result is the stake-weighted median, which stays within the range of honest prices as long as less
+    than a third of the stake is faulty.
+    """
     decimals = await ctx.chain.call(FEED, DECIMALS)
     return int(await my_price() * 10**decimals)
 
 
 @oracle.immediate(after=[agree], operator_set=1, threshold="66.67%", timeout=60)
 async def is_due(ctx: Context) -> bool:
-    """Does the feed need this price?"""
+    """Return True if the price has crossed the deviation threshold or the heartbeat has elapsed."""
     if ctx.result(agree) <= 0:
-        return False  # sources that are down may say so
+        return False  # a failing source may return zero
     try:
         _, known, _, updated, _ = await ctx.chain.call(FEED, LATEST)
     except ContractError:
-        return True  # it has none yet
+        return True  # the feed reverts until it has its first price
     has_moved = abs(ctx.result(agree) - known) * 10_000 >= MOVED_BPS * known
     return bool(has_moved or ctx.chain.time - updated >= HEARTBEAT_S)
 
@@ -62,7 +66,7 @@ async def is_due(ctx: Context) -> bool:
     deliver_to=FEED,
 )
 async def update(ctx: Context) -> int:
-    """The feed takes what this phase returns."""
+    """Return the agreed price, which is delivered to the feed."""
     return ctx.result(agree)
 
 
@@ -75,7 +79,7 @@ async def update(ctx: Context) -> int:
     timeout=60,
 )
 async def validate(ctx: Context) -> bool:
-    """Does the feed say what was agreed?"""
+    """Confirm that the feed reports the agreed price after the delivery."""
     _, answer, *_ = await ctx.chain.call(FEED, LATEST)
     return bool(answer == ctx.result(update))
 

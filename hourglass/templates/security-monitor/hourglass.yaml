@@ -1,9 +1,9 @@
-# What this project has. `hourglass dev` sets it up on a local network, `hourglass deploy contracts` on a real one.
+# Project settings. `hourglass dev` deploys the project to a local network, and `hourglass deploy contracts` to a real one.
 
 contracts:
-  # Makes one call, fixed for ever: pause() of the vault. The vault's owner has to let it.
+  # Makes one fixed call, the vault's pause(). The vault's owner must authorize the guard.
   Guard: [FixedCall, $deliveries, $creator, service-name, $Vault, "0x8456cb59"]
 
 stand_ins:
-  # Plays your protocol on local networks. On a real one, write its address into addresses.json.
+  # A mock of your protocol for local networks. For a real network, add the protocol's address to addresses.json.
   Vault: [Vault, $creator]

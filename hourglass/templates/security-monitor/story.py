@@ -1,4 +1,4 @@
-"""What happens on a local network, for the operators to see: `hourglass dev` plays it."""
+"""The demo scenario that `hourglass dev` runs on the local network."""
 
 import asyncio
 
@@ -10,17 +10,17 @@ ETHER = 10**18
 
 
 async def prepare(chain: LocalChain) -> None:
-    """People have put 100 ether into the vault, and its owner lets the guard pause it."""
+    """Authorize the guard to pause the vault, and deposit 100 ether."""
     await chain.send(VAULT, "setGuardian(address)", GUARD)
     await chain.send(VAULT, "deposit()", sender=1, wei=100 * ETHER)
 
 
 async def play(chain: LocalChain) -> None:
-    """A customer, and then a thief."""
-    chain.say("There are 100 ether in the vault. A customer takes 1 of them: nothing unusual.")
+    """Make one normal withdrawal, then exploit the vault until it is paused."""
+    chain.say("The vault holds 100 ether. A customer withdraws 1 ether, which raises no alarm.")
     await chain.send(VAULT, "withdraw(uint256)", ETHER, sender=1)
     await asyncio.sleep(3)
-    chain.say("A thief has found a flaw, and takes 5 ether each second.")
+    chain.say("A thief exploits a bug and takes 5 ether every second.")
     try:
         while True:
             await chain.send(VAULT, "withdraw(uint256)", 5 * ETHER, sender=2)

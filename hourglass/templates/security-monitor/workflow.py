@@ -1,16 +1,16 @@
-"""A guard: operators watch a vault all the time, and have it paused when money is missing."""
+"""A circuit breaker: operators monitor a vault continuously and pause it when funds are missing."""
 
 from hourglass import Context, EarlyStop, Workflow, all_of, contract_address, delivered
 
 VAULT = contract_address("Vault")
-GUARD = contract_address("Guard")  # may pause the vault, and nothing else
-TOLERATED = 10**16  # wei that may be missing: some protocols round
+GUARD = contract_address("Guard")  # its only permission is to pause the vault
+TOLERATED = 10**16  # the shortfall in wei that raises no alarm, to allow for rounding errors
 
 guard = Workflow("service-name")
 
 
 async def missing(ctx: Context) -> int:
-    """How much the vault owes to its customers and does not have; 0 once it is paused."""
+    """Return the vault's shortfall in wei: liabilities minus balance. Return 0 if the vault is paused."""
     if await ctx.chain.call(VAULT, "paused()(bool)"):
         return 0
     owed = int(await ctx.chain.call(VAULT, "owed()(uint256)"))
@@ -19,7 +19,7 @@ async def missing(ctx: Context) -> int:
 
 @guard.continuous(operator_set=1, threshold="66.67%", timeout=330, interval=6, updates=50)
 async def watch(ctx: Context) -> int:
-    """A look every six seconds, which costs no gas. An alarm ends the series at once."""
+    """Check the vault every six seconds, off-chain. A shortfall ends the phase early."""
     gone = await missing(ctx)
     if gone > TOLERATED:
         raise EarlyStop(gone)
@@ -28,7 +28,10 @@ async def watch(ctx: Context) -> int:
 
 @guard.immediate(after=[watch], operator_set=1, threshold="66.67%", timeout=30)
 async def alert(ctx: Context) -> bool:
-    """Did two thirds of the stake raise the alarm? A second look would let a thief put the money back for it."""
+    """Return True if a quorum ended `watch` early.
+
+    The vault is not read again, because a thief could return the funds just for that second check.
+    """
     return ctx.result(watch).stopped
 
 
@@ -42,7 +45,7 @@ async def alert(ctx: Context) -> bool:
     deliver_to=GUARD,
 )
 async def pause(ctx: Context) -> bool:
-    """True makes the guard's call."""
+    """Return True, which makes the Guard contract pause the vault."""
     return True
 
 
@@ -55,8 +58,8 @@ async def pause(ctx: Context) -> bool:
     timeout=60,
 )
 async def check(ctx: Context) -> bool:
-    """Is the vault really paused?"""
+    """Confirm that the vault is paused after the delivery."""
     return bool(await ctx.chain.call(VAULT, "paused()(bool)"))
 
 
-guard.every("1m", overlap="wait")  # the next watch begins when one ends
+guard.every("1m", overlap="wait")  # start the next execution once the previous one has ended

@@ -1,12 +1,12 @@
-# What this project has. `hourglass dev` sets it up on a local network, `hourglass deploy contracts` on a real one.
+# Project settings. `hourglass dev` deploys the project to a local network, and `hourglass deploy contracts` to a real one.
 
 contracts:
-  # Holds the money. Operators can only move it between these vaults, at most 1,000 at once, and not again within 10 seconds:
-  # take an hour or more on a real network. The owner, here $creator, can take everything out at any time.
+  # Holds the funds. Operators can only move them between these vaults, at most 1,000 coins every 10 seconds; on a real network, use
+  # an interval of an hour or more. The owner, here $creator, can withdraw everything at any time.
   Treasury: [Treasury, $deliveries, $creator, service-name, [$Steady, $Bold], $creator, 1000, 10]
 
 stand_ins:
-  # Play vaults (ERC-4626) of one token on local networks. On a real one, write the addresses of yours into addresses.json.
+  # Mocks of a token and two ERC-4626 vaults for local networks. For a real network, add the real addresses to addresses.json.
   Token: [Coin, $creator]
   Steady: [InterestVault, $Token, 4000]
   Bold: [InterestVault, $Token, 1000]

@@ -1,4 +1,4 @@
-"""What happens on a local network, for the operators to see: `hourglass dev` plays it."""
+"""The demo scenario that `hourglass dev` runs on the local network."""
 
 from hourglass import contract_address
 from hourglass.testing.story import LocalChain
@@ -8,7 +8,7 @@ MINT, HELD = "mint(address,uint256)", "maxWithdraw(address)(uint256)"
 
 
 async def prepare(chain: LocalChain) -> None:
-    """The treasury's 1,000 coins are in Bold, and both vaults can pay interest."""
+    """Deposit 1,000 coins in Bold for the treasury, and fund both vaults so that they can pay interest."""
     for account in (chain.accounts[0], STEADY, BOLD):
         await chain.send(TOKEN, MINT, account, 1_000)
     await chain.send(TOKEN, "approve(address,uint256)", BOLD, 1_000)
@@ -16,7 +16,7 @@ async def prepare(chain: LocalChain) -> None:
 
 
 async def play(chain: LocalChain) -> None:
-    """The money goes where it earns most."""
+    """Wait until the treasury has moved its funds to the vault with the higher yield."""
     chain.say("A treasury has 1,000 coins in the vault Bold. The vault Steady earns four times as much.")
     coins = await chain.until(STEADY, HELD, TREASURY)
     chain.say(f"[bold]{coins:,} coins are in Steady now.[/bold]")

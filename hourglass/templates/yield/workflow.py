@@ -1,4 +1,4 @@
-"""A yield keeper: operators watch what vaults earn, and move a treasury's money to the best one."""
+"""A yield keeper: operators compare the yield of vaults and move a treasury's funds to the best one."""
 
 from hourglass import (
     ChainReadError,
@@ -15,19 +15,20 @@ from hourglass import (
 )
 
 TREASURY = contract_address("Treasury")
-VAULTS = {name: contract_address(name) for name in ("Steady", "Bold")}  # in the treasury's order
-WORTH = "convertToAssets(uint256)(uint128)"  # a larger number is nonsense, and fails
-SHARE = 10**24  # as in Treasury
-BETTER_PERCENT = 20  # a vault has to earn so much more than the one where the money is
+VAULTS = {name: contract_address(name) for name in ("Steady", "Bold")}  # same order as in hourglass.yaml
+WORTH = "convertToAssets(uint256)(uint128)"  # uint128 makes an implausibly large price fail to decode
+SHARE = 10**24  # must equal SHARE in Treasury.sol
+BETTER_PERCENT = 20  # move only if another vault's yield is higher by more than this percentage
 STAY = -1
 
 keeper = Workflow("service-name")
 
 
 def watched(name: str) -> Phase[Series[int]]:
-    """A phase that watches what a share of one vault is worth."""
+    """Add a phase that samples the share price of the named vault."""
 
-    # Vaults earn slowly: on a real network look once an hour, with a timeout of some hours. Looks must be a block apart.
+    # Yield accrues slowly, so on a real network sample hourly, with a timeout of several hours.
+    # Samples must be at least one block apart.
     @keeper.continuous(
         operator_set=1, threshold="66.67%", timeout=60, interval=13, updates=2, name=f"watch {name}"
     )
@@ -35,7 +36,7 @@ def watched(name: str) -> Phase[Series[int]]:
         try:
             return int(await ctx.chain.call(VAULTS[name], WORTH, SHARE))
         except (ContractError, ChainReadError):
-            return 0  # the others go on without this vault
+            return 0  # mark this vault as failed, so that the workflow continues with the others
 
     return watch
 
@@ -45,11 +46,11 @@ watches = [watched(name) for name in VAULTS]
 
 @keeper.aggregation(after=watches, operator_set=1, threshold="66.67%", timeout=60)
 async def evaluate(ctx: Context) -> int:
-    """Which vault should have the money? Its place, or STAY."""
+    """Return the index of the vault to move the funds to, or STAY."""
     earned = []
     for watch in watches:
         worth = list(ctx.result(watch).values.values()) or [0]
-        # A vault that has failed is worse than any other.
+        # Rank a failed vault below all others.
         earned.append((worth[-1] - worth[0]) * SHARE // worth[0] if all(worth) else -SHARE)
     best = earned.index(max(earned))
     now = int(await ctx.chain.call(TREASURY, "main()(uint256)"))
@@ -68,10 +69,10 @@ is_better = result_at_least(evaluate, 0)
     operator_set=1,
     threshold="66.67%",
     timeout=30,
-    deliver_to=Consumer(TREASURY, gas_limit=3_000_000),  # some vaults take much gas
+    deliver_to=Consumer(TREASURY, gas_limit=3_000_000),  # some vaults use a lot of gas
 )
 async def move(ctx: Context) -> list[int]:
-    """Where the treasury moves money, within its limits, if shares are still worth what operators have seen."""
+    """Return the target vault's index and the observed share prices, which the treasury checks before it moves."""
     return [ctx.result(evaluate), *(ctx.result(watch).latest or 0 for watch in watches)]
 
 
@@ -84,7 +85,7 @@ async def move(ctx: Context) -> list[int]:
     timeout=60,
 )
 async def verify(ctx: Context) -> int:
-    """How much has been moved?"""
+    """Return the amount that the treasury moved, from its latest `Moved` event."""
     moves = await ctx.chain.events(TREASURY, "Moved(address indexed,uint256)", within="20m")
     return int(moves[-1].args()[1])
 

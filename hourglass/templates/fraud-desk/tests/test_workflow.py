@@ -1,4 +1,4 @@
-"""The whole service in this process: operators, chain and bus, without a server."""
+"""Test the workflow on an in-memory network that simulates the operators, the chain and the message bus."""
 
 from typing import Any
 
@@ -14,7 +14,13 @@ OTHERS = ["0x" + one * 20 for one in ("a1", "a2", "a3")]
 async def frozen(
     received: list[tuple[str, str, int]], *sent: tuple[str, int], left: int = LEAST
 ) -> list[str]:
-    """Who is frozen after these transfers, if these accounts then send so much to the mixer, and have so much left."""
+    """Return the accounts that the workflow freezes.
+
+    Args:
+        received: Earlier transfers, as (sender, recipient, amount).
+        sent: Transfers to the mixer, as (sender, amount).
+        left: Each sender's remaining balance.
+    """
     calls: list[DeliveredResult] = []
     token: dict[str, Any] = {
         TRANSFER: received,

@@ -1,4 +1,4 @@
-"""The whole service in this process: operators, chain and bus, without a server."""
+"""Test the workflow on an in-memory network that simulates the operators, the chain and the message bus."""
 
 import pytest
 from hourglass.testing.consumers import DeliveredResult
@@ -8,7 +8,7 @@ from workflow import GOVERNOR, LEAST_PERIOD, PERIOD, PROPOSED, VOTES, governance
 
 
 async def executed(in_favour: int, against: int, period: int = LEAST_PERIOD) -> list[int]:
-    """What is executed if proposal 1 gets these votes in so many seconds."""
+    """Return the IDs of the executed proposals, given proposal 1's votes and voting period in seconds."""
     calls = list[DeliveredResult]()
     governor = {VOTES: lambda _, side: in_favour if side else against, PERIOD: period}
     async with memory_network(

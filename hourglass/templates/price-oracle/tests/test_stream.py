@@ -1,4 +1,4 @@
-"""The stream in this process."""
+"""Test the stream on an in-memory network."""
 
 from decimal import Decimal
 

@@ -1,4 +1,4 @@
-"""The whole service in this process: operators, chain and bus, without a server."""
+"""Test the workflow on an in-memory network that simulates the operators, the chain and the message bus."""
 
 from decimal import Decimal
 
@@ -13,7 +13,7 @@ PRICE = 5_001
 
 
 async def fed(monkeypatch: pytest.MonkeyPatch, *sources: int) -> list[int]:
-    """What the feed gets if the operators' sources say this, and the rest of them PRICE."""
+    """Return the prices delivered to the feed. The first operators observe `sources`, and the rest PRICE."""
     answers, given = iter(sources), list[DeliveredResult]()
 
     async def my_price() -> Decimal:

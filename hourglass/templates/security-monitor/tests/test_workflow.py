@@ -1,4 +1,4 @@
-"""The whole service in this process: operators, chain and bus, without a server."""
+"""Test the workflow on an in-memory network that simulates the operators, the chain and the message bus."""
 
 from hourglass.testing.consumers import DeliveredResult
 from hourglass.testing.network import memory_network
@@ -10,7 +10,7 @@ ETHER = 10**18
 
 
 async def is_paused(owed: int, balance: int) -> bool:
-    """Whether the guard pauses a vault that owes and has so many ether."""
+    """Return True if the guard pauses a vault with these liabilities and this balance, in ether."""
     calls: list[DeliveredResult] = []
     vault = {
         "owed()(uint256)": owed * ETHER,
@@ -21,7 +21,7 @@ async def is_paused(owed: int, balance: int) -> bool:
         execution = await network.execute()
         await network.certified(execution, watch.index, Tick(1))
         if owed == balance:
-            network.ledger.advance(300)  # no alarm: to the end of the watch
+            network.ledger.advance(300)  # no alarm, so skip to the end of the `watch` phase
         await network.ended(execution)
     return [one.value for one in calls] == [True]
 

@@ -1,4 +1,4 @@
-"""The whole service in this process: operators, chain and bus, without a server."""
+"""Test the workflow on an in-memory network that simulates the operators, the chain and the message bus."""
 
 from collections.abc import Callable
 from typing import Any
@@ -14,7 +14,7 @@ START = 10**24
 
 
 async def moves(steady: Callable[[int], int], bold: Callable[[int], int]) -> list[list[int]]:
-    """Where the money goes from Steady if the vaults say this of a share's worth, tick by tick."""
+    """Return the moves delivered to the treasury, given each vault's share price as a function of the tick."""
     calls, now = list[DeliveredResult](), [0]
     chain: dict[Any, Any] = {
         VAULTS["Steady"]: {"convertToAssets(uint256)(uint256)": lambda _: steady(now[0])},
