@@ -19,8 +19,8 @@ oracle = Workflow("price-agreement")
 @oracle.coordination(operator_set=1, threshold="66.67%", timeout=60, reduce=stake_weighted_median)
 async def agree(ctx: Context) -> int:
     """Return this operator's observation of the price, in cents."""
-    with await asyncio.to_thread(urllib.request.urlopen, os.environ["PRICE_FEED_URL"], timeout=5) as answer:
-        quote = json.load(answer, parse_float=Decimal, parse_int=Decimal)
+    with await asyncio.to_thread(urllib.request.urlopen, os.environ["PRICE_FEED_URL"], timeout=5) as response:
+        quote = json.load(response, parse_float=Decimal, parse_int=Decimal)
     return int(quote["price"] * CENTS)
 
 

@@ -14,7 +14,7 @@ honest = ModuleType("honest")
 exec(Path(__file__).with_name("workflow.py").read_text("utf-8"), honest.__dict__)
 
 
-async def price_from_nowhere() -> int:
+async def wrong_price() -> int:
     """Return a made-up price."""
     return 424_242
 
@@ -24,5 +24,5 @@ def wrong_announcement(update: str, summary: str) -> str:
     return "buy now"
 
 
-honest.__dict__.update(price=price_from_nowhere, announcement=wrong_announcement)
+honest.__dict__.update(price=wrong_price, announcement=wrong_announcement)
 quick: Workflow = honest.__dict__["quick"]

@@ -74,8 +74,8 @@ def announcement(update: str, summary: str) -> str:
 
 async def price() -> int:
     """Fetch the current price from this operator's source, in whole dollars."""
-    with await asyncio.to_thread(urllib.request.urlopen, os.environ["PRICE_FEED_URL"], timeout=5) as answer:
-        quote = json.load(answer, parse_float=Decimal, parse_int=Decimal)
+    with await asyncio.to_thread(urllib.request.urlopen, os.environ["PRICE_FEED_URL"], timeout=5) as response:
+        quote = json.load(response, parse_float=Decimal, parse_int=Decimal)
     return int(quote["price"])
 
 

@@ -15,10 +15,10 @@ from hourglass import (
 TOKEN, FREEZER = contract_address("Token"), contract_address("Freezer")
 TRANSFER = "Transfer(address,address,uint256)"
 MIXER = "0x5aAeb6053F3E94C9b9A09f33669435E7Ef1BeAed"  # the mixer whose deposits are investigated
-LEAST = 50  # the minimum transfer and balance; on a real network, use a few thousand dollars' worth
+MIN_AMOUNT = 50  # the minimum transfer and balance; on a real network, use a few thousand dollars' worth
 LOOK_BACK = "1h"  # how much transfer history operators read
-SOURCES = 2  # most people are funded by one or two accounts, so the two largest sources are ignored
-MOST_PERCENT = 20  # funds from all other sources may be at most this share of the transfer
+IGNORED_SOURCES = 2  # most people are funded by one or two accounts, so the two largest sources are ignored
+MAX_OTHER_PERCENT = 20  # funds from all other sources may be at most this share of the transfer
 
 desk = Workflow("service-name")
 
@@ -27,18 +27,18 @@ desk = Workflow("service-name")
 async def investigate(ctx: Context) -> int:
     """Return the funds from accounts other than the sender's largest sources, in percent of the transfer."""
     sender, _, amount = ctx.event.args(TRANSFER)
-    if amount < LEAST:
+    if amount < MIN_AMOUNT:
         return 0  # anyone can emit a zero-value transfer for any sender
-    if await ctx.chain.call(TOKEN, "balanceOf(address)(uint256)", sender) < LEAST:
+    if await ctx.chain.call(TOKEN, "balanceOf(address)(uint256)", sender) < MIN_AMOUNT:
         return 0  # the balance is too small to justify one of the limited daily freezes
-    given = Counter[str]()
-    for one in await ctx.chain.events(TOKEN, TRANSFER, None, sender, within=LOOK_BACK):
-        giver, _, received = one.args()
-        given[giver] += received
-    return sum(sorted(given.values())[:-SOURCES]) * 100 // int(amount)
+    received_from = Counter[str]()
+    for transfer in await ctx.chain.events(TOKEN, TRANSFER, None, sender, within=LOOK_BACK):
+        source, _, received = transfer.args()
+        received_from[source] += received
+    return sum(sorted(received_from.values())[:-IGNORED_SOURCES]) * 100 // int(amount)
 
 
-is_thief = result_above(investigate, MOST_PERCENT)
+is_thief = result_above(investigate, MAX_OTHER_PERCENT)
 
 
 @desk.conditional(
@@ -69,4 +69,4 @@ async def check(ctx: Context) -> bool:
     return bool(await ctx.chain.call(TOKEN, "isFrozen(address)(bool)", ctx.result(freeze)))
 
 
-desk.on_event(TOKEN, TRANSFER, None, MIXER, at_least=LEAST)  # transfers from any sender to the mixer
+desk.on_event(TOKEN, TRANSFER, None, MIXER, at_least=MIN_AMOUNT)  # transfers from any sender to the mixer

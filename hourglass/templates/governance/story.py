@@ -25,18 +25,18 @@ async def play(chain: LocalChain) -> None:
     chain.say("[bold]Carol has her 1,000 coins.[/bold]")
 
 
-async def propose(chain: LocalChain, proposer: int, what: str, coins: int, votes: dict[int, bool]) -> None:
+async def propose(chain: LocalChain, proposer: int, title: str, coins: int, votes: dict[int, bool]) -> None:
     """Create a proposal to mint coins, and cast the given votes on it."""
     receiver = chain.accounts[CAROL if coins == 1_000 else BOB]
     call = calldata(MINT, receiver, coins)
-    lasts_s = 4 + 2 * chain.block_s
-    await chain.send(GOVERNOR, "propose(bytes,uint256)", call, lasts_s, sender=proposer)
-    number = await chain.call(GOVERNOR, "count()(uint256)")
+    period_s = 4 + 2 * chain.block_s
+    await chain.send(GOVERNOR, "propose(bytes,uint256)", call, period_s, sender=proposer)
+    proposal_id = await chain.call(GOVERNOR, "count()(uint256)")
     cast = "vote(uint256,bool)"
     await asyncio.gather(
-        *(chain.send(GOVERNOR, cast, number, yes, sender=voter) for voter, yes in votes.items())
+        *(chain.send(GOVERNOR, cast, proposal_id, yes, sender=voter) for voter, yes in votes.items())
     )
-    told = ", ".join(f"{'yes' if one else 'no'}" for one in votes.values())
+    ballots = ", ".join(f"{'yes' if yes else 'no'}" for yes in votes.values())
     chain.say(
-        f"Proposal {number}: {what}. Voting ends in {lasts_s} seconds. Alice, Bob and Carol vote {told}."
+        f"Proposal {proposal_id}: {title}. Voting ends in {period_s} seconds. Alice, Bob and Carol vote {ballots}."
     )

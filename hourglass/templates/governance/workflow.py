@@ -8,7 +8,7 @@ PROPOSED = "Proposed(uint256 indexed,uint256,uint256,bytes)"
 VOTES = "votes(uint256,bool)(uint256)"  # a proposal's votes in favour (true) or against (false)
 PERIOD = "votingPeriodOf(uint256)(uint256)"  # a proposal's voting period, in seconds
 QUORUM = 20  # the minimum votes in favour; on a real network, use a substantial share of all votes
-LEAST_PERIOD = 4  # the minimum voting period in seconds; on a real network, use a day (86_400)
+MIN_VOTING_PERIOD_S = 4  # the minimum voting period in seconds; on a real network, use a day (86_400)
 
 governance = Workflow("service-name")
 
@@ -32,7 +32,7 @@ async def passed(ctx: Context) -> bool:
     in_favour = await ctx.chain.call(GOVERNOR, VOTES, ctx.result(vote), True)
     against = await ctx.chain.call(GOVERNOR, VOTES, ctx.result(vote), False)
     period = await ctx.chain.call(GOVERNOR, PERIOD, ctx.result(vote))
-    return bool(in_favour > against and in_favour >= QUORUM and period >= LEAST_PERIOD)
+    return bool(in_favour > against and in_favour >= QUORUM and period >= MIN_VOTING_PERIOD_S)
 
 
 @governance.conditional(

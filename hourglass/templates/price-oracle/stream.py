@@ -19,12 +19,12 @@ ticker = Workflow("service-name-stream")
 )
 async def price(ctx: Context) -> int:
     """Return this operator's price. Each stream value is the stake-weighted median of these observations."""
-    found = int(await my_price() * 10**DECIMALS)
-    if found <= 0:
+    observed = int(await my_price() * 10**DECIMALS)
+    if observed <= 0:
         raise ValueError(
-            f"the source returned {found}, not a positive price"
+            f"the source returned {observed}, not a positive price"
         )  # a failing source may return 0
-    return found
+    return observed
 
 
 ticker.every("@daily", overlap="start")

@@ -28,8 +28,8 @@ oracle = Workflow("service-name")
 async def my_price() -> Decimal:
     """Fetch the current price in dollars from the source that this operator has configured."""
     url = os.environ["PRICE_FEED_URL"]  # must return JSON such as {"price": 4998.12}
-    with await asyncio.to_thread(urllib.request.urlopen, url, timeout=5) as answer:
-        return Decimal(str(json.load(answer)["price"]))
+    with await asyncio.to_thread(urllib.request.urlopen, url, timeout=5) as response:
+        return Decimal(str(json.load(response)["price"]))
 
 
 @oracle.coordination(operator_set=1, threshold="66.67%", timeout=60, reduce=stake_weighted_median)
@@ -49,11 +49,11 @@ async def is_due(ctx: Context) -> bool:
     if ctx.result(agree) <= 0:
         return False  # a failing source may return zero
     try:
-        _, known, _, updated, _ = await ctx.chain.call(FEED, LATEST)
+        _, feed_price, _, updated_at, _ = await ctx.chain.call(FEED, LATEST)
     except ContractError:
         return True  # the feed reverts until it has its first price
-    has_moved = abs(ctx.result(agree) - known) * 10_000 >= MOVED_BPS * known
-    return bool(has_moved or ctx.chain.time - updated >= HEARTBEAT_S)
+    has_moved = abs(ctx.result(agree) - feed_price) * 10_000 >= MOVED_BPS * feed_price
+    return bool(has_moved or ctx.chain.time - updated_at >= HEARTBEAT_S)
 
 
 @oracle.conditional(

@@ -20,10 +20,10 @@ async def missing(ctx: Context) -> int:
 @guard.continuous(operator_set=1, threshold="66.67%", timeout=330, interval=6, updates=50)
 async def watch(ctx: Context) -> int:
     """Check the vault every six seconds, off-chain. A shortfall ends the phase early."""
-    gone = await missing(ctx)
-    if gone > TOLERATED:
-        raise EarlyStop(gone)
-    return gone
+    shortfall = await missing(ctx)
+    if shortfall > TOLERATED:
+        raise EarlyStop(shortfall)
+    return shortfall
 
 
 @guard.immediate(after=[watch], operator_set=1, threshold="66.67%", timeout=30)

@@ -16,7 +16,7 @@ from hourglass import (
 
 TREASURY = contract_address("Treasury")
 VAULTS = {name: contract_address(name) for name in ("Steady", "Bold")}  # same order as in hourglass.yaml
-WORTH = "convertToAssets(uint256)(uint128)"  # uint128 makes an implausibly large price fail to decode
+SHARE_PRICE = "convertToAssets(uint256)(uint128)"  # uint128 makes an implausibly large price fail to decode
 SHARE = 10**24  # must equal SHARE in Treasury.sol
 BETTER_PERCENT = 20  # move only if another vault's yield is higher by more than this percentage
 STAY = -1
@@ -24,7 +24,7 @@ STAY = -1
 keeper = Workflow("service-name")
 
 
-def watched(name: str) -> Phase[Series[int]]:
+def add_watch_phase(name: str) -> Phase[Series[int]]:
     """Add a phase that samples the share price of the named vault."""
 
     # Yield accrues slowly, so on a real network sample hourly, with a timeout of several hours.
@@ -34,27 +34,27 @@ def watched(name: str) -> Phase[Series[int]]:
     )
     async def watch(ctx: Context) -> int:
         try:
-            return int(await ctx.chain.call(VAULTS[name], WORTH, SHARE))
+            return int(await ctx.chain.call(VAULTS[name], SHARE_PRICE, SHARE))
         except (ContractError, ChainReadError):
             return 0  # mark this vault as failed, so that the workflow continues with the others
 
     return watch
 
 
-watches = [watched(name) for name in VAULTS]
+watches = [add_watch_phase(name) for name in VAULTS]
 
 
 @keeper.aggregation(after=watches, operator_set=1, threshold="66.67%", timeout=60)
 async def evaluate(ctx: Context) -> int:
     """Return the index of the vault to move the funds to, or STAY."""
-    earned = []
+    yields = []
     for watch in watches:
-        worth = list(ctx.result(watch).values.values()) or [0]
+        prices = list(ctx.result(watch).values.values()) or [0]
         # Rank a failed vault below all others.
-        earned.append((worth[-1] - worth[0]) * SHARE // worth[0] if all(worth) else -SHARE)
-    best = earned.index(max(earned))
-    now = int(await ctx.chain.call(TREASURY, "main()(uint256)"))
-    if earned[best] < 0 or earned[best] * 100 <= earned[now] * (100 + BETTER_PERCENT):
+        yields.append((prices[-1] - prices[0]) * SHARE // prices[0] if all(prices) else -SHARE)
+    best = yields.index(max(yields))
+    current = int(await ctx.chain.call(TREASURY, "main()(uint256)"))
+    if yields[best] < 0 or yields[best] * 100 <= yields[current] * (100 + BETTER_PERCENT):
         return STAY
     return best
 

@@ -5,14 +5,14 @@ from typing import Any
 from hourglass.testing.consumers import DeliveredResult
 from hourglass.testing.network import memory_network
 
-from workflow import FREEZER, LEAST, MIXER, TOKEN, TRANSFER, desk
+from workflow import FREEZER, MIN_AMOUNT, MIXER, TOKEN, TRANSFER, desk
 
 THIEF, CUSTOMER, EMPLOYER = "0x" + "7e" * 20, "0x" + "c0" * 20, "0x" + "e0" * 20
-OTHERS = ["0x" + one * 20 for one in ("a1", "a2", "a3")]
+OTHERS = ["0x" + byte * 20 for byte in ("a1", "a2", "a3")]
 
 
-async def frozen(
-    received: list[tuple[str, str, int]], *sent: tuple[str, int], left: int = LEAST
+async def frozen_accounts(
+    received: list[tuple[str, str, int]], *sent: tuple[str, int], left: int = MIN_AMOUNT
 ) -> list[str]:
     """Return the accounts that the workflow freezes.
 
@@ -30,19 +30,19 @@ async def frozen(
     async with memory_network(desk, consumers={FREEZER: calls.append}, chain={TOKEN: token}) as network:
         for sender, amount in sent:
             await network.ended(await network.execute_on(TOKEN, TRANSFER, sender, MIXER, amount))
-    return ["0x" + one.value.hex() for one in calls]
+    return ["0x" + call.value.hex() for call in calls]
 
 
 async def test_a_thief_is_frozen_and_a_customer_is_not() -> None:
     received = [(EMPLOYER, CUSTOMER, 100), *((victim, THIEF, 100) for victim in OTHERS)]
-    assert await frozen(received, (CUSTOMER, 50), (THIEF, 300)) == [THIEF]
+    assert await frozen_accounts(received, (CUSTOMER, 50), (THIEF, 300)) == [THIEF]
 
 
-async def test_an_attacker_cannot_have_a_customer_frozen_for_next_to_nothing() -> None:
+async def test_dust_transfers_do_not_get_a_customer_frozen() -> None:
     received = [(EMPLOYER, CUSTOMER, 100), *((attacker, CUSTOMER, 3) for attacker in OTHERS)]
-    assert await frozen(received, (CUSTOMER, 0), (CUSTOMER, 50)) == []
+    assert await frozen_accounts(received, (CUSTOMER, 0), (CUSTOMER, 50)) == []
 
 
-async def test_an_attacker_cannot_use_up_the_days_freezes_with_empty_accounts() -> None:
+async def test_nearly_empty_account_is_not_frozen() -> None:
     received = [(victim, THIEF, 100) for victim in OTHERS]
-    assert await frozen(received, (THIEF, 300), left=LEAST - 1) == []
+    assert await frozen_accounts(received, (THIEF, 300), left=MIN_AMOUNT - 1) == []

@@ -4,10 +4,10 @@ import pytest
 from hourglass.testing.consumers import DeliveredResult
 from hourglass.testing.network import memory_network
 
-from workflow import GOVERNOR, LEAST_PERIOD, PERIOD, PROPOSED, VOTES, governance
+from workflow import GOVERNOR, MIN_VOTING_PERIOD_S, PERIOD, PROPOSED, VOTES, governance
 
 
-async def executed(in_favour: int, against: int, period: int = LEAST_PERIOD) -> list[int]:
+async def executed(in_favour: int, against: int, period: int = MIN_VOTING_PERIOD_S) -> list[int]:
     """Return the IDs of the executed proposals, given proposal 1's votes and voting period in seconds."""
     calls = list[DeliveredResult]()
     governor = {VOTES: lambda _, side: in_favour if side else against, PERIOD: period}
@@ -18,17 +18,17 @@ async def executed(in_favour: int, against: int, period: int = LEAST_PERIOD) -> 
         execution = await network.execute_on(GOVERNOR, PROPOSED, 1, ends, 0, b"")
         network.ledger.advance(5)
         await network.ended(execution)
-    return [one.value for one in calls]
+    return [call.value for call in calls]
 
 
-async def test_what_has_most_votes_is_executed() -> None:
+async def test_proposal_with_a_majority_is_executed() -> None:
     assert await executed(70, 30) == [1]
 
 
-@pytest.mark.parametrize(("own", "others"), [(19, 0), (30, 70), (50, 50)])
-async def test_an_attacker_without_a_majority_and_a_quorum_gets_nothing(own: int, others: int) -> None:
-    assert await executed(own, others) == []
+@pytest.mark.parametrize(("in_favour", "against"), [(19, 0), (30, 70), (50, 50)])
+async def test_proposal_without_majority_or_quorum_is_not_executed(in_favour: int, against: int) -> None:
+    assert await executed(in_favour, against) == []
 
 
-async def test_an_attacker_cannot_have_a_vote_before_anybody_sees_it() -> None:
-    assert await executed(100, 0, period=LEAST_PERIOD - 1) == []
+async def test_proposal_with_a_short_voting_period_is_not_executed() -> None:
+    assert await executed(100, 0, period=MIN_VOTING_PERIOD_S - 1) == []

@@ -23,7 +23,7 @@ async def is_paused(owed: int, balance: int) -> bool:
         if owed == balance:
             network.ledger.advance(300)  # no alarm, so skip to the end of the `watch` phase
         await network.ended(execution)
-    return [one.value for one in calls] == [True]
+    return [call.value for call in calls] == [True]
 
 
 async def test_a_vault_that_is_being_emptied_is_paused() -> None:
@@ -34,5 +34,5 @@ async def test_an_attacker_cannot_hide_a_theft_by_putting_money_in() -> None:
     assert await is_paused(owed=100 + 1_000, balance=95 + 1_000)
 
 
-async def test_an_attacker_cannot_have_it_paused_by_taking_out_what_is_theirs() -> None:
+async def test_legitimate_withdrawal_does_not_pause_the_vault() -> None:
     assert not await is_paused(owed=10, balance=10)

@@ -29,15 +29,15 @@ async def moves(steady: Callable[[int], int], bold: Callable[[int], int]) -> lis
             now[0] += 1
             network.ledger.advance(13)
         await network.ended(execution)
-    return [one.value for one in calls]
+    return [call.value for call in calls]
 
 
-async def test_the_money_goes_where_it_earns_most() -> None:
-    worth = [START + 10, START + 100]
-    assert await moves(lambda tick: START + 10 * tick, lambda tick: START + 100 * tick) == [[1, *worth]]
+async def test_funds_move_to_the_vault_with_the_highest_yield() -> None:
+    prices = [START + 10, START + 100]
+    assert await moves(lambda tick: START + 10 * tick, lambda tick: START + 100 * tick) == [[1, *prices]]
 
 
-@pytest.mark.parametrize("answer", [0, 2**256 - 1])
-async def test_an_attacker_who_has_taken_over_a_vault_stops_nothing(answer: int) -> None:
-    assert await moves(lambda _: answer, lambda tick: START + tick) == [[1, 0, START + 1]]
-    assert await moves(lambda tick: START + tick, lambda _: answer) == []
+@pytest.mark.parametrize("bad_price", [0, 2**256 - 1])
+async def test_compromised_vault_does_not_block_the_others(bad_price: int) -> None:
+    assert await moves(lambda _: bad_price, lambda tick: START + tick) == [[1, 0, START + 1]]
+    assert await moves(lambda tick: START + tick, lambda _: bad_price) == []
