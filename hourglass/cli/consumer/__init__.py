@@ -1,1 +1,1 @@
-"""`hourglass consumer`: contracts that act on results."""
+"""The `hourglass consumer` command, and helpers that deploy consumer contracts."""

@@ -1,4 +1,4 @@
-"""`hourglass consumer`: shows the state of a contract that acts on results, and what it still needs."""
+"""`hourglass consumer`: shows a consumer contract's state and any remaining setup steps."""
 
 from decimal import Decimal
 from typing import Annotated, Any
@@ -26,22 +26,23 @@ REMOTE = "RemotePriceFeed"
 async def consumer(
     context: Context,
     address: Annotated[
-        str, typer.Argument(metavar="ADDRESS", help="The contract, as `deliver_to` names it.")
+        str,
+        typer.Argument(metavar="ADDRESS", help="The consumer contract's address, as given in `deliver_to`."),
     ],
     on_chain: Annotated[
         int | None,
         typer.Option(
-            "--chain", metavar="ID", help="The contract's chain, as in the network file's `chains`."
+            "--chain", metavar="ID", help="The contract's chain ID, from `chains` in the network file."
         ),
     ] = None,
     output: Output = Format.table,
 ) -> None:
     """Inspect a consumer contract: a price feed's latest answer, a guard's call, or a starter's workflow.
 
-    Also shows missing permissions or ether. For your own contract based on ResultConsumer it shows whose results it
-    accepts.
+    Also reports whether the contract lacks a permission or ether. For a custom contract that extends ResultConsumer,
+    shows the workflow creator whose results it accepts.
     """
-    with working("Asking the chain"):
+    with working("Querying the chain"):
         remote = None if on_chain is None else await context.remote(on_chain)
         fields = await _read(address_of(address), await context.chain() if remote is None else remote.chain)
         if remote is not None:
@@ -52,7 +53,7 @@ async def consumer(
 async def _read(address: Address, chain: EvmChain) -> dict[str, Any]:
     creator = await _answer(chain, FEED, address, "workflowCreator")
     if creator is None:
-        raise unknown_name(f"{address} is not based on ResultConsumer.")
+        raise unknown_name(f"{address} is not a consumer contract: it does not extend ResultConsumer.")
     latest = await _answer(chain, FEED, address, "latestExecution")
     fields = {"consumer": str(address), "creator": str(creator)}
     if latest is not None:
@@ -75,12 +76,17 @@ async def _read(address: Address, chain: EvmChain) -> dict[str, Any]:
 
 
 async def _believed(address: Address, remote: EvmRemoteDeliveries) -> dict[str, str]:
-    """The stake that has the contract act; nothing for one that no `deliveries` calls, as a stream's feed."""
+    """Describe the stake quorum that a destination-chain consumer trusts.
+
+    Returns an empty dict for a contract without a `deliveries` function, such as a stream feed.
+    """
     caller = await _answer(remote.chain, FEED, address, "deliveries")
     if caller is None:
         return {}
     if caller != remote.address:
-        return {"believes": "another contract than the network file's `deliveries` there"}
+        return {
+            "believes": "a contract other than the `deliveries` that the network file lists for this chain"
+        }
     terms = await remote.terms()
     return {"believes": f"{terms.threshold / 100:g} % of operator set {terms.operator_set}"}
 
@@ -96,7 +102,7 @@ async def _feed(chain: EvmChain, feed: Address) -> dict[str, Any]:
 
 
 async def _stream_feed(chain: EvmChain, feed: Address) -> dict[str, Any]:
-    """It judges signatures by itself."""
+    """Read a stream feed's state, including the quorum and limits with which it verifies certificates."""
     names = "threshold", "avs", "operatorSetId"
     threshold, avs, number = [await _answer(chain, STREAM, feed, name) for name in names]
     believes = f"{threshold / 100:g} % of operator set {OperatorSetId(avs, number)}"
@@ -127,7 +133,7 @@ async def _starter(chain: EvmChain, starter: Address) -> dict[str, Any]:
 
 
 async def _answer(chain: EvmChain, contract: str, address: Address, function: str) -> Any:
-    """The function's single return value; None if the contract lacks the function."""
+    """Call a view function and return its first value, or None if the call reverts or the contract is missing."""
     found = await _answers(chain, contract, address, function)
     return None if found is None else found[0]
 

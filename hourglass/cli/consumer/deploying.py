@@ -1,4 +1,4 @@
-"""Deploys a workflow's consumer contracts, and lists the remaining steps."""
+"""Deploys a workflow's consumer contracts and lists the remaining setup steps."""
 
 from contextlib import suppress
 from dataclasses import dataclass
@@ -23,9 +23,11 @@ from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.identifiers import Address, PhaseIndex
 
 OWN_FUNCTION = {"PriceFeed": "decimals", "FixedCall": "target", "WorkflowStarter": "nextWorkflow"}
-"""Tells one kind of consumer from the others."""
+"""For each consumer contract type, a view function that the other types lack. Used to detect the type."""
 STARTER_GAS = 1_500_000
-"""A starter's `gas_limit`. Since the Amsterdam fork, starting an execution takes more than a consumer's default."""
+"""The `gas_limit` for deliveries to a WorkflowStarter. Since the Amsterdam fork, starting an execution needs more gas
+than the default limit for consumers.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,13 +37,17 @@ class ConsumedWorkflow:
     name: str
     creator: Address
     spec: str
-    """The workflow's file as the user named it; empty if only a name was given."""
+    """The workflow file as the user typed it, or empty if the user gave only a workflow name."""
     phases: tuple[str, ...]
-    """The phases whose results the consumer accepts, if there is a file."""
+    """The names of the phases whose result type the consumer accepts. Empty if no workflow file was given."""
 
     @classmethod
     def named(cls, context: Context, workflow: str, creator: str | None, *types: type) -> "ConsumedWorkflow":
-        """The workflow in a file or of a name. Raises ConfigError if no phase returns one of `types`; any if empty."""
+        """Resolve a WORKFLOW argument, which is either a file or a workflow name.
+
+        Raises:
+            ConfigError: No phase in the file returns one of `types`. If `types` is empty, every phase qualifies.
+        """
         by = context.address(creator)
         if ":" not in workflow and not workflow.endswith(".py"):
             return cls(workflow, by, "", ())
@@ -55,7 +61,7 @@ class ConsumedWorkflow:
         return cls(loaded.name, by, workflow, tuple(phases))
 
     def steps(self, argument: str) -> list[str]:
-        """The steps that deliver results to the consumer."""
+        """Return the instructions for connecting the workflow to the consumer contract."""
         phase = (
             f"the phase {' or '.join(self.phases)}" if self.phases else "the phase whose result it accepts"
         )
@@ -73,27 +79,31 @@ class Deployed:
     contract: str
     address: Address
     gas_used: int
-    """0: it existed already."""
+    """The gas used by the deployment, or 0 if the contract already existed."""
     since: int = 0
-    """Executions count that start from this second on."""
+    """The contract accepts only results of executions that started at or after this Unix time."""
     others: tuple[Address, ...] = ()
-    """Contracts of the same kind that get the workflow's results now."""
+    """Other contracts of the same type to which the registered workflow currently delivers results."""
 
 
 @dataclass(frozen=True, slots=True)
 class ConsumerDeployer:
-    """Deploys consumers of one workflow."""
+    """Deploys consumer contracts for one workflow."""
 
     payer: Payer
     deliveries: EvmDeliveries
     source: ConsumedWorkflow
     chain_id: int | None = None
-    """The chain of the consumers, if it is not the state machine's own."""
+    """The destination chain's ID, or None if the consumers are on the state machine's chain."""
     creator_there: Address | None = None
-    """The account there that stands in for the workflow's creator, if one does."""
+    """The account that acts for the workflow creator on the destination chain, if any."""
 
     async def deploy(self, contract: str, *arguments: object) -> Deployed:
-        """`arguments`: the constructor's own, after those that every consumer has. Raises ConfigError, ChainError."""
+        """Deploy a consumer contract, or reuse an identical existing deployment.
+
+        `arguments` are the constructor arguments that follow the three that all consumers share. Raises ConfigError or
+        ChainError.
+        """
         if self.creator_there is not None:
             contract, arguments = f"Remote{contract}", (*arguments, str(self.creator_there))
         trusted = str(self.deliveries.address), str(self.source.creator), self.source.name
@@ -103,7 +113,10 @@ class ConsumerDeployer:
         return Deployed(contract, made, gas_used, since, await self._others(contract, made))
 
     async def _others(self, contract: str, made: Address) -> tuple[Address, ...]:
-        """Most are the same contract by another version of this program, which gives it another address."""
+        """Find other consumers of the same type in the workflow's latest version.
+
+        These are usually deployments by another release, whose different bytecode gives a different address.
+        """
         if self.chain_id is not None:
             return ()
         workflow = await self.payer.chain.latest_workflow(self.source.creator, self.source.name)
@@ -121,22 +134,22 @@ class ConsumerDeployer:
         return tuple(dict.fromkeys(others))
 
     async def count_as_own(self, starter: Address) -> None:
-        """Let consumers accept executions by this starter like those by this account."""
+        """Authorize a starter contract, so that consumers treat its executions as started by the paying account."""
         if not await self.deliveries.starts_for(self.payer.address, starter):
             await self.payer.send(self.deliveries.trusting(starter))
 
     def tell(self, made: Deployed, missing: str, output: Format) -> None:
-        """Print the outcome. `missing`: what else the contract needs."""
+        """Print the deployment and the remaining steps. `missing` is an additional setup step, or empty."""
         if not made.gas_used:
-            # Strangers can deploy it as well: its address follows from the arguments.
+            # The address is deterministic, so a third party may have deployed the contract earlier.
             note(
-                f"It exists already. Nothing was sent. Executions since {clock(made.since)} count; to leave out "
-                "those until now, call its `ignoreEarlier()`."
+                "The contract already exists. Nothing was sent. It accepts results of executions started since "
+                f"{clock(made.since)}; to exclude all executions so far, call its `ignoreEarlier()`."
             )
         for one in made.others:
             note(
-                f"! {one} gets the results now, and keeps them until you register the workflow with the new "
-                "address. Ether and permissions stay with it."
+                f"! {one} currently receives the results, and will until you register the workflow with the new "
+                "address. Its ether and permissions are not transferred."
             )
         named, options = f'"{made.address}"', []
         if made.contract.endswith("WorkflowStarter"):
@@ -162,17 +175,22 @@ class ConsumerDeployer:
 
 
 async def permission_missing(chain: EvmChain, guard: Address, target: Address, data: bytes, call: str) -> str:
-    """The step that lets the guard's call succeed; empty if it would succeed now. `call`: readable form."""
+    """Simulate the guard's call, and return an instruction to grant the permission if the call reverts.
+
+    Returns an empty string if the call succeeds. `call` is the human-readable form of `data`.
+    """
     simulated = {"from": str(guard), "to": str(target), "data": "0x" + data.hex()}
     try:
         await chain.rpc.request("eth_call", simulated, "latest")
     except RpcRefusedError as error:
-        return f"Permit {guard} to call {call} of {target}, which now refuses: {error_text(error.data)}"
+        return (
+            f"Permit {guard} to call {call} on {target}. The call currently reverts: {error_text(error.data)}"
+        )
     return ""
 
 
 async def ether_missing(chain: EvmChain, starter: Address, fee_wei: int) -> str:
-    """The step that lets the starter pay for its next execution; empty if it can."""
+    """Return an instruction to fund the starter, or an empty string if it can pay for its next execution."""
     balance = await chain.balance(starter)
     if balance >= fee_wei:
         return ""
@@ -183,7 +201,7 @@ async def ether_missing(chain: EvmChain, starter: Address, fee_wei: int) -> str:
 
 
 async def fee_of(chain: EvmChain, workflow: RegisteredWorkflow, payer: Address) -> int:
-    """The price of one execution in wei. Raises ConfigError(FEE_NOT_MET) if fees are paid in a token."""
+    """Return the price of one execution in wei. Raises ConfigError(FEE_NOT_MET) if fees are paid in a token."""
     vault = await FeeVault.find(chain)
     if vault is None:
         return 0

@@ -1,4 +1,4 @@
-"""`hourglass deploy load-pricer` and `execution-cover`: contracts for prices and cover of executions."""
+"""`hourglass deploy load-pricer` and `execution-cover`: deploy the dynamic pricing and insurance contracts."""
 
 from dataclasses import replace
 from typing import Annotated, Any
@@ -17,16 +17,18 @@ from hourglass.extensions.insurance.contract import creation
 
 async def load_pricer(
     context: Context,
-    floor: Annotated[str, typer.Option(help="The price of a phase while none is open, such as 0.001.")],
-    ceiling: Annotated[str, typer.Option(help="The highest price of a phase.")],
+    floor: Annotated[str, typer.Option(help="The price per phase when no phases are open, such as 0.001.")],
+    ceiling: Annotated[str, typer.Option(help="The maximum price per phase.")],
     busy: Annotated[
         int,
         typer.Option(
-            min=1, help="How many phases must stay open to lead to the highest price.", metavar="PHASES"
+            min=1,
+            help="The sustained number of open phases at which the price reaches --ceiling.",
+            metavar="PHASES",
         ),
     ] = 100,
     gas: Annotated[
-        int, typer.Option(min=0, help="The gas that the price must cover for submitting a phase's result.")
+        int, typer.Option(min=0, help="The gas per result submission that the price must cover.")
     ] = 400_000,
     charge: Annotated[
         bool,
@@ -36,10 +38,10 @@ async def load_pricer(
     ] = False,
     output: Output = Format.table,
 ) -> None:
-    """Deploy a pricer: executions cost more while operators are busy or gas is expensive.
+    """Deploy a dynamic pricing contract that raises prices while operators are busy or gas is expensive.
 
-    Open phases count after ten to twenty minutes, so nobody raises prices by executions that are cancelled at once.
-    Amounts are in the fee vault's currency: ether, or its token.
+    Open phases affect the price only after 10 to 20 minutes, so nobody can raise prices by starting executions and
+    cancelling them immediately. Amounts are in the fee vault's currency: ether or its token.
     """
     payer = await context.payer()
     vault = await FeeVault.require(payer.chain)
@@ -51,19 +53,22 @@ async def load_pricer(
     code = contract.creation(str(vault.address), lowest, highest, busy * highest, gas)
     address, gas_used = await payer.deploy("LoadPricer", code)
     if charge and schedule.pricer != address:
-        # All other fees stay.
+        # Keep the rest of the fee schedule unchanged.
         await payer.send(vault.charging(replace(schedule, pricer=address)), "Changing the price")
     (now,) = await payer.chain.view(contract, address, "perPhase")
     shown: dict[str, Any] = {"load pricer": str(address), "fee vault": str(vault.address)}
     show_one(output, shown | {"a phase costs now": currency.shown(now), "gas used": gas_used})
     if not charge:
-        note("→ The vault does not use it yet: a fee manager must run the same command with --charge.")
+        note(
+            "→ The fee vault does not use this pricer yet: a fee manager must run the same command with "
+            "--charge."
+        )
 
 
 async def execution_cover(context: Context, output: Output = Format.table) -> None:
-    """Deploy the contract for `hourglass cover`.
+    """Deploy the insurance contract that `hourglass cover` uses.
 
-    It only reads the state machine, and needs no setting.
+    The contract only reads from the state machine. No settings need to change.
     """
     payer = await context.payer()
     address, gas_used = await payer.deploy("ExecutionCover", creation(payer.chain))

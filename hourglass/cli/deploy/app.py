@@ -1,4 +1,7 @@
-"""`hourglass deploy`: deploys contracts that complement the state machine, and upgrades it, without Solidity tools."""
+"""`hourglass deploy`: deploys consumer and extension contracts and upgrades the state machine.
+
+No Solidity toolchain is required.
+"""
 
 from collections.abc import Awaitable, Callable
 from typing import Annotated
@@ -46,14 +49,16 @@ Results = Annotated[
     ),
 ]
 Creator = Annotated[
-    str | None, typer.Option(help="The account that registers the workflow. Default: the network's own.")
+    str | None,
+    typer.Option(help="The account that registers the workflow. Default: the account in the network file."),
 ]
 CreatorThere = Annotated[
     str | None,
     typer.Option(
         metavar="ADDRESS",
-        help="With --chain: the account there that may have earlier results ignored. Needed if the workflow's creator "
-        "is a contract, whose address can be somebody else's there. Default: the creator.",
+        help="With --chain: the account on the destination chain that may call `ignoreEarlier()`. Required "
+        "if the workflow creator is a contract, because someone else may control that address on the "
+        "destination chain. Default: the creator.",
     ),
 ]
 
@@ -67,7 +72,7 @@ async def price_feed(
         typer.Option(
             min=0,
             max=255,
-            help="How many digits of the result are decimals: 2 if it is in cents, for example.",
+            help="The number of decimals in the result, such as 2 for a price in cents.",
         ),
     ] = 8,
     description: FeedDescription = "",
@@ -76,7 +81,7 @@ async def price_feed(
     creator_there: CreatorThere = None,
     output: Output = Format.table,
 ) -> None:
-    """Deploy a price feed: contracts read a workflow's results from it like Chainlink's feeds."""
+    """Deploy a price feed that exposes a workflow's results through the Chainlink feed interface."""
     source = ConsumedWorkflow.named(context, workflow, creator, int)
     deployer = await _consumer_deployer(context, source, on_chain, creator_there)
     feed = await deployer.deploy("PriceFeed", decimals, description or source.name)
@@ -103,13 +108,13 @@ async def fixed_call(
     creator_there: CreatorThere = None,
     output: Output = Format.table,
 ) -> None:
-    """Deploy a guard. It makes one fixed call whenever the result is True or a non-zero number."""
+    """Deploy a guard contract that makes a fixed call whenever the result is True or a non-zero number."""
     called, data = address_of(target), calldata_of(call, args)
     source = ConsumedWorkflow.named(context, workflow, creator, bool, int)
     deployer = await _consumer_deployer(context, source, on_chain, creator_there)
     chain = deployer.payer.chain
     if not await chain.has_code(called):
-        raise unknown_name(f"--target {called} has no contract.")
+        raise unknown_name(f"--target {called} has no contract code.")
     guard = await deployer.deploy("FixedCall", str(called), data)
     deployer.tell(guard, await permission_missing(chain, guard.address, called, data, call), output)
 
@@ -119,12 +124,16 @@ async def workflow_starter(
     context: Context,
     workflow: Results,
     starts: Annotated[
-        str, typer.Option(help="The registered workflow to execute: your workflow's name, or any id.")
+        str,
+        typer.Option(
+            help="The registered workflow to execute: the name of one of your workflows, or any workflow ID."
+        ),
     ],
     machine: Annotated[
         str | None,
         typer.Option(
-            help="The state machine where it is registered. Default: the network's own. With --chain: the one there."
+            help="The state machine on which the --starts workflow is registered. Default: the one in the "
+            "network file. Required with --chain."
         ),
     ] = None,
     creator: Creator = None,
@@ -132,14 +141,18 @@ async def workflow_starter(
     creator_there: CreatorThere = None,
     output: Output = Format.table,
 ) -> None:
-    """Deploy a starter. It executes another workflow, also another AVS's, with each result as payload."""
+    """Deploy a starter contract that executes another workflow with each result as the payload.
+
+    The started workflow may belong to another AVS.
+    """
     source = ConsumedWorkflow.named(context, workflow, creator)
     elsewhere = {} if machine is None else {"state_machine": str(address_of(machine))}
     network = context.network.chain
     if on_chain is not None:
         if machine is None:
             raise invalid_config(
-                "--chain needs --machine: the state machine there, on which the workflow is."
+                "--chain needs --machine: the address of the destination chain's state machine, on which the "
+                "--starts workflow is registered."
             )
         network = context.other_chain(on_chain).settings()
     deployer = await _consumer_deployer(context, source, on_chain, creator_there)
@@ -159,23 +172,29 @@ async def workflow_starter(
 async def _consumer_deployer(
     context: Context, source: ConsumedWorkflow, on_chain: int | None, creator_there: str | None
 ) -> ConsumerDeployer:
-    """Raises ChainError, or ConfigError if the network has no contract that delivers there."""
+    """Create a deployer for the source chain, or for the destination chain `on_chain`.
+
+    Raises ChainError, or ConfigError if the network has no delivery contract on that chain.
+    """
     if on_chain is not None:
         stands_in = await stand_in(await context.chain(), source.creator, on_chain, creator_there)
         payer = await context.payer(on_chain)
         deliveries = EvmDeliveries(payer.chain, payer.chain.state_machine)
         return ConsumerDeployer(payer, deliveries, source, on_chain, stands_in)
     if creator_there is not None:
-        raise invalid_config("--creator-there needs --chain: here, the creator is the workflow's.")
+        raise invalid_config(
+            "--creator-there needs --chain: it applies only to contracts on a destination chain."
+        )
     payer = await context.payer()
     return ConsumerDeployer(payer, await require_deliveries(payer.chain, payer.network.chain), source)
 
 
 @app.command()
 async def contracts(context: Context, output: Output = Format.table) -> None:
-    """Deploy the contracts that the project's hourglass.yaml names, and save their addresses in addresses.json.
+    """Deploy the contracts listed in the project's hourglass.yaml, and save their addresses in addresses.json.
 
-    Contracts with an address on this chain are kept; on a local chain, changed ones are deployed again.
+    Contracts that already have an address on this chain are skipped. On a local chain, changed contracts are
+    redeployed.
     """
     folder, payer = require_project(), await context.payer()
     found = await open_deliveries(payer.chain, payer.network.chain)
@@ -192,7 +211,7 @@ async def contracts(context: Context, output: Output = Format.table) -> None:
 async def deliveries(context: Context, output: Output = Format.table) -> None:
     """Add result delivery to an existing state machine, without an upgrade.
 
-    Deploys the contract Deliveries, and prints the setting that names it.
+    Deploys the Deliveries contract and prints the setting to add to your configuration.
     """
     await _deploy_beside(context, "Deliveries", open_deliveries, output)
 
@@ -201,7 +220,7 @@ async def deliveries(context: Context, output: Output = Format.table) -> None:
 async def schedules(context: Context, output: Output = Format.table) -> None:
     """Add schedules to an existing state machine, without an upgrade.
 
-    Deploys the contract Schedules, and prints the setting that names it.
+    Deploys the Schedules contract and prints the setting to add to your configuration.
     """
     await _deploy_beside(context, "Schedules", open_schedules, output)
 
@@ -220,22 +239,22 @@ async def _deploy_beside(
     open_known: Callable[[EvmChain, ChainConfig], Awaitable[EvmDeliveries | EvmSchedules | None]],
     output: Format,
 ) -> None:
-    """Deploy the contract for the network's state machine, unless the settings name one that is up to date."""
+    """Deploy an extension contract for the state machine, unless an up-to-date deployment is already configured."""
     file, payer, setting = context.file, await context.payer(), contract.lower()
     machine = payer.chain.state_machine
     known = earlier = await open_known(payer.chain, payer.network.chain)
     if isinstance(known, EvmDeliveries) and not known.judges_for_receivers:
         known = None
     if known is not None:
-        note(f"{file} names it already. Nothing was sent.")
+        note(f"{file} already lists this contract. Nothing was sent.")
         address, gas_used = known.address, 0
     else:
         address, gas_used = await payer.deploy(contract, load_contract(contract).creation(str(machine)))
     show_one(output, {setting: str(address), "state machine": str(machine), "gas used": gas_used})
     if known is None and earlier is not None:
         note(
-            f"→ {file} names an earlier contract, {earlier.address}. Move in the order that "
-            "docs/contracts.md#deliveries gives, or results are acted on twice."
+            f"→ {file} lists an earlier contract, {earlier.address}. Follow the migration order in "
+            "docs/contracts.md#deliveries, or results may be delivered twice."
         )
     elif known is None:
         note(

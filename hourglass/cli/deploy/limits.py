@@ -6,14 +6,14 @@ from hourglass.cli.common.arguments import span_of
 from hourglass.cli.common.refusals import invalid_config
 
 MIN_TABLE_AGE_S = 60
-"""Less is a missing unit: "10" for "10d"."""
+"""A shorter age is probably a typo with a missing unit, such as "10" for "10d"."""
 
 
 def choose_min_stake(given: int | None, state: OperatorSetState, required: int = 0) -> int:
-    """Return the given minimum, or else half of the set's stake and at least `required`.
+    """Return the given minimum stake. The default is half of the operator set's stake, but at least `required`.
 
     Raises:
-        ConfigError: The operator set holds less than the minimum.
+        ConfigError: The operator set's total stake is below the minimum.
     """
     total = state.total_weights[0]
     minimum = given or max(default_min_stake(total), required, 1)
@@ -26,7 +26,7 @@ def choose_min_stake(given: int | None, state: OperatorSetState, required: int =
 
 
 def parse_table_age(text: str) -> int:
-    """Return the age in seconds. Raises ConfigError if contracts would reject it."""
+    """Parse `--max-table-age` into seconds. Raises ConfigError if the age is outside 1 minute to 13 days."""
     age_s = span_of(text, "--max-table-age")
     if not MIN_TABLE_AGE_S <= age_s <= MAX_TABLE_AGE_S:
         raise invalid_config(

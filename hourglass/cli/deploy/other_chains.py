@@ -1,4 +1,4 @@
-"""`hourglass deploy reports` and `remote-deliveries`: results that take effect on other chains."""
+"""`hourglass deploy reports` and `remote-deliveries`: deploy the contracts for cross-chain delivery."""
 
 from typing import Annotated
 
@@ -29,18 +29,19 @@ from hourglass.workflow.phase_arguments import basis_points
 
 ANSWER_S = 10.0
 DELEGATED = bytes.fromhex("ef0100")
-"""What the code of an account begins with that has a key, and a contract's abilities (EIP-7702)."""
+"""The code prefix of an externally owned account that delegates to a contract (EIP-7702)."""
 
 
 async def reports(context: Context, output: Output = Format.table) -> None:
-    """Let results take effect on other chains: deploys Reports, whose word operators sign for them.
+    """Enable cross-chain delivery by deploying the Reports contract, which defines the reports that operators sign.
 
-    Prints the setting that names it. Then `hourglass deploy remote-deliveries` for each other chain.
+    Prints the setting to add to your configuration. Afterwards, run `hourglass deploy remote-deliveries` for each
+    destination chain.
     """
     payer = await context.payer()
     known = await open_reports(payer.chain, payer.network.chain)
     if known is not None:
-        note(f"{context.file} names it already. Nothing was sent.")
+        note(f"{context.file} already lists this contract. Nothing was sent.")
         address, gas_used = known.address, 0
     else:
         deliveries = await require_deliveries(payer.chain, payer.network.chain)
@@ -59,38 +60,40 @@ async def reports(context: Context, output: Output = Format.table) -> None:
 
 async def remote_deliveries(
     context: Context,
-    rpc_url: Annotated[str, typer.Argument(metavar="URL", help="An endpoint of the other chain.")],
-    operator_set: Annotated[int, typer.Option(min=0, help="The operator set whose signatures count there.")],
+    rpc_url: Annotated[str, typer.Argument(metavar="URL", help="An RPC endpoint of the destination chain.")],
+    operator_set: Annotated[
+        int, typer.Option(min=0, help="The operator set whose signatures the contract accepts.")
+    ],
     threshold: Annotated[
-        str, typer.Option(help="The share of its stake that must sign, such as 66.67%.")
+        str, typer.Option(help="The share of the operator set's stake that must sign, such as 66.67%.")
     ] = "66.67%",
-    avs: Annotated[str | None, typer.Option(help="The set's AVS. Default: the state machine's own.")] = None,
+    avs: Annotated[
+        str | None, typer.Option(help="The operator set's AVS. Default: the state machine's AVS.")
+    ] = None,
     min_stake: Annotated[
         int | None,
         typer.Option(
             min=1,
             max=2**256 - 1,
-            help="The contract rejects operator tables with less total stake, in the table's units. Default: half "
-            "of today's stake.",
+            help="The contract rejects operator tables with less total stake, in the table's units. "
+            "Default: half of the current stake.",
         ),
     ] = None,
     max_table_age: Annotated[
-        str, typer.Option(help="The contract rejects older operator tables; at most 13d.")
+        str, typer.Option(help="The maximum age of an operator table that the contract accepts; at most 13d.")
     ] = f"{DEFAULT_TABLE_AGE_S // DAY_S}d",
     output: Output = Format.table,
 ) -> None:
-    """Deploy what takes results on another chain: contracts there act on them as on this one.
+    """Deploy the contract that delivers results to consumer contracts on a destination chain.
 
-    The account needs ether there. All that the contract trusts is fixed for ever: this state machine's Reports, the
-    operator set, its threshold, the minimum stake, the maximum table age, and EigenLayer's verifier, which has the same
-    address on every chain.
+    The account needs ether on the destination chain. These trust parameters are immutable: this state machine's Reports
+    contract, the operator set, the threshold, the minimum stake, the maximum table age, and EigenLayer's certificate
+    verifier, which has the same address on every chain.
     """
     home = await context.chain()
     named = await open_reports(home, context.network.chain)
     if named is None:
-        raise invalid_config(
-            f"{context.file} has no `chain.reports`: `hourglass deploy reports` comes first."
-        )
+        raise invalid_config(f"{context.file} has no `chain.reports`: run `hourglass deploy reports` first.")
     share = basis_points(threshold, "--threshold")
     whose = address_of(avs) if avs else (await home.view(home.machine, home.state_machine, "avs"))[0]
     verifier, is_ecdsa = await verifier_of(home, whose, operator_set)
@@ -98,7 +101,8 @@ async def remote_deliveries(
     limits = RemoteLimits(choose_min_stake(min_stake, state), parse_table_age(max_table_age))
     if (await home.head()).timestamp > (state.reference_timestamp or 0) + limits.max_table_age_s:
         note(
-            "! The set's latest table is older than --max-table-age. Results wait until a new one is published."
+            "! The latest operator table is older than --max-table-age. Results cannot be delivered until a new "
+            "table is published."
         )
     payer = await _payer_at(context, rpc_url)
     there = payer.chain
@@ -125,7 +129,10 @@ async def remote_deliveries(
 
 
 async def verifier_of(chain: EvmChain, avs: Address, number: int) -> tuple[Address, bool]:
-    """The verifier that has the set's tables, and whether its keys are on secp256k1. Raises ConfigError."""
+    """Find the certificate verifier that holds the operator set's tables.
+
+    Returns the verifier's address and True if the set uses ECDSA keys. Raises ConfigError if the set has no table.
+    """
     for function, is_ecdsa in (("verifier", False), ("ecdsaVerifier", True)):
         (verifier,) = await chain.view(chain.machine, chain.state_machine, function)
         if verifier == ZERO_ADDRESS:
@@ -139,20 +146,22 @@ async def verifier_of(chain: EvmChain, avs: Address, number: int) -> tuple[Addre
 
 
 async def require_verifier(chain: EvmChain, verifier: Address) -> None:
-    """Raises ConfigError(INVALID_CONFIG) if this chain lacks the verifier."""
+    """Raise ConfigError(INVALID_CONFIG) if no verifier contract is deployed at this address."""
     if not await chain.has_code(verifier):
         raise invalid_config(
-            f"Chain {chain.chain_id} has no verifier at {verifier}: EigenLayer brings it no stake."
+            f"Chain {chain.chain_id} has no verifier at {verifier}: EigenLayer does not transport operator tables "
+            "to this chain."
         )
 
 
 async def _payer_at(context: Context, rpc_url: str) -> Payer:
-    """The command's account, at an endpoint of any chain."""
+    """Connect the command's account to an RPC endpoint, which may serve any chain."""
     if not is_endpoint(rpc_url):
         raise invalid_config(
-            "URL is no endpoint: write one like https://base.example.org, or an IPC socket's path."
+            "URL is not a valid RPC endpoint: expected a URL such as https://base.example.org, or the path of an "
+            "IPC socket."
         )
-    with advised(lambda _: "Check the argument URL, and that the endpoint is up."):
+    with advised(lambda _: "Check the URL argument, and that the endpoint is up."):
         async with open_endpoint(EndpointConfig(rpc_url), ANSWER_S) as rpc:
             chain_id = await chain_id_of(rpc)
     named = OtherChainConfig(chain_id=chain_id, rpc_url=rpc_url, deliveries=str(ZERO_ADDRESS))
@@ -161,16 +170,22 @@ async def _payer_at(context: Context, rpc_url: str) -> Payer:
 
 
 async def stand_in(home: EvmChain, creator: Address, chain_id: int, named: str | None) -> Address | None:
-    """The account on that chain that stands in for the workflow's creator; None if the creator has its address there.
+    """Return the account that acts for the workflow creator on a destination chain.
 
-    Raises ConfigError if that is unknown, since whoever has the address could stop what trusts it.
+    Returns None if no account was given and the creator is an externally owned account, which has the same owner on
+    every chain.
+
+    Raises:
+        ConfigError: The creator is a contract and no account was given. Whoever controls that address on the
+            destination chain could make the consumer ignore all results.
     """
     if named is not None:
         return address_of(named)
     code = await home.code(creator)
     if code and not code.startswith(DELEGATED):
         raise invalid_config(
-            f"The workflow's creator {creator} is a contract. On chain {chain_id} its address can be somebody else's, "
-            "who could have every result ignored: name an account of yours there, by --creator-there."
+            f"The workflow's creator {creator} is a contract. On chain {chain_id}, someone else may control that "
+            "address and could make the consumer ignore every result. Pass an account that you control on that "
+            "chain with --creator-there."
         )
     return None

@@ -1,4 +1,4 @@
-"""`hourglass deploy stream-feed`: a price feed whose values whoever needs them brings along."""
+"""`hourglass deploy stream-feed`: deploys a pull oracle for a stream's values."""
 
 from typing import Annotated
 
@@ -30,27 +30,28 @@ from hourglass.workflow.definition import PhaseDefinition, WorkflowDefinition
 from hourglass.workflow.identifiers import WORD_BYTES, ChainTime, PhaseIndex
 
 TABLE_OVERLAP_S = 8 * 86_400
-"""EigenLayer brings a new table each week."""
+"""How long a feed still accepts a superseded operator table. EigenLayer transports a new table each week."""
 TRANSPORT_DELAY_S = DAY_S
-"""The default table age tolerates a table that arrives this late."""
+"""The delay in transporting an operator table that the default maximum table age tolerates."""
 
 
 async def stream_feed(
     context: Context,
     workflow: RegisteredWorkflowArgument,
     phase: StreamOption = None,
-    decimals: Annotated[
-        int, typer.Option(min=0, max=255, help="How many digits of the value are decimals.")
-    ] = 8,
+    decimals: Annotated[int, typer.Option(min=0, max=255, help="The number of decimals in the value.")] = 8,
     description: FeedDescription = "",
     price_id: Annotated[
         str,
-        typer.Option(help="The id by which readers of Pyth's contract ask for it. Default: 32 zero bytes."),
+        typer.Option(help="The price ID for reads through the Pyth interface. Default: 32 zero bytes."),
     ] = "",
     max_age: Annotated[
         int,
         duration_option(
-            min=1, max=2**32 - 1, whole=True, help="The oldest value it takes, in seconds or as 5m."
+            min=1,
+            max=2**32 - 1,
+            whole=True,
+            help="The maximum age of a value that the feed accepts, in seconds or with a unit, such as 5m.",
         ),
     ] = 60,
     min_stake: Annotated[
@@ -58,37 +59,39 @@ async def stream_feed(
         typer.Option(
             min=1,
             max=2**256 - 1,
-            help="The feed rejects operator tables with less total stake, in the table's units. Default: half of "
-            "today's stake, or the phase's required stake if that is more.",
+            help="The feed rejects operator tables with less total stake, in the table's units. Default: "
+            "half of the current stake, or the phase's required stake if that is more.",
         ),
     ] = None,
     max_table_age: Annotated[
         str | None,
         typer.Option(
-            help="The feed rejects older operator tables; at most 13d. Default: 10d, or more if the stream's "
-            "timeout needs it."
+            help="The maximum age of an operator table that the feed accepts; at most 13d. Default: 10d, "
+            "or more if the stream's timeout requires it."
         ),
     ] = None,
     payload: StreamInput = "",
     on_chain: DeployOnChain = None,
     output: Output = Format.table,
 ) -> None:
-    """Deploy a price feed for a stream: whoever needs a new value brings it, and pays its gas.
+    """Deploy a pull oracle for a stream: any caller who needs a fresh value submits it and pays the gas.
 
-    Contracts read it like Chainlink's feeds and Pyth's contract. All that it trusts is fixed for ever: creator, name
-    and phase, the payload, the operator set, its threshold, the minimum stake, the maximum table age, and
-    EigenLayer's verifier.
+    Contracts read the feed through the Chainlink or Pyth interface. These trust parameters are immutable: the
+    workflow's creator, name and phase, the payload, the operator set, the threshold, the minimum stake, the maximum
+    table age, and EigenLayer's certificate verifier.
     """
     home = await context.chain()
     found = await context.workflow(workflow)
     index = stream_in(found.definition, phase)
     one, operator_set = found.definition.phases[index], found.operator_set(index)
     if not one.consensus_threshold:
-        raise invalid_config(f"Any operator alone may decide {one.name!r}: give the phase a threshold.")
+        raise invalid_config(
+            f"A single operator could decide the value of {one.name!r}: give the phase a threshold."
+        )
     verifier, is_ecdsa = await verifier_of(home, operator_set.avs, operator_set.number)
     raw_id = hexadecimal(price_id)
     if raw_id is None or len(raw_id) not in (0, WORD_BYTES):
-        raise invalid_config(f"--price-id {price_id}: an id is 0x and 64 hexadecimal digits.")
+        raise invalid_config(f"--price-id {price_id}: expected 0x followed by 64 hexadecimal digits.")
     state = await operator_set_state(home, operator_set)
     limits = choose_min_stake(min_stake, state, one.required_stake), table_age(max_table_age, one, state)
     if warning := expiry_warning(limits[1], one, state, (await home.head()).timestamp):
@@ -126,7 +129,10 @@ async def stream_feed(
 
 
 def table_age(given: str | None, phase: PhaseDefinition, state: OperatorSetState) -> int:
-    """Parse --max-table-age, or choose an age that covers the stream's executions. Raises ConfigError."""
+    """Parse `--max-table-age`, or choose a default that is long enough for the stream's executions.
+
+    Raises ConfigError if the given age is invalid.
+    """
     if given is None:
         needed_s = state.renewed_every_s + phase.timeout_s + TRANSPORT_DELAY_S
         return min(max(DEFAULT_TABLE_AGE_S, needed_s), MAX_TABLE_AGE_S)
@@ -134,7 +140,7 @@ def table_age(given: str | None, phase: PhaseDefinition, state: OperatorSetState
 
 
 def expiry_warning(age_s: int, phase: PhaseDefinition, state: OperatorSetState, now: ChainTime) -> str:
-    """Explain why the feed would reject honest values; empty if it would not."""
+    """Return a warning if the maximum table age could make the feed reject valid values, or an empty string."""
     limit = f"The feed accepts an operator table for {age_s / DAY_S:g} days"
     if state.reference_timestamp is not None and now > state.reference_timestamp + age_s:
         return f"{limit}, and the latest one is older. It accepts no value until a new table is published."
@@ -147,7 +153,10 @@ def expiry_warning(age_s: int, phase: PhaseDefinition, state: OperatorSetState, 
 
 
 def stream_in(definition: WorkflowDefinition, named: str | None) -> PhaseIndex:
-    """The phase that keeps the latest value. Raises ConfigError if there is none of this name, or more than one."""
+    """Return the index of the stream phase (`keep="latest"`) with this name, or of the workflow's only stream.
+
+    Raises ConfigError if no stream matches, or if there are several and no name was given.
+    """
     streams = [PhaseIndex(index) for index, one in enumerate(definition.phases) if one.is_stream]
     if named is not None:
         index = phase_of(definition, named)
@@ -156,6 +165,6 @@ def stream_in(definition: WorkflowDefinition, named: str | None) -> PhaseIndex:
         return streams[0]
     if streams:
         names = ", ".join(definition.phases[one].name for one in streams)
-        raise invalid_config(f"{definition.name!r} has several streams: choose one by --phase: {names}.")
+        raise invalid_config(f"{definition.name!r} has several streams. Choose one with --phase: {names}.")
     which = f"Phase {named!r}" if named else f"No phase of {definition.name!r}"
     raise invalid_config(f'{which} is {"no" if named else "a"} stream: that takes `keep="latest"`.')

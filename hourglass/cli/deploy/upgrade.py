@@ -1,4 +1,4 @@
-"""`hourglass deploy upgrade`: replaces the state machine's code behind its proxy, and can go back."""
+"""`hourglass deploy upgrade`: upgrades or rolls back the implementation behind the state machine's proxy."""
 
 from shlex import quote
 from typing import Annotated, Any
@@ -28,16 +28,17 @@ async def upgrade(
         typer.Option(
             "--to",
             metavar="ADDRESS",
-            help="An implementation that is deployed already, such as the former one. Default: this release's.",
+            help="The address of an already deployed implementation, such as the previous one. Default: "
+            "this release's implementation.",
         ),
     ] = None,
     yes: Yes = False,
     output: Output = Format.table,
 ) -> None:
-    """Upgrade the state machine to this release, or go back to an earlier implementation.
+    """Upgrade the state machine to this release, or roll back to an earlier implementation.
 
-    Shows first what changes, what stays and what it costs. If another account may upgrade, such as a multi-signature
-    one, the command deploys the new code and prints the call for that account.
+    First shows what changes, what is preserved, and the cost. If the upgrade role belongs to another account, such as a
+    multisig, the command deploys the new implementation and prints the call for that account to send.
     """
     wanted = None if to is None else address_of(to)
     again = "hourglass deploy upgrade"
@@ -48,7 +49,7 @@ async def upgrade(
     shown: dict[str, Any] = {"state machine": str(chain.state_machine), "chain": chain.chain_id}
     if plan.then is None:
         show_one(output, shown | {"implementation": _named(plan.now)} | _way_back(again, plan.former))
-        note("It runs this code already. Nothing was sent.")
+        note("The state machine already runs this implementation. Nothing was sent.")
         return
     if plan.obstacle:
         raise invalid_config(plan.obstacle)
@@ -74,8 +75,8 @@ async def upgrade(
     show_one(output, shown | _way_back(again, plan.now))
     if plan.is_one_way:
         note(
-            "! The way back is open until the new version has stored something, such as a result: "
-            f"{plan.now.version} could not read it."
+            "! A rollback is possible only until the new version stores data, such as a result, because "
+            f"{plan.now.version} cannot read that data."
         )
 
 
@@ -90,7 +91,7 @@ async def _cost(chain: EvmChain, plan: UpgradePlan) -> str:
 
 
 async def _replace(payer: Payer, plan: UpgradePlan, call: CallContract) -> dict[str, Any]:
-    """Send the call, and read the outcome as of its own block."""
+    """Send the upgrade call, and verify the implementation as of the block that included the transaction."""
     receipt = await payer.send(call, "Upgrading the state machine")
     block = await payer.chain.block(receipt.block)
     found = None if block is None else await present_implementation(payer.chain, block)

@@ -1,6 +1,6 @@
-"""Implements the scripts of a DevKit project. `deploy/devkit/` is the template; its scripts only call `hourglass
-devkit`.
+"""Implements the scripts of a DevKit project.
 
-DevKit starts a script in the project's folder with its context as JSON in the first argument. A script reports progress
-on standard error, and prints only JSON on standard output. All code that knows DevKit is in this folder.
+The project template is in `deploy/devkit/`, and its scripts only call `hourglass devkit`. DevKit runs each script in
+the project folder and passes its context as JSON in the first argument. A script reports progress on stderr and prints
+only JSON on stdout. All DevKit-specific code is in this package.
 """

@@ -29,7 +29,7 @@ ContextName = Annotated[
 ]
 DEVNET = "devnet"
 NO_TESTS = 5
-"""pytest's exit code for a folder without tests."""
+"""The exit code of pytest when it collects no tests."""
 
 
 @app.command(name="deploy-l1")
@@ -54,7 +54,7 @@ def operator_sets(context: ContextJson) -> None:
 
 @app.command(name="operator-registrations")
 def operator_registrations(context: ContextJson) -> None:
-    """Print each operator's registrations with its socket."""
+    """Print each operator's operator set registrations, including its socket address."""
     read = read_context(context)
     _print(registrations_of(read, load_devkit_settings(read)))
 
@@ -67,7 +67,7 @@ def run(context: ContextJson) -> None:
 
 @app.command(hidden=True)
 def supervise() -> None:
-    """Run the nodes that `run` requested until the input closes."""
+    """Run the nodes for `hourglass devkit run` until stdin closes."""
     asyncio.run(supervisor.supervise())
 
 
@@ -76,14 +76,14 @@ def call(
     context: ContextJson,
     parameters: Annotated[str, typer.Argument(metavar="PARAMETERS", help="key=value pairs, as JSON.")],
 ) -> None:
-    """Run a `devkit avs call`: a workflow command or a plain task."""
+    """Handle `devkit avs call`: run a workflow command or create a TaskMailbox task."""
     wish, read = read_call(parameters), read_context(context)
     project = load_devkit_settings(read)
     if isinstance(wish, CommandCall):
         network = write_network(read, project)
         sys.stdout.flush()
         arguments = [sys.executable, "-P", "-m", "hourglass.cli", *wish.arguments, f"--network={network}"]
-        # Replaces this process, so that signals, streams and exit code are the command's.
+        # Replace this process, so that the command handles signals, standard streams and the exit code directly.
         os.execv(sys.executable, arguments)
 
     answer, code = asyncio.run(perform(read, project, wish.payload))
@@ -93,50 +93,52 @@ def call(
 
 @app.command()
 def build(
-    image: Annotated[str | None, typer.Option(help="The image's name. Default: the project's.")] = None,
+    image: Annotated[str | None, typer.Option(help="The image name. Default: the project name.")] = None,
     tag: Annotated[str, typer.Option(help="The image's tag.")] = "latest",
     lang: Annotated[str | None, typer.Option(help="Ignored. DevKit passes the template's language.")] = None,
     context: ContextName = DEVNET,
 ) -> None:
-    """Check the workflows, write the contracts' ABIs, and build the image."""
+    """Validate the workflows, write the contract ABIs, and build the container image."""
     _print(releasing.build(settings_named(context), image or releasing.image_name(), tag, chain_of(context)))
 
 
 @app.command(name="test")
 def check(
-    context: Annotated[str | None, typer.Argument(metavar="CONTEXT", help="Not needed.")] = None,
+    context: Annotated[
+        str | None, typer.Argument(metavar="CONTEXT", help="Ignored. DevKit passes its context.")
+    ] = None,
 ) -> None:
-    """Check the workflows' definitions, then run the project's own tests."""
+    """Validate the workflow definitions, then run the project's tests."""
     for module in settings_named(DEVNET).workflow.modules:
         _run(sys.executable, "-P", "-m", "hourglass.cli", "workflow", "validate", module, "--network=none")
     if not Path("tests").is_dir():
         note("The project has no folder tests/.")
         return
     if importlib.util.find_spec("pytest") is None:
-        raise invalid_config("pytest is not installed: .venv/bin/pip install -r requirements.txt.")
+        raise invalid_config("pytest is not installed: run `.venv/bin/pip install -r requirements.txt`.")
     _run(sys.executable, "-m", "pytest", "-q", "tests", fine=(0, NO_TESTS))
 
 
 @app.command()
 def release(
     version: Annotated[str, typer.Option(help="The release's version.")],
-    registry: Annotated[str, typer.Option(help="The registry for the images.")],
+    registry: Annotated[str, typer.Option(help="The container registry to push the image to.")],
     image: Annotated[
-        str | None, typer.Option(help="The image that `build` made. It is built again for all platforms.")
+        str | None, typer.Option(help="Ignored. The image from `build` is rebuilt for all platforms.")
     ] = None,
     context: ContextName = DEVNET,
 ) -> None:
-    """Build the image for all platforms, push it, and print the runtime of each operator set."""
+    """Build the image for all platforms, push it, and print each operator set's runtime specification."""
     _print(releasing.release(settings_named(context), version, registry))
 
 
 def _run(*command: str, fine: tuple[int, ...] = (0,)) -> None:
-    """Run a command with its output on standard error. Exits with its code if that is not in `fine`."""
+    """Run a command with its output redirected to stderr. Exit with its exit code unless that code is in `fine`."""
     code = subprocess.run(command, stdout=sys.stderr, check=False).returncode
     if code not in fine:
         raise typer.Exit(code)
 
 
 def _print(answer: dict[str, Any]) -> None:
-    """Print a script's only output."""
+    """Print a script's result as JSON. Scripts must write nothing else to stdout."""
     typer.echo(json.dumps(answer))

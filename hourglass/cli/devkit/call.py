@@ -1,4 +1,4 @@
-"""Parses the key=value pairs of `devkit avs call` into a command or a plain task. Pure."""
+"""Parses the key=value pairs of `devkit avs call` into a CLI command or a TaskMailbox task. Does no I/O."""
 
 import json
 from collections.abc import Mapping
@@ -10,14 +10,16 @@ from hourglass.cli.common.refusals import invalid_config
 
 @dataclass(frozen=True, slots=True)
 class Verb:
-    """One `workflow=…` verb: its command, required pairs, and options."""
+    """Maps one value of `workflow=…` to a `hourglass` command, with its required keys and options."""
 
     command: tuple[str, ...]
     arguments: tuple[str, ...]
-    """Required pairs in the command's order. A registration's `module` and `name` become one argument."""
+    """The required keys, in the order of the command's arguments. For `register`, `module` and `name` are joined into
+    one argument.
+    """
     options: Mapping[str, str] = field(default_factory=dict)
     flags: Mapping[str, tuple[str, str]] = field(default_factory=dict)
-    """Boolean pairs, and the flags for true and false."""
+    """Maps each boolean key to its CLI flags for true and for false."""
 
 
 VERBS: Mapping[str, Verb] = {
@@ -64,13 +66,15 @@ class TaskCall:
 
 
 def read_call(text: str) -> CommandCall | TaskCall:
-    """Parse the parameters. Raises ConfigError(INVALID_CONFIG), which explains the format."""
+    """Parse the JSON parameters of `devkit avs call`. Raises ConfigError(INVALID_CONFIG) with the expected format."""
     try:
         pairs = json.loads(text)
     except (ValueError, RecursionError):
         pairs = None
     if not isinstance(pairs, dict) or not all(isinstance(value, str) for value in pairs.values()):
-        raise invalid_config("The second argument must be a JSON object of texts: key=value pairs.")
+        raise invalid_config(
+            "The second argument must be a JSON object with string values: the key=value pairs."
+        )
     if "workflow" in pairs:
         return _command(dict(pairs))
     unknown = sorted(pairs.keys() - TASK)
@@ -86,7 +90,7 @@ def _command(pairs: dict[str, str]) -> CommandCall:
     word = pairs.pop("workflow")
     verb = VERBS.get(word)
     if verb is None:
-        raise invalid_config(f"workflow={word} is unknown; there are {', '.join(VERBS)}.")
+        raise invalid_config(f"workflow={word} is unknown; expected one of {', '.join(VERBS)}.")
     known = {*verb.arguments, *verb.options, *verb.flags}
     missing = [name for name in verb.arguments if not pairs.get(name)]
     unknown = sorted(pairs.keys() - known)
@@ -98,7 +102,7 @@ def _command(pairs: dict[str, str]) -> CommandCall:
     for name, option in verb.options.items():
         if name in pairs:
             values = pairs[name].split(",") if name in REPEATED else [pairs[name]]
-            # One word each, so that a value with a leading dash is not taken for an option.
+            # Pass `--option=value` as one argument, so that a value with a leading dash is not parsed as an option.
             arguments += [f"{option}={value}" for value in values]
     for name, (yes, no) in verb.flags.items():
         if name in pairs:

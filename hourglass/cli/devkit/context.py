@@ -1,4 +1,4 @@
-"""Models of DevKit's context, as far as it is used here, and of this project's own settings."""
+"""Models for the fields of DevKit's context that Hourglass Workflow uses, and for the project's settings."""
 
 import json
 from pathlib import Path
@@ -17,18 +17,18 @@ from hourglass.workflow.identifiers import Address
 STATE_MACHINE = "workflowStateMachine"
 """The state machine's name among DevKit's deployed contracts."""
 TASK_MAILBOX = "taskMailbox"
-"""The task mailbox's name, if plain tasks are accepted: EigenLayer's or an own one."""
+"""The name of the TaskMailbox among DevKit's deployed contracts: EigenLayer's mailbox or a local one."""
 DELIVERIES = "deliveries"
-"""The contract that delivers results; missing in deployments of older releases."""
+"""The name of the Deliveries contract in the context. Deployments by older releases lack this entry."""
 SCHEDULES = "schedules"
-"""The contract that starts scheduled executions; missing in deployments of older releases."""
+"""The name of the Schedules contract in the context. Deployments by older releases lack this entry."""
 CONTEXTS = Path("config/contexts")
 SETTINGS = Path(".hourglass/context")
 """The folder of the project's own settings, one file per context."""
 
 
 class _DevkitModel(BaseModel):
-    """DevKit's data: unknown fields are ignored, and null means missing."""
+    """Base model for DevKit's data. Ignores unknown fields and treats null as missing."""
 
     model_config = ConfigDict(frozen=True, extra="ignore")
 
@@ -39,14 +39,14 @@ class _DevkitModel(BaseModel):
 
 
 class DevkitChain(_DevkitModel):
-    """A chain of the context."""
+    """The chain ID and RPC endpoint of a chain in DevKit's context."""
 
     chain_id: int = Field(gt=0)
     rpc_url: str = Field(min_length=1)
 
 
 class DevkitChains(_DevkitModel):
-    """The chain of operator registrations (L1), and the chain of certificates (L2)."""
+    """The two chains in DevKit's context: operators register on L1, and certificates are verified on L2."""
 
     l1: DevkitChain
     l2: DevkitChain
@@ -63,7 +63,7 @@ class DevkitKeystore(_DevkitModel):
 
 
 class DevkitOperator(_DevkitModel):
-    """An operator."""
+    """An operator's address and keys in DevKit's context."""
 
     address: WrittenAddress
     ecdsa_key: SecretStr | None = None
@@ -71,14 +71,14 @@ class DevkitOperator(_DevkitModel):
 
 
 class DevkitAvs(_DevkitModel):
-    """The AVS."""
+    """The AVS's address and private key in DevKit's context."""
 
     address: WrittenAddress
     avs_private_key: SecretStr | None = None
 
 
 class DevkitEigenLayer(_DevkitModel):
-    """EigenLayer's contracts, by DevKit's names for them."""
+    """The addresses of EigenLayer's contracts on each chain, keyed by DevKit's contract names."""
 
     l1: dict[str, Any] = {}
     l2: dict[str, Any] = {}
@@ -92,7 +92,7 @@ class DeployedContract(_DevkitModel):
 
 
 class DevkitContext(_DevkitModel):
-    """A context of DevKit, version 0.1.2."""
+    """A DevKit context, in format version 0.1.2."""
 
     name: str
     chains: DevkitChains
@@ -104,17 +104,19 @@ class DevkitContext(_DevkitModel):
     deployed_l2_contracts: tuple[DeployedContract, ...] = ()
 
     def operator(self, address: str) -> DevkitOperator:
-        """An operator by its address. Raises ConfigError(INVALID_CONFIG) if it is not in the context."""
+        """Look up an operator by address. Raises ConfigError(INVALID_CONFIG) if the context does not list the operator."""
         wanted = Address.parse(address)
         for one in self.operators:
             if Address.parse(one.address) == wanted:
                 return one
         raise invalid_config(
-            f"{SETTINGS / self.name}.yaml names the operator {address}, but the context's `operators` do not."
+            f"{SETTINGS / self.name}.yaml lists the operator {address}, but the context's `operators` do not."
         )
 
     def eigenlayer_address(self, layer: Literal["l1", "l2"], name: str) -> Address:
-        """The address of an EigenLayer contract. Raises ConfigError(INVALID_CONFIG) if it is not in the context."""
+        """Return an EigenLayer contract's address. Raises ConfigError(INVALID_CONFIG) if the context has no valid
+        entry.
+        """
         found = getattr(self.eigenlayer, layer).get(name)
         try:
             return Address.parse(str(found))
@@ -135,7 +137,7 @@ class DevkitContext(_DevkitModel):
         )
 
     def deployed(self, name: str) -> Address | None:
-        """The contract of this name on L2; None if this deployment has none."""
+        """Return the address of the L2 contract with this name, or None if the context does not list the contract."""
         return next(
             (Address.parse(one.address) for one in self.deployed_l2_contracts if one.name == name), None
         )
@@ -150,17 +152,17 @@ class OperatorSetEntry(StrictModel):
 
 
 class RoleOperator(StrictModel):
-    """An operator in a role."""
+    """An operator assigned to the aggregator or executor role."""
 
     address: WrittenAddress
     socket: str = ""
-    """Shown to the registrar's callers. Nodes open no port to each other: they communicate over the bus."""
+    """The socket address passed to the registrar. Informational only: nodes communicate over the message bus."""
     weight: int = Field(default=100, gt=0)
-    """The stake in a local operator table; EigenLayer's tables have the real one."""
+    """The operator's stake weight in a local operator table. Not used with EigenLayer's tables."""
 
 
 class Role(StrictModel):
-    """The operators and their role."""
+    """The operator set, operators and optional container image of the aggregator or executor role."""
 
     operatorSetId: int = Field(ge=0, lt=2**32)
     operators: tuple[RoleOperator, ...] = Field(min_length=1)
@@ -169,30 +171,31 @@ class Role(StrictModel):
 
 
 class Mailbox(StrictModel):
-    """The terms of this AVS's tasks in `TaskMailbox`."""
+    """The deadline and stake threshold for this AVS's tasks in `TaskMailbox`."""
 
     taskSla: int = Field(default=120, gt=0)
     thresholdBps: int = Field(default=6_667, gt=0, le=10_000)
 
 
 class WorkflowSettings(StrictModel):
-    """Settings that DevKit does not know."""
+    """Settings specific to Hourglass Workflow, which DevKit does not read."""
 
     verifier: Literal["eigenlayer", "local"] = "eigenlayer"
-    """Who verifies certificates: the context's verifiers, or a local operator table, for a devnet without a fork."""
+    """The certificate verifier: EigenLayer's, from the context, or a local operator table for a devnet without a fork.
+    """
     modules: tuple[str, ...] = ("workflow.py:oracle",)
     """The workflows that agents serve: FILE.py:NAME."""
     bus_url: str | None = None
-    """The NATS server's URL. Default: `run` starts one."""
+    """The NATS server's URL. If unset, `devkit avs run` starts a local server."""
     api_port: int = Field(default=9000, ge=0, le=65_535)
     environment: dict[str, str] = Field(default={})
-    """The environment of the handlers."""
+    """Environment variables for the handlers."""
     performer: dict[str, Any] | None = None
-    """Another performer, as in an agent's settings: a gRPC address, or a container."""
+    """An external performer (a gRPC address or a container), in the format of an agent's `performer` setting."""
 
 
 class ProjectSettings(StrictModel):
-    """A file in `.hourglass/context/`: Hourglass' own settings, and `workflow`."""
+    """A settings file in `.hourglass/context/`: the original Hourglass template's settings, plus `workflow`."""
 
     operatorSets: tuple[OperatorSetEntry, ...] = Field(min_length=1)
     aggregator: Role
@@ -201,15 +204,20 @@ class ProjectSettings(StrictModel):
     workflow: WorkflowSettings = WorkflowSettings()
 
     def curve_of(self, operator_set: int) -> Literal["BN254", "ECDSA"]:
-        """The set's curve. Raises ConfigError(INVALID_CONFIG) if `operatorSets` lacks the set."""
+        """Return an operator set's curve type. Raises ConfigError(INVALID_CONFIG) if `operatorSets` lacks the set."""
         for one in self.operatorSets:
             if one.id == operator_set:
                 return one.curve_type
-        raise invalid_config(f"`operatorSets` lacks set {operator_set}, which a role names.")
+        raise invalid_config(
+            f"`operatorSets` lacks set {operator_set}, which `aggregator` or `executor` refers to."
+        )
 
 
 def read_context(text: str) -> DevkitContext:
-    """Parse a script's first argument. Raises ConfigError(INVALID_CONFIG) with field names, never values."""
+    """Parse DevKit's context from JSON.
+
+    Raises ConfigError(INVALID_CONFIG). The error names invalid fields but omits their values, which may be secret.
+    """
     try:
         raw = json.loads(text)
     except (ValueError, RecursionError) as error:
@@ -230,12 +238,15 @@ def read_context(text: str) -> DevkitContext:
 
 
 def load_devkit_settings(context: DevkitContext) -> ProjectSettings:
-    """Read the project's settings for this context. Raises ConfigError(INVALID_CONFIG) with file and setting."""
+    """Load the project's settings for this context. Raises ConfigError(INVALID_CONFIG) if a setting is invalid."""
     return settings_named(context.name)
 
 
 def settings_named(context: str) -> ProjectSettings:
-    """The same by the context's name. Raises ConfigError(UNTRUSTED_FILE) for another user's, whose code would run."""
+    """Load the project's settings for the context with this name.
+
+    Raises ConfigError(UNTRUSTED_FILE) if another user owns the file, because the settings name code to run.
+    """
     path = SETTINGS / f"{context}.yaml"
     if path.exists():
         require_own((path,), allow=Path.cwd())
@@ -243,7 +254,7 @@ def settings_named(context: str) -> ProjectSettings:
 
 
 def chain_of(context: str) -> int | None:
-    """The chain of a context's workflows, by DevKit's own file; None without a readable one."""
+    """Read the L2 chain ID from DevKit's context file. Return None if the file is missing or malformed."""
     try:
         found = yaml.safe_load((CONTEXTS / f"{context}.yaml").read_text("utf-8"))
         return int(found["context"]["chains"]["l2"]["chain_id"])
@@ -252,7 +263,7 @@ def chain_of(context: str) -> int | None:
 
 
 def operator_sets(project: ProjectSettings) -> dict[str, Any]:
-    """The output of `getOperatorSets`: DevKit creates these sets with these curves."""
+    """Build the output of the `getOperatorSets` script: the operator sets that DevKit must create."""
     return {
         "operator_sets": [
             {
@@ -266,9 +277,10 @@ def operator_sets(project: ProjectSettings) -> dict[str, Any]:
 
 
 def operator_registrations(context: DevkitContext, project: ProjectSettings) -> dict[str, Any]:
-    """The output of `getOperatorRegistrationMetadata`: each operator's sets and socket, ABI-encoded, without 0x.
+    """Build the output of the `getOperatorRegistrationMetadata` script.
 
-    Raises ConfigError(INVALID_CONFIG) for an operator that is not in the context.
+    Each entry has an operator, its operator set, and its ABI-encoded socket address in hex without 0x. Raises
+    ConfigError(INVALID_CONFIG) for an operator that is not in the context.
     """
     return {
         "operator_registrations": [

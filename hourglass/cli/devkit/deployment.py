@@ -1,4 +1,4 @@
-"""Deploys the project's contracts: on L2 with EigenLayer's verifiers or a local operator table, on L1 the registrar."""
+"""Deploys a DevKit project's contracts: the registrar on L1, and the state machine and its extensions on L2."""
 
 from importlib import resources
 from pathlib import Path
@@ -24,18 +24,18 @@ from hourglass.cli.devkit.wallet import Wallet, refuse_known_accounts, secret_of
 from hourglass.workflow.identifiers import Address, OperatorSetId
 
 ABIS = Path("contracts/abi")
-"""DevKit reads the ABIs from here."""
+"""The folder from which DevKit reads contract ABIs."""
 MACHINE, TABLE, ECDSA_TABLE = "WorkflowStateMachine", "OperatorTable", "EcdsaOperatorTable"
 REGISTRAR, REGISTRAR_NAME = "WorkflowAVSRegistrar", "workflowAVSRegistrar"
-"""DevKit uses the deployed contract whose name contains "avsregistrar"."""
+"""DevKit identifies the registrar as the deployed contract whose name contains "avsregistrar"."""
 NO_STALENESS = 0
 
 
 async def deploy_l2(context: DevkitContext, project: ProjectSettings) -> dict[str, Any]:
-    """Deploy, and return the output of `deployL2Contracts`. Raises ConfigError before it sends anything, or ChainError
-    with the step.
+    """Deploy the L2 contracts, and return the output of the `deployL2Contracts` script.
 
-    The deployer becomes admin; the application's account may register workflows.
+    The deployer becomes the admin, and the application's account is authorized to register workflows. Raises
+    ConfigError for invalid settings, or ChainError if a transaction fails.
     """
     app = address_of(secret_of(context.app_private_key, "app_private_key"))
     aggregators = [Address.parse(one.address) for one in project.aggregator.operators]
@@ -64,7 +64,7 @@ async def deploy_l2(context: DevkitContext, project: ProjectSettings) -> dict[st
         proxy = await wallet.create("ERC1967Proxy", str(implementation), initialize)
         await wallet.call(MACHINE, proxy, "setEcdsaVerifier", str(ecdsa))
         if project.workflow.verifier == "local":
-            # No transporter renews these tables.
+            # Disable the age limit, because no transporter renews local operator tables.
             await wallet.call(MACHINE, proxy, "setMaxTableAge", 0)
         if app != wallet.address:
             await wallet.call(MACHINE, proxy, "authorizeWorkflowCreator", str(app), True)
@@ -82,7 +82,7 @@ async def deploy_l2(context: DevkitContext, project: ProjectSettings) -> dict[st
 async def _eigenlayer_contract(
     wallet: Wallet, context: DevkitContext, layer: Literal["l1", "l2"], name: str
 ) -> Address:
-    """Raises ConfigError(INVALID_CONFIG) if the wallet's chain lacks it."""
+    """Return an EigenLayer contract's address. Raises ConfigError(INVALID_CONFIG) if no code is deployed there."""
     address = context.eigenlayer_address(layer, name)
     if not await wallet.chain.has_code(address):
         raise invalid_config(
@@ -94,12 +94,12 @@ async def _eigenlayer_contract(
 
 
 def deployed_entry(name: str, contract: str, address: Address) -> dict[str, str]:
-    """A deployed contract as DevKit lists it. Also writes its ABI."""
+    """Write a contract's ABI file, and return the contract's entry for DevKit's list of deployed contracts."""
     return {"name": name, "address": str(address), "abi": str(write_abi(contract))}
 
 
 def write_abi(contract: str) -> Path:
-    """Write the contract's ABI into the project; returns its path from the project's folder."""
+    """Write a contract's ABI into the project, and return the file's path relative to the project folder."""
     source = resources.files("hourglass.chain").joinpath("abi", f"{contract}.json")
     ABIS.mkdir(parents=True, exist_ok=True)
     path = ABIS / f"{contract}.json"
@@ -108,9 +108,10 @@ def write_abi(contract: str) -> Path:
 
 
 async def deploy_l1(context: DevkitContext, project: ProjectSettings) -> dict[str, Any]:
-    """Deploy the registrar on L1, and return the output of `deployL1Contracts`. A local verifier needs none.
+    """Deploy the registrar on L1, and return the output of the `deployL1Contracts` script.
 
-    Raises ConfigError before it sends anything, or ChainError with the step.
+    Deploys nothing if the verifier is local. Raises ConfigError before any transaction is sent, or ChainError if a
+    transaction fails.
     """
     if project.workflow.verifier == "local":
         note("The verifier is local: L1 needs no contracts.")
@@ -125,9 +126,9 @@ async def deploy_l1(context: DevkitContext, project: ProjectSettings) -> dict[st
 async def own_tables(
     wallet: Wallet, context: DevkitContext, project: ProjectSettings
 ) -> tuple[Address, Address]:
-    """Deploy a local operator table per curve, and publish the executors' set.
+    """Deploy a local operator table for each curve, and publish the executors' operator set.
 
-    Raises ConfigError(KEY_UNUSABLE) before it sends anything, or ChainError with the step.
+    Raises ConfigError(KEY_UNUSABLE) before any transaction is sent, or ChainError if a transaction fails.
     """
     operator_set = OperatorSetId(Address.parse(context.avs.address), project.executor.operatorSetId)
     executors = [context.operator(one.address) for one in project.executor.operators]

@@ -15,7 +15,10 @@ from hourglass.secrets.slow_keystores import opening
 def keystore_of(
     operator: DevkitOperator, operator_set: int, kind: Literal["bls", "ecdsa"]
 ) -> tuple[Path, str]:
-    """The file and password of an operator's key for this set. Raises ConfigError(KEY_UNUSABLE) without a file."""
+    """Return the keystore path and password of an operator's key for an operator set.
+
+    Raises ConfigError(KEY_UNUSABLE) if the context lists no such keystore.
+    """
     whose = f"of operator {operator.address} for operator set {operator_set}"
     found = next((one for one in operator.keystores if one.operatorSet == operator_set), None)
     if found is None:
@@ -28,15 +31,17 @@ def keystore_of(
 
 
 def bls_secret(operator: DevkitOperator, operator_set: int) -> SecretKey:
-    """The operator's BLS key for this set. Raises ConfigError(KEY_UNUSABLE) for a missing file, wrong password or other
-    key."""
+    """Decrypt an operator's BLS key for an operator set.
+
+    Raises ConfigError(KEY_UNUSABLE) if the keystore is missing, the password is wrong, or the key is of another type.
+    """
     path, password = keystore_of(operator, operator_set, "bls")
     with opening(path):
         return read_keystore(read_sealed(path), password, default_backend())
 
 
 def ecdsa_secret(operator: DevkitOperator, operator_set: int) -> bytes:
-    """The operator's ECDSA key for this set. Raises as `bls_secret`."""
+    """Decrypt an operator's ECDSA key for an operator set. Raises ConfigError(KEY_UNUSABLE) on failure."""
     path, password = keystore_of(operator, operator_set, "ecdsa")
     with opening(path):
         return read_ethereum_keystore(read_sealed(path), password)

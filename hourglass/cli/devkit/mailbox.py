@@ -1,4 +1,4 @@
-"""Sets up the mailbox of plain tasks: EigenLayer's, or a local one for a devnet without a fork."""
+"""Sets up the TaskMailbox: EigenLayer's deployment, or a local one for a devnet without a fork."""
 
 from hourglass.certificate.operator_table import CurveType
 from hourglass.chain.codec import load_contract
@@ -16,7 +16,7 @@ FREE = 0
 async def own_mailbox(
     wallet: Wallet, context: DevkitContext, project: ProjectSettings, table: Address, ecdsa_table: Address
 ) -> Address:
-    """Deploy a mailbox that uses the local operator tables. Raises ChainError with the step."""
+    """Deploy and configure a TaskMailbox that uses the local operator tables. Raises ChainError on failure."""
     mailbox, owner = await wallet.create(MAILBOX, str(table), str(ecdsa_table)), str(wallet.address)
     await wallet.call(MAILBOX, mailbox, "initialize", owner, FREE, owner)
     await _set_terms(wallet, mailbox, context, project)
@@ -26,24 +26,31 @@ async def own_mailbox(
 async def eigenlayer_mailbox(
     wallet: Wallet, context: DevkitContext, project: ProjectSettings
 ) -> Address | None:
-    """EigenLayer's mailbox, or None if there is none. Sets this project's terms if the AVS has none yet.
+    """Return the address of EigenLayer's TaskMailbox, or None if it is unavailable.
 
-    An AVS that moves to Hourglass keeps its terms and hook. Raises ConfigError, or ChainError with the step.
+    Sets the task configuration from the project's settings if the AVS has none yet. An AVS that migrates to Hourglass
+    Workflow keeps its existing configuration and hook. Raises ConfigError or ChainError.
     """
     if context.eigenlayer.l2.get("task_mailbox") is None:
         return None
     mailbox = context.eigenlayer_address("l2", "task_mailbox")
     if not await wallet.chain.has_code(mailbox):
-        note(f"There is no contract at eigenlayer.l2.task_mailbox, {mailbox}: plain tasks are not available.")
+        note(
+            f"There is no contract at eigenlayer.l2.task_mailbox, {mailbox}: TaskMailbox tasks are not "
+            "available."
+        )
         return None
     which = context.avs.address, project.executor.operatorSetId
     ((hook, *_),) = await wallet.chain.view(load_contract(MAILBOX), mailbox, TERMS, which)
     if hook != ZERO_ADDRESS:
-        note(f"The AVS already has terms at {mailbox}, with the hook {hook}. They are kept.")
+        note(
+            f"The AVS already has a task configuration at {mailbox}, with the hook {hook}. It is left unchanged."
+        )
         return mailbox
     if context.avs.avs_private_key is None:
         note(
-            "The context has no avs_private_key, so the mailbox's terms can't be set: plain tasks are not available."
+            "The context has no avs_private_key, so the task configuration cannot be set: TaskMailbox tasks are "
+            "not available."
         )
         return None
     async with Wallet.open(context.chains.l2, context.avs.avs_private_key, "avs.avs_private_key") as avs:

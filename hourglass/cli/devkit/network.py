@@ -1,4 +1,4 @@
-"""Writes `.hourglass/network.yaml`, with which the other commands find a DevKit project's network."""
+"""Writes `.hourglass/network.yaml`, which other commands read to connect to a DevKit project's network."""
 
 from contextlib import suppress
 from pathlib import Path
@@ -15,16 +15,19 @@ from hourglass.secrets.files import write_secret
 from hourglass.workflow.identifiers import Address
 
 RUN = Path(".hourglass/run")
-"""Files of running nodes: settings, keys, journals and logs. Never part of a release."""
+"""The folder for running nodes' settings, keys, journals and logs. Never included in a release."""
 DEVNET_POLL_S = 0.2
 BESIDE = {"task_mailbox": TASK_MAILBOX, "deliveries": DELIVERIES, "schedules": SCHEDULES}
-"""The settings for contracts beside the state machine, and DevKit's names for these."""
+"""Maps each `chain` setting for an extension contract to that contract's name in DevKit's context."""
 CORE = ("key_registrar", "cross_chain_registry")
-"""The contracts from which operator tables are read if EigenLayer verifies: same names in settings and context."""
+"""EigenLayer's contracts from which nodes read operator tables. The settings and the context use the same names."""
 
 
 def write_network(context: DevkitContext, project: ProjectSettings) -> Path:
-    """Write the network's file and the application's key from the context. Raises ConfigError."""
+    """Write the network file and the application's key file, and return the network file's path.
+
+    Raises ConfigError if the context is incomplete.
+    """
     secret = secret_of(context.app_private_key, "app_private_key")
     key_file = write_secret(RUN / "app.key", secret.hex())
     settings = {
@@ -40,13 +43,13 @@ def write_network(context: DevkitContext, project: ProjectSettings) -> Path:
         settings["bus"] = {"url": project.workflow.bus_url}
     NEAR_BY.parent.mkdir(parents=True, exist_ok=True)
     NEAR_BY.write_text(yaml.safe_dump(settings, sort_keys=False), "utf-8")
-    with suppress(ConfigError, OSError):  # without a home folder, only the TAB key offers no executions
+    with suppress(ConfigError, OSError):  # without a home folder, only tab completion of executions is lost
         trust(NEAR_BY)
     return NEAR_BY
 
 
 def chain_settings(context: DevkitContext, project: ProjectSettings) -> dict[str, Any]:
-    """The chain's settings. Raises ConfigError(INVALID_CONFIG) if the contracts are not deployed."""
+    """Build a node's `chain` settings. Raises ConfigError(INVALID_CONFIG) if the contracts are not deployed."""
     settings: dict[str, Any] = {
         "rpc_url": context.chains.l2.rpc_url,
         "chain_id": context.chains.l2.chain_id,

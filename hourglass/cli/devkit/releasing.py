@@ -1,6 +1,6 @@
-"""Implements `devkit avs build` and `release`: a container image, and a runtime specification per operator set.
+"""Implements `devkit avs build` and `release`, which produce a container image and runtime specifications.
 
-Calls the docker command: DevKit requires it, and users read a build's output.
+This module runs the docker CLI, because DevKit already requires it and users want to see the build output.
 """
 
 import os
@@ -21,18 +21,22 @@ from hourglass.project.workflow_files import load_workflow
 
 PLATFORMS = "linux/amd64,linux/arm64"
 BUILDER = "multiarch"
-"""The builder's name in Hourglass' template. Docker's default builder only builds for this machine's platform."""
+"""The buildx builder, named as in the original Hourglass template. Docker's default builder supports only the host's
+platform.
+"""
 SPEC_VERSION, SPEC_KIND = "eigenruntime.io/v1alpha1", "Hourglass"
 ENGINE_TIMEOUT_S = 10.0
 THEIRS = "/eigenlayer-hourglass"
-"""Hourglass' own image, which its template names for both roles. It lacks our commands."""
+"""The suffix of the original Hourglass image, which the original template uses for both roles. That image lacks this
+project's commands.
+"""
 
 
 def build(project: ProjectSettings, image: str, tag: str, chain_id: int | None = None) -> dict[str, Any]:
-    """Check the workflows, write the ABIs, and build the image if Docker runs. Returns the output of `build`.
+    """Validate the workflows, write the ABIs, and build the image if Docker is running.
 
-    `chain_id`: where the workflows' contracts are; None: on a local chain.
-    Raises DefinitionError or ConfigError for an invalid workflow, and ConfigError with Docker's message.
+    Returns the output of the `build` script. `chain_id` selects the contract addresses that the workflows use; None
+    means a local chain. Raises DefinitionError or ConfigError for an invalid workflow, and ConfigError if Docker fails.
     """
     if chain_id is not None:
         os.environ[CHAIN] = str(chain_id)
@@ -50,23 +54,23 @@ def build(project: ProjectSettings, image: str, tag: str, chain_id: int | None =
 
 
 def release(project: ProjectSettings, version: str, registry: str) -> dict[str, Any]:
-    """Build for every platform and push. Returns the output of `release`: the runtime of each operator set.
+    """Build and push the image for all platforms, and return each operator set's runtime specification.
 
-    Raises ConfigError with Docker's message, and, before it builds, for a role that names Hourglass' image.
+    Raises ConfigError if Docker fails, or, before building, if a role refers to the original Hourglass image.
     """
     roles = {"aggregator": project.aggregator, "executor": project.executor}
     for name, role in roles.items():
         if role.registry.endswith(THEIRS):
             raise invalid_config(
-                f"The project's `{name}` names Hourglass' own image, which can't run this release. Remove `digest` "
-                "and `registry` there, so that the image built now is used."
+                f"The project's `{name}` refers to the original Hourglass image, which cannot run this release. "
+                "Remove `digest` and `registry` from that section to use the newly built image."
             )
     image = f"{registry}:performer-{version}"
     if not _docker_does("buildx", "inspect", BUILDER):
         _docker("buildx", "create", "--name", BUILDER, "--driver", "docker-container")
     note(
-        "The image is also built for linux/arm64, where BN254 signatures are some 500 times slower. Operators with "
-        "BN254 keys should run agents and aggregators on linux/amd64."
+        "The image is also built for linux/arm64, where BN254 signatures are about 500 times slower. Operators "
+        "with BN254 keys should run agents and aggregators on linux/amd64."
     )
     _docker("buildx", "build", "--builder", BUILDER, "--platform", PLATFORMS, "--tag", image, "--push", ".")
     digest = _docker("buildx", "imagetools", "inspect", "--format", "{{.Manifest.Digest}}", image)
@@ -100,7 +104,7 @@ def _spec(role: str, version: str, registry: str, digest: str) -> str:
 
 
 def _docker_does(*arguments: str, timeout_s: float | None = None) -> bool:
-    """Whether this docker command exists and succeeds. Its output is dropped."""
+    """Return True if Docker is installed and the docker command succeeds. Discards the command's output."""
     if shutil.which("docker") is None:
         return False
     try:
@@ -111,7 +115,7 @@ def _docker_does(*arguments: str, timeout_s: float | None = None) -> bool:
 
 
 def _docker(*arguments: str) -> str:
-    """Run docker without a time limit, and return its output. Progress goes to standard error."""
+    """Run a docker command without a timeout and return its stdout. Progress goes to stderr."""
     try:
         finished = subprocess.run(
             ["docker", *arguments], stdout=subprocess.PIPE, stderr=sys.stderr, check=False
@@ -126,7 +130,10 @@ def _docker(*arguments: str) -> str:
 
 
 def image_name() -> str:
-    """The project's name, for older releases of DevKit, which do not pass it; "avs" without a configuration."""
+    """Return the project name from `config/config.yaml`, or "avs" if it cannot be read.
+
+    Older DevKit releases do not pass an image name, so the project name is the default.
+    """
     try:
         config = yaml.safe_load(Path("config/config.yaml").read_text("utf-8"))
         return str(config["config"]["project"]["name"])

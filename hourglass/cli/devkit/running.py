@@ -1,4 +1,4 @@
-"""Implements `devkit avs run`: one agent per executor, the aggregators, and a bus if the project has none."""
+"""Implements `devkit avs run`: starts the agents, the aggregators and, unless one is configured, a message bus."""
 
 import asyncio
 from contextlib import AsyncExitStack
@@ -23,7 +23,7 @@ HASH_DIGITS = 8
 
 
 async def run(context: DevkitContext, project: ProjectSettings) -> None:
-    """Start all nodes, and run until cancelled. Raises ConfigError or ChainError with the remedy."""
+    """Start all nodes and run until cancelled. Raises ConfigError or ChainError if startup fails."""
     network_file = write_network(context, project)
     folder = await _state_folder(network_file)
     async with AsyncExitStack() as stack:
@@ -42,12 +42,14 @@ async def run(context: DevkitContext, project: ProjectSettings) -> None:
 
 
 async def _state_folder(network_file: Path) -> Path:
-    """The state folder of this deployment. A new devnet reuses contract addresses, and an old journal would prevent an
-    operator from signing there."""
+    """Return a state folder that is unique to this deployment, named after the hash of the deployment block.
+
+    A new devnet reuses contract addresses, so a journal from an earlier devnet would prevent an operator from signing.
+    """
     async with EvmChain.connect(load_network(network_file).chain) as chain:
         block = await chain.block(await chain.start_block())
     if block is None:
-        raise invalid_config("The block with the contracts was replaced. Run the command again.")
+        raise invalid_config("The block that deployed the contracts was reorged out. Run the command again.")
     return _made(RUN / block.hash.hex()[:HASH_DIGITS])
 
 
@@ -65,7 +67,7 @@ async def _stop(nodes: list[NodeProcess]) -> None:
 def aggregators(
     context: DevkitContext, project: ProjectSettings, folder: Path, bus_url: str
 ) -> list[NodeProcess]:
-    """The aggregators, not started, with settings and keys written. Raises ConfigError."""
+    """Write the aggregators' settings and keys, and return their processes, not yet started. Raises ConfigError."""
     nodes = []
     for number, one in enumerate(project.aggregator.operators, start=1):
         home = _made(folder / f"aggregator-{number}")
@@ -82,7 +84,7 @@ def aggregators(
 
 
 def agents(context: DevkitContext, project: ProjectSettings, folder: Path, bus_url: str) -> list[NodeProcess]:
-    """The executors' agents, not started, with settings and keys written. Raises ConfigError."""
+    """Write the agents' settings and keys, and return their processes, not yet started. Raises ConfigError."""
     nodes = []
     for number, one in enumerate(project.executor.operators, start=1):
         home, operator = _made(folder / f"executor-{number}"), context.operator(one.address)
@@ -91,7 +93,7 @@ def agents(context: DevkitContext, project: ProjectSettings, folder: Path, bus_u
             "bus": {"url": bus_url},
             "operator_key": _account(context, one.address, project.executor.operatorSetId, home),
             "journal": str((home / "journal.sqlite").resolve()),
-            # All DevKit networks use the same few keys.
+            # Keep key locks per node, because all DevKit networks share the same few keys.
             "key_locks": str(home.resolve()),
             "operator_sets": [{"avs": context.avs.address, **_signing_key(operator, project, home)}],
             "workflows": [_module(one) for one in project.workflow.modules],
@@ -104,12 +106,12 @@ def agents(context: DevkitContext, project: ProjectSettings, folder: Path, bus_u
 
 
 def _module(spec: str) -> str:
-    """A file's absolute path, or an unchanged module name."""
+    """Make the path in a `FILE.py:NAME` spec absolute. Module names are returned unchanged."""
     return str(Path(spec).resolve()) if ".py:" in spec else spec
 
 
 def _signing_key(operator: DevkitOperator, project: ProjectSettings, home: Path) -> dict[str, Any]:
-    """The executors' set, with the operator's key for it."""
+    """Build an agent's `operator_sets` entry: the executors' operator set and the operator's key for that set."""
     number = project.executor.operatorSetId
     if project.curve_of(number) == "ECDSA":
         return {"number": number, "ecdsa_key": _keystore(operator, number, "ecdsa", home)}
@@ -117,7 +119,7 @@ def _signing_key(operator: DevkitOperator, project: ProjectSettings, home: Path)
 
 
 def _account(context: DevkitContext, address: str, operator_set: int, home: Path) -> dict[str, str]:
-    """The operator's own account: from the key or the keystore in the context."""
+    """Build the key settings for an operator's account, from the context's `ecdsa_key` or else its keystore."""
     operator = context.operator(address)
     if operator.ecdsa_key is None or not operator.ecdsa_key.get_secret_value():
         return _keystore(operator, operator_set, "ecdsa", home)
@@ -128,7 +130,7 @@ def _account(context: DevkitContext, address: str, operator_set: int, home: Path
 def _keystore(
     operator: DevkitOperator, operator_set: int, kind: Literal["bls", "ecdsa"], home: Path
 ) -> dict[str, str]:
-    """The settings for a keystore. Writes its password's file."""
+    """Write a keystore's password file, and return the settings that refer to both files."""
     path, password = keystore_of(operator, operator_set, kind)
     password_file = write_secret(home / f"{kind}.password", password).resolve()
     return {"keystore" if kind == "bls" else "file": str(path.resolve()), "password_file": str(password_file)}

@@ -1,8 +1,8 @@
-"""Runs nodes that always end with the process that started them.
+"""Supervises nodes so that they always stop when the script that started them exits.
 
-DevKit stops a script by interrupting and killing it at once, so the script can't stop its nodes. Instead it starts a
-supervisor in another session, and holds the other end of its input. When the input closes, the supervisor stops all
-nodes and itself.
+DevKit stops a script by interrupting it and killing it immediately, so the script has no time to stop its nodes. The
+script therefore starts a supervisor in a separate session and keeps a pipe open to the supervisor's stdin. When the
+pipe closes, the supervisor stops all nodes and exits.
 """
 
 import asyncio
@@ -18,7 +18,7 @@ STOP_TIMEOUT_S = 30.0
 
 
 def start_supervised(context_json: str) -> int:
-    """Start a supervisor, and return its exit code when it ends. SIGINT and SIGTERM are normal ends."""
+    """Start a supervisor, wait for it, and return its exit code. SIGINT and SIGTERM trigger a clean shutdown."""
     for number in (signal.SIGINT, signal.SIGTERM):
         # A background process starts with SIGINT ignored.
         signal.signal(number, signal.default_int_handler)
@@ -29,7 +29,7 @@ def start_supervised(context_json: str) -> int:
         start_new_session=True,
     )
     assert supervisor.stdin is not None
-    # Sent through the pipe, as all users can read arguments, and the context holds keys.
+    # Send the context through the pipe: it contains keys, and command-line arguments are visible to all users.
     supervisor.stdin.write(" ".join(context_json.splitlines()) + "\n")
     supervisor.stdin.flush()
     try:
@@ -40,7 +40,10 @@ def start_supervised(context_json: str) -> int:
 
 
 async def supervise() -> None:
-    """Run the nodes that the first input line requests, until the input ends. Raises as `run`."""
+    """Read DevKit's context from the first line of stdin, and run the nodes until stdin closes.
+
+    Raises ConfigError or ChainError if startup fails.
+    """
     loop, reader = asyncio.get_running_loop(), asyncio.StreamReader(limit=2**24)
     await loop.connect_read_pipe(lambda: asyncio.StreamReaderProtocol(reader), sys.stdin)
     context = read_context((await reader.readline()).decode("utf-8"))

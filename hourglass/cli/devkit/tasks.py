@@ -1,4 +1,4 @@
-"""Creates a plain task at the context's `TaskMailbox`, and prints its result as JSON."""
+"""Creates a task in the context's `TaskMailbox` and waits for the result."""
 
 import asyncio
 from typing import Any
@@ -16,18 +16,21 @@ from hourglass.workflow.identifiers import Address
 
 POLL_S = 0.5
 GRACE_S = 15.0
-"""Time for the result's transaction to be mined, beyond the mailbox's own limit."""
+"""Extra time to wait after the task's deadline, so that the result's transaction can be mined."""
 
 
 async def perform(
     context: DevkitContext, project: ProjectSettings, payload: bytes
 ) -> tuple[dict[str, Any], Exit]:
-    """Create the task, and wait as long as the mailbox accepts a result. Raises ConfigError, ChainError."""
+    """Create a task and wait for its result until the task's deadline has passed.
+
+    Returns the JSON output and the exit code. Raises ConfigError or ChainError.
+    """
     mailbox = context.deployed(TASK_MAILBOX)
     if mailbox is None:
         raise invalid_config(
             f"The context's deployed_l2_contracts have no {TASK_MAILBOX}: run `devkit avs deploy contracts l2` on a "
-            "chain that has EigenLayer's, or with workflow.verifier `local`."
+            "chain that has EigenLayer's TaskMailbox, or with workflow.verifier set to `local`."
         )
     which = context.avs.address, project.executor.operatorSetId
     async with Wallet.open(context.chains.l2, context.app_private_key, "app_private_key") as wallet:
@@ -36,7 +39,7 @@ async def perform(
         (created,) = _events("TaskCreated", receipt["logs"], mailbox)
         task_hash = "0x" + created["taskHash"].hex()
         note(f"Task {task_hash} was created. Waiting for its result.")
-        # The mailbox's terms count: the project's settings only apply to a mailbox without any.
+        # Use the on-chain deadline: the project's settings apply only if the mailbox had no task configuration.
         ((_, sla_s, *_),) = await wallet.chain.view(load_contract(MAILBOX), mailbox, TERMS, which)
         patience_s = sla_s + GRACE_S
         try:
@@ -50,7 +53,7 @@ async def perform(
 
 
 def _events(name: str, logs: list[dict[str, Any]], mailbox: Address) -> list[dict[str, Any]]:
-    """The fields of the mailbox's events of this name in these logs."""
+    """Decode the logs, and return the fields of each mailbox event with this name."""
     found = (named(load_contract(MAILBOX), log) for log in logs if Address.parse(log["address"]) == mailbox)
     return [fields for event, fields in filter(None, found) if event == name]
 

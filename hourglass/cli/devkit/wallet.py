@@ -25,18 +25,19 @@ from hourglass.workflow.identifiers import WORD_BYTES, ZERO_ADDRESS, Address, Ch
 
 @dataclass(frozen=True, slots=True)
 class Wallet:
-    """An account that sends one transaction after another."""
+    """An account that sends transactions sequentially."""
 
     chain: EvmChain
-    """Without a state machine: only for other contracts."""
+    """A connection without a state machine address, usable only for calls to other contracts."""
     sender: TransactionSender
 
     @classmethod
     @asynccontextmanager
     async def open(cls, where: DevkitChain, key: SecretStr, what: str) -> AsyncIterator["Wallet"]:
-        """Connect to the endpoint. `what`: the key's name in the context, for errors.
+        """Connect to the chain's RPC endpoint. `key_name` is the key's name in the context, for error messages.
 
-        Raises ConfigError(KEY_UNUSABLE), ConfigError(INVALID_CONFIG) for another chain, ChainError.
+        Raises ConfigError(KEY_UNUSABLE) for an invalid key, ConfigError(INVALID_CONFIG) if the endpoint serves another
+        chain, or ChainError.
         """
         from hourglass.chain.endpoints.http import open_rpc
 
@@ -59,7 +60,7 @@ class Wallet:
     async def create(self, contract: str, *arguments: object) -> Address:
         """Deploy a new contract, and return its address. Raises ConfigError, ChainError."""
         note(f"On chain {self.chain.chain_id}: deploying {contract}")
-        # An earlier deployment has a contract with the same code, which has a state of its own.
+        # Use a random salt, so that an earlier deployment of the same code, with its old state, is not reused.
         code, salt = load_contract(contract).creation(*arguments), secrets.token_bytes(WORD_BYTES)
         await deploy_once(self.chain, self.sender, code, salt)
         address = address_of_creation(code, salt)
@@ -67,13 +68,13 @@ class Wallet:
         return address
 
     async def call(self, contract: str, to: Address, function: str, *arguments: object) -> Receipt:
-        """Call a contract's function. Raises ChainError."""
+        """Send a transaction that calls a contract function, and return the receipt. Raises ChainError."""
         note(f"On chain {self.chain.chain_id}, {to}: {function}")
         return await self.sender.send(CallContract(to, load_contract(contract).call(function, *arguments)))
 
 
 def secret_of(key: SecretStr, what: str) -> bytes:
-    """The key's 32 bytes. Raises ConfigError(KEY_UNUSABLE) with its name, never its digits."""
+    """Decode a 32-byte private key from hex. Raises ConfigError(KEY_UNUSABLE), which never includes the key."""
     secret = hexadecimal(key.get_secret_value())
     if secret is None or len(secret) != WORD_BYTES:
         raise unusable_key(f"The context's {what} is not 64 hexadecimal digits.")
@@ -97,13 +98,14 @@ KNOWN = frozenset(
         ),
     )
 )
-"""anvil's ten accounts, whose keys are public."""
+"""The addresses of anvil's ten default accounts, whose private keys are publicly known."""
 
 
 async def refuse_known_accounts(rpc: Requests, accounts: Mapping[str, Address]) -> None:
-    """Reject accounts with public keys, unless the chain is for development: others would take their funds and rights.
+    """Reject accounts whose private keys are publicly known, except on a development chain.
 
-    `accounts`: each by its setting. Raises ConfigError(INVALID_CONFIG), ChainError.
+    Anyone could take over the funds and roles of such an account. `accounts` maps setting names to addresses. Raises
+    ConfigError(INVALID_CONFIG) or ChainError.
     """
     known = {place: account for place, account in accounts.items() if account in KNOWN}
     if not known or await is_for_development(rpc):
