@@ -58,9 +58,9 @@ async def _read(address: Address, chain: EvmChain) -> dict[str, Any]:
     fields = {"consumer": str(address), "creator": str(creator)}
     if latest is not None:
         fields["latest execution"] = latest
-    stands_in = await _answer(chain, REMOTE, address, "creatorHere")
-    if stands_in is not None:
-        fields["stands in for the creator"] = str(stands_in)
+    local_creator = await _answer(chain, REMOTE, address, "creatorHere")
+    if local_creator is not None:
+        fields["stands in for the creator"] = str(local_creator)
     since = await _answer(chain, FEED, address, "notBefore")
     if since is not None:
         fields["counts executions since"] = clock(since)
@@ -93,32 +93,32 @@ async def _believed(address: Address, remote: EvmRemoteDeliveries) -> dict[str, 
 
 async def _feed(chain: EvmChain, feed: Address) -> dict[str, Any]:
     decimals, description = [await _answer(chain, FEED, feed, name) for name in ("decimals", "description")]
-    told = {"description": description, "answer": "", "updated": ""}
+    fields = {"description": description, "answer": "", "updated": ""}
     latest = await _answers(chain, FEED, feed, "latestRoundData")
     if latest is not None:
         _, answer, _, updated, _ = latest
-        told |= {"answer": _decimal(answer, decimals), "updated": clock(updated)}
-    return told
+        fields |= {"answer": _decimal(answer, decimals), "updated": clock(updated)}
+    return fields
 
 
 async def _stream_feed(chain: EvmChain, feed: Address) -> dict[str, Any]:
     """Read a stream feed's state, including the quorum and limits with which it verifies certificates."""
     names = "threshold", "avs", "operatorSetId"
     threshold, avs, number = [await _answer(chain, STREAM, feed, name) for name in names]
-    believes = f"{threshold / 100:g} % of operator set {OperatorSetId(avs, number)}"
+    quorum = f"{threshold / 100:g} % of operator set {OperatorSetId(avs, number)}"
     min_stake, age_s = [await _answer(chain, STREAM, feed, name) for name in ("minStake", "maxTableAge")]
     limits = {
         "min stake": str(min_stake or 0),
         "max table age": f"{age_s / DAY_S:g} days" if age_s else "none",
     }
-    return await _feed(chain, feed) | {"believes": believes} | limits
+    return await _feed(chain, feed) | {"believes": quorum} | limits
 
 
 async def _call(chain: EvmChain, guard: Address) -> dict[str, Any]:
     target, data = [await _answer(chain, CALL, guard, name) for name in ("target", "data")]
-    shown = "0x" + data.hex()
-    missing = await permission_missing(chain, guard, target, data, shown)
-    return {"target": str(target), "call": shown, "to do": missing}
+    calldata_hex = "0x" + data.hex()
+    missing = await permission_missing(chain, guard, target, data, calldata_hex)
+    return {"target": str(target), "call": calldata_hex, "to do": missing}
 
 
 async def _starter(chain: EvmChain, starter: Address) -> dict[str, Any]:
@@ -134,8 +134,8 @@ async def _starter(chain: EvmChain, starter: Address) -> dict[str, Any]:
 
 async def _answer(chain: EvmChain, contract: str, address: Address, function: str) -> Any:
     """Call a view function and return its first value, or None if the call reverts or the contract is missing."""
-    found = await _answers(chain, contract, address, function)
-    return None if found is None else found[0]
+    values = await _answers(chain, contract, address, function)
+    return None if values is None else values[0]
 
 
 async def _answers(chain: EvmChain, contract: str, address: Address, function: str) -> tuple[Any, ...] | None:

@@ -48,17 +48,19 @@ class ConsumedWorkflow:
         Raises:
             ConfigError: No phase in the file returns one of `types`. If `types` is empty, every phase qualifies.
         """
-        by = context.address(creator)
+        creator_address = context.address(creator)
         if ":" not in workflow and not workflow.endswith(".py"):
-            return cls(workflow, by, "", ())
+            return cls(workflow, creator_address, "", ())
         loaded = load_workflow(workflow)
-        phases = [one.name for one in loaded.phases if not types or one.result_type.python_type in types]
+        phases = [
+            phase.name for phase in loaded.phases if not types or phase.result_type.python_type in types
+        ]
         if not phases:
-            wanted = " or ".join(one.__name__ for one in types)
+            wanted = " or ".join(result_type.__name__ for result_type in types)
             raise invalid_config(
                 f"The contract accepts results of type {wanted}, which no phase of {loaded.name!r} returns."
             )
-        return cls(loaded.name, by, workflow, tuple(phases))
+        return cls(loaded.name, creator_address, workflow, tuple(phases))
 
     def steps(self, argument: str) -> list[str]:
         """Return the instructions for connecting the workflow to the consumer contract."""
@@ -108,11 +110,11 @@ class ConsumerDeployer:
             contract, arguments = f"Remote{contract}", (*arguments, str(self.creator_there))
         trusted = str(self.deliveries.address), str(self.source.creator), self.source.name
         code = load_contract(contract).creation(*trusted, *arguments)
-        made, gas_used = await self.payer.deploy(contract, code)
-        (since,) = await self.payer.chain.view(load_contract(contract), made, "notBefore")
-        return Deployed(contract, made, gas_used, since, await self._others(contract, made))
+        deployed, gas_used = await self.payer.deploy(contract, code)
+        (since,) = await self.payer.chain.view(load_contract(contract), deployed, "notBefore")
+        return Deployed(contract, deployed, gas_used, since, await self._others(contract, deployed))
 
-    async def _others(self, contract: str, made: Address) -> tuple[Address, ...]:
+    async def _others(self, contract: str, deployed: Address) -> tuple[Address, ...]:
         """Find other consumers of the same type in the workflow's latest version.
 
         These are usually deployments by another release, whose different bytecode gives a different address.
@@ -124,13 +126,13 @@ class ConsumerDeployer:
             return ()
         others = []
         for index in map(PhaseIndex, range(len(workflow.definition.phases))):
-            named = await self.deliveries.consumer_of(workflow.workflow_id, index)
-            if named is not None and named.account != made:
+            consumer = await self.deliveries.consumer_of(workflow.workflow_id, index)
+            if consumer is not None and consumer.account != deployed:
                 with suppress(ChainError):
                     await self.payer.chain.view(
-                        load_contract(contract), named.account, OWN_FUNCTION[contract]
+                        load_contract(contract), consumer.account, OWN_FUNCTION[contract]
                     )
-                    others.append(named.account)
+                    others.append(consumer.account)
         return tuple(dict.fromkeys(others))
 
     async def count_as_own(self, starter: Address) -> None:
@@ -138,39 +140,39 @@ class ConsumerDeployer:
         if not await self.deliveries.starts_for(self.payer.address, starter):
             await self.payer.send(self.deliveries.trusting(starter))
 
-    def tell(self, made: Deployed, missing: str, output: Format) -> None:
+    def tell(self, deployed: Deployed, missing: str, output: Format) -> None:
         """Print the deployment and the remaining steps. `missing` is an additional setup step, or empty."""
-        if not made.gas_used:
+        if not deployed.gas_used:
             # The address is deterministic, so a third party may have deployed the contract earlier.
             note(
                 "The contract already exists. Nothing was sent. It accepts results of executions started since "
-                f"{clock(made.since)}; to exclude all executions so far, call its `ignoreEarlier()`."
+                f"{clock(deployed.since)}; to exclude all executions so far, call its `ignoreEarlier()`."
             )
-        for one in made.others:
+        for other in deployed.others:
             note(
-                f"! {one} currently receives the results, and will until you register the workflow with the new "
+                f"! {other} currently receives the results, and will until you register the workflow with the new "
                 "address. Its ether and permissions are not transferred."
             )
-        named, options = f'"{made.address}"', []
-        if made.contract.endswith("WorkflowStarter"):
+        consumer, options = f'"{deployed.address}"', []
+        if deployed.contract.endswith("WorkflowStarter"):
             options.append(f"gas_limit={STARTER_GAS:_}")
         if self.chain_id is not None:
             options.append(f"chain_id={self.chain_id}")
         if options:
-            named = f"Consumer({', '.join((named, *options))})"
-        argument = f"deliver_to={named}"
+            consumer = f"Consumer({', '.join((consumer, *options))})"
+        argument = f"deliver_to={consumer}"
         steps = [*self.source.steps(argument), *([missing] if missing else [])]
         fields = {
-            "contract": made.contract,
-            "consumer": str(made.address),
+            "contract": deployed.contract,
+            "consumer": str(deployed.address),
             "workflow": self.source.name,
             "creator": str(self.source.creator),
-            "gas used": made.gas_used,
+            "gas used": deployed.gas_used,
         }
-        is_read = output is Format.table
+        is_table = output is Format.table
         show_one(
             output,
-            fields | ({"to do": "\n".join(steps)} if is_read else {"argument": argument, "to do": steps}),
+            fields | ({"to do": "\n".join(steps)} if is_table else {"argument": argument, "to do": steps}),
         )
 
 

@@ -55,9 +55,9 @@ async def load_pricer(
     if charge and schedule.pricer != address:
         # Keep the rest of the fee schedule unchanged.
         await payer.send(vault.charging(replace(schedule, pricer=address)), "Changing the price")
-    (now,) = await payer.chain.view(contract, address, "perPhase")
-    shown: dict[str, Any] = {"load pricer": str(address), "fee vault": str(vault.address)}
-    show_one(output, shown | {"a phase costs now": currency.shown(now), "gas used": gas_used})
+    (phase_price,) = await payer.chain.view(contract, address, "perPhase")
+    fields: dict[str, Any] = {"load pricer": str(address), "fee vault": str(vault.address)}
+    show_one(output, fields | {"a phase costs now": currency.shown(phase_price), "gas used": gas_used})
     if not charge:
         note(
             "→ The fee vault does not use this pricer yet: a fee manager must run the same command with "
@@ -72,5 +72,5 @@ async def execution_cover(context: Context, output: Output = Format.table) -> No
     """
     payer = await context.payer()
     address, gas_used = await payer.deploy("ExecutionCover", creation(payer.chain))
-    shown = {"execution cover": str(address), "state machine": str(payer.chain.state_machine)}
-    show_one(output, shown | {"gas used": gas_used})
+    fields = {"execution cover": str(address), "state machine": str(payer.chain.state_machine)}
+    show_one(output, fields | {"gas used": gas_used})

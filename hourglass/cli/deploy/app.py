@@ -109,14 +109,14 @@ async def fixed_call(
     output: Output = Format.table,
 ) -> None:
     """Deploy a guard contract that makes a fixed call whenever the result is True or a non-zero number."""
-    called, data = address_of(target), calldata_of(call, args)
+    target_address, data = address_of(target), calldata_of(call, args)
     source = ConsumedWorkflow.named(context, workflow, creator, bool, int)
     deployer = await _consumer_deployer(context, source, on_chain, creator_there)
     chain = deployer.payer.chain
-    if not await chain.has_code(called):
-        raise unknown_name(f"--target {called} has no contract code.")
-    guard = await deployer.deploy("FixedCall", str(called), data)
-    deployer.tell(guard, await permission_missing(chain, guard.address, called, data, call), output)
+    if not await chain.has_code(target_address):
+        raise unknown_name(f"--target {target_address} has no contract code.")
+    guard = await deployer.deploy("FixedCall", str(target_address), data)
+    deployer.tell(guard, await permission_missing(chain, guard.address, target_address, data, call), output)
 
 
 @app.command(name="workflow-starter")
@@ -146,7 +146,7 @@ async def workflow_starter(
     The started workflow may belong to another AVS.
     """
     source = ConsumedWorkflow.named(context, workflow, creator)
-    elsewhere = {} if machine is None else {"state_machine": str(address_of(machine))}
+    overrides = {} if machine is None else {"state_machine": str(address_of(machine))}
     network = context.network.chain
     if on_chain is not None:
         if machine is None:
@@ -157,7 +157,7 @@ async def workflow_starter(
         network = context.other_chain(on_chain).settings()
     deployer = await _consumer_deployer(context, source, on_chain, creator_there)
     chain, account = deployer.payer.chain, deployer.payer.address
-    async with EvmChain.connect(network.model_copy(update=elsewhere), monotonic=True) as other:
+    async with EvmChain.connect(network.model_copy(update=overrides), monotonic=True) as other:
         is_here = other.state_machine == chain.state_machine
         found = await registered_workflow(other, starts, lambda: account)
         if is_here and (found.creator, found.definition.name) == (source.creator, source.name):
@@ -177,10 +177,10 @@ async def _consumer_deployer(
     Raises ChainError, or ConfigError if the network has no delivery contract on that chain.
     """
     if on_chain is not None:
-        stands_in = await stand_in(await context.chain(), source.creator, on_chain, creator_there)
+        remote_creator = await stand_in(await context.chain(), source.creator, on_chain, creator_there)
         payer = await context.payer(on_chain)
         deliveries = EvmDeliveries(payer.chain, payer.chain.state_machine)
-        return ConsumerDeployer(payer, deliveries, source, on_chain, stands_in)
+        return ConsumerDeployer(payer, deliveries, source, on_chain, remote_creator)
     if creator_there is not None:
         raise invalid_config(
             "--creator-there needs --chain: it applies only to contracts on a destination chain."
@@ -197,13 +197,16 @@ async def contracts(context: Context, output: Output = Format.table) -> None:
     redeployed.
     """
     folder, payer = require_project(), await context.payer()
-    found = await open_deliveries(payer.chain, payer.network.chain)
-    where = None if found is None else found.address
+    deliveries_contract = await open_deliveries(payer.chain, payer.network.chain)
+    where = None if deliveries_contract is None else deliveries_contract.address
     sent = deploy_contracts(folder, payer.chain, payer.sender, where)
     made = await during("Deploying the project's contracts", sent)
     for name, address in changed_contracts(folder, payer.chain.chain_id, payer.address, where).items():
         note(f"! {in_words(name, address)}")
-    rows = [{"contract": one.name, "address": str(one.address), "gas used": one.gas_used} for one in made]
+    rows = [
+        {"contract": contract.name, "address": str(contract.address), "gas used": contract.gas_used}
+        for contract in made
+    ]
     show(output, "" if rows else "The project has no contracts.", rows)
 
 
@@ -242,21 +245,21 @@ async def _deploy_beside(
     """Deploy an extension contract for the state machine, unless an up-to-date deployment is already configured."""
     file, payer, setting = context.file, await context.payer(), contract.lower()
     machine = payer.chain.state_machine
-    known = earlier = await open_known(payer.chain, payer.network.chain)
-    if isinstance(known, EvmDeliveries) and not known.judges_for_receivers:
-        known = None
-    if known is not None:
+    current = configured = await open_known(payer.chain, payer.network.chain)
+    if isinstance(current, EvmDeliveries) and not current.judges_for_receivers:
+        current = None
+    if current is not None:
         note(f"{file} already lists this contract. Nothing was sent.")
-        address, gas_used = known.address, 0
+        address, gas_used = current.address, 0
     else:
         address, gas_used = await payer.deploy(contract, load_contract(contract).creation(str(machine)))
     show_one(output, {setting: str(address), "state machine": str(machine), "gas used": gas_used})
-    if known is None and earlier is not None:
+    if current is None and configured is not None:
         note(
-            f"→ {file} lists an earlier contract, {earlier.address}. Follow the migration order in "
+            f"→ {file} lists an earlier contract, {configured.address}. Follow the migration order in "
             "docs/contracts.md#deliveries, or results may be delivered twice."
         )
-    elif known is None:
+    elif current is None:
         note(
             f'→ Add this to `chain` in {file}, and in the settings of every aggregator: {setting}: "{address}"'
         )

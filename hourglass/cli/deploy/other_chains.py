@@ -39,10 +39,10 @@ async def reports(context: Context, output: Output = Format.table) -> None:
     destination chain.
     """
     payer = await context.payer()
-    known = await open_reports(payer.chain, payer.network.chain)
-    if known is not None:
+    existing = await open_reports(payer.chain, payer.network.chain)
+    if existing is not None:
         note(f"{context.file} already lists this contract. Nothing was sent.")
-        address, gas_used = known.address, 0
+        address, gas_used = existing.address, 0
     else:
         deliveries = await require_deliveries(payer.chain, payer.network.chain)
         code = load_contract("Reports").creation(str(payer.chain.state_machine), str(deliveries.address))
@@ -51,7 +51,7 @@ async def reports(context: Context, output: Output = Format.table) -> None:
         output,
         {"reports": str(address), "state machine": str(payer.chain.state_machine), "gas used": gas_used},
     )
-    if known is None:
+    if existing is None:
         note(
             f"→ Add this to `chain` in {context.file}, and in the settings of every agent and aggregator: "
             f'reports: "{address}"'
@@ -90,28 +90,32 @@ async def remote_deliveries(
     contract, the operator set, the threshold, the minimum stake, the maximum table age, and EigenLayer's certificate
     verifier, which has the same address on every chain.
     """
-    home = await context.chain()
-    named = await open_reports(home, context.network.chain)
+    source_chain = await context.chain()
+    named = await open_reports(source_chain, context.network.chain)
     if named is None:
         raise invalid_config(f"{context.file} has no `chain.reports`: run `hourglass deploy reports` first.")
     share = basis_points(threshold, "--threshold")
-    whose = address_of(avs) if avs else (await home.view(home.machine, home.state_machine, "avs"))[0]
-    verifier, is_ecdsa = await verifier_of(home, whose, operator_set)
-    state = await operator_set_state(home, OperatorSetId(whose, operator_set))
+    whose = (
+        address_of(avs)
+        if avs
+        else (await source_chain.view(source_chain.machine, source_chain.state_machine, "avs"))[0]
+    )
+    verifier, is_ecdsa = await verifier_of(source_chain, whose, operator_set)
+    state = await operator_set_state(source_chain, OperatorSetId(whose, operator_set))
     limits = RemoteLimits(choose_min_stake(min_stake, state), parse_table_age(max_table_age))
-    if (await home.head()).timestamp > (state.reference_timestamp or 0) + limits.max_table_age_s:
+    if (await source_chain.head()).timestamp > (state.reference_timestamp or 0) + limits.max_table_age_s:
         note(
             "! The latest operator table is older than --max-table-age. Results cannot be delivered until a new "
             "table is published."
         )
     payer = await _payer_at(context, rpc_url)
     there = payer.chain
-    if there.chain_id == home.chain_id:
-        raise invalid_config(f"{masked(rpc_url)} is the state machine's own chain, {home.chain_id}.")
+    if there.chain_id == source_chain.chain_id:
+        raise invalid_config(f"{masked(rpc_url)} is the state machine's own chain, {source_chain.chain_id}.")
     await require_verifier(there, verifier)
     believed = str(verifier), is_ecdsa, (str(whose), operator_set), share
     code = load_contract("RemoteDeliveriesWithLimits").creation(
-        home.chain_id, str(named.address), *believed, tuple(limits)
+        source_chain.chain_id, str(named.address), *believed, tuple(limits)
     )
     address, gas_used = await payer.deploy("RemoteDeliveries", code)
     fields = {
@@ -137,10 +141,10 @@ async def verifier_of(chain: EvmChain, avs: Address, number: int) -> tuple[Addre
         (verifier,) = await chain.view(chain.machine, chain.state_machine, function)
         if verifier == ZERO_ADDRESS:
             continue
-        (newest,) = await chain.view(
+        (latest_timestamp,) = await chain.view(
             load_contract("OperatorTable"), verifier, "latestReferenceTimestamp", (str(avs), number)
         )
-        if newest:
+        if latest_timestamp:
             return verifier, is_ecdsa
     raise invalid_config(f"Operator set {number} of {avs} has no stake table on chain {chain.chain_id}.")
 
@@ -164,12 +168,14 @@ async def _payer_at(context: Context, rpc_url: str) -> Payer:
     with advised(lambda _: "Check the URL argument, and that the endpoint is up."):
         async with open_endpoint(EndpointConfig(rpc_url), ANSWER_S) as rpc:
             chain_id = await chain_id_of(rpc)
-    named = OtherChainConfig(chain_id=chain_id, rpc_url=rpc_url, deliveries=str(ZERO_ADDRESS))
-    remote = await context.opened(open_remote(named.settings(), monotonic=True))
-    return payer_with(context.account, remote.chain, context.network, named)
+    chain_config = OtherChainConfig(chain_id=chain_id, rpc_url=rpc_url, deliveries=str(ZERO_ADDRESS))
+    remote = await context.opened(open_remote(chain_config.settings(), monotonic=True))
+    return payer_with(context.account, remote.chain, context.network, chain_config)
 
 
-async def stand_in(home: EvmChain, creator: Address, chain_id: int, named: str | None) -> Address | None:
+async def stand_in(
+    source_chain: EvmChain, creator: Address, chain_id: int, given: str | None
+) -> Address | None:
     """Return the account that acts for the workflow creator on a destination chain.
 
     Returns None if no account was given and the creator is an externally owned account, which has the same owner on
@@ -179,9 +185,9 @@ async def stand_in(home: EvmChain, creator: Address, chain_id: int, named: str |
         ConfigError: The creator is a contract and no account was given. Whoever controls that address on the
             destination chain could make the consumer ignore all results.
     """
-    if named is not None:
-        return address_of(named)
-    code = await home.code(creator)
+    if given is not None:
+        return address_of(given)
+    code = await source_chain.code(creator)
     if code and not code.startswith(DELEGATED):
         raise invalid_config(
             f"The workflow's creator {creator} is a contract. On chain {chain_id}, someone else may control that "

@@ -80,7 +80,7 @@ async def stream_feed(
     workflow's creator, name and phase, the payload, the operator set, the threshold, the minimum stake, the maximum
     table age, and EigenLayer's certificate verifier.
     """
-    home = await context.chain()
+    source_chain = await context.chain()
     found = await context.workflow(workflow)
     index = stream_in(found.definition, phase)
     one, operator_set = found.definition.phases[index], found.operator_set(index)
@@ -88,19 +88,19 @@ async def stream_feed(
         raise invalid_config(
             f"A single operator could decide the value of {one.name!r}: give the phase a threshold."
         )
-    verifier, is_ecdsa = await verifier_of(home, operator_set.avs, operator_set.number)
+    verifier, is_ecdsa = await verifier_of(source_chain, operator_set.avs, operator_set.number)
     raw_id = hexadecimal(price_id)
     if raw_id is None or len(raw_id) not in (0, WORD_BYTES):
         raise invalid_config(f"--price-id {price_id}: expected 0x followed by 64 hexadecimal digits.")
-    state = await operator_set_state(home, operator_set)
+    state = await operator_set_state(source_chain, operator_set)
     limits = choose_min_stake(min_stake, state, one.required_stake), table_age(max_table_age, one, state)
-    if warning := expiry_warning(limits[1], one, state, (await home.head()).timestamp):
+    if warning := expiry_warning(limits[1], one, state, (await source_chain.head()).timestamp):
         note(f"! {warning}")
     payer = await context.payer(on_chain)
     await require_verifier(payer.chain, verifier)
     source = (
-        home.chain_id,
-        str(home.state_machine),
+        source_chain.chain_id,
+        str(source_chain.state_machine),
         str(found.creator),
         keccak(found.definition.name.encode("utf-8")),
         index,
@@ -152,19 +152,19 @@ def expiry_warning(age_s: int, phase: PhaseDefinition, state: OperatorSetState, 
     return ""
 
 
-def stream_in(definition: WorkflowDefinition, named: str | None) -> PhaseIndex:
+def stream_in(definition: WorkflowDefinition, phase_name: str | None) -> PhaseIndex:
     """Return the index of the stream phase (`keep="latest"`) with this name, or of the workflow's only stream.
 
     Raises ConfigError if no stream matches, or if there are several and no name was given.
     """
-    streams = [PhaseIndex(index) for index, one in enumerate(definition.phases) if one.is_stream]
-    if named is not None:
-        index = phase_of(definition, named)
-        streams = [one for one in streams if one == index]
+    streams = [PhaseIndex(index) for index, phase in enumerate(definition.phases) if phase.is_stream]
+    if phase_name is not None:
+        index = phase_of(definition, phase_name)
+        streams = [stream for stream in streams if stream == index]
     if len(streams) == 1:
         return streams[0]
     if streams:
-        names = ", ".join(definition.phases[one].name for one in streams)
+        names = ", ".join(definition.phases[stream].name for stream in streams)
         raise invalid_config(f"{definition.name!r} has several streams. Choose one with --phase: {names}.")
-    which = f"Phase {named!r}" if named else f"No phase of {definition.name!r}"
-    raise invalid_config(f'{which} is {"no" if named else "a"} stream: that takes `keep="latest"`.')
+    subject = f"Phase {phase_name!r}" if phase_name else f"No phase of {definition.name!r}"
+    raise invalid_config(f'{subject} is {"no" if phase_name else "a"} stream: that takes `keep="latest"`.')

@@ -40,12 +40,12 @@ async def upgrade(
     First shows what changes, what is preserved, and the cost. If the upgrade role belongs to another account, such as a
     multisig, the command deploys the new implementation and prints the call for that account to send.
     """
-    wanted = None if to is None else address_of(to)
+    target = None if to is None else address_of(to)
     again = "hourglass deploy upgrade"
     again += "" if context.named is None else f" --network {quote(str(context.named))}"
     payer = await context.payer()
     chain = payer.chain
-    plan = await during("Reading the state machine's roles and upgrades", plan_upgrade(chain, wanted))
+    plan = await during("Reading the state machine's roles and upgrades", plan_upgrade(chain, target))
     shown: dict[str, Any] = {"state machine": str(chain.state_machine), "chain": chain.chain_id}
     if plan.then is None:
         show_one(output, shown | {"implementation": _named(plan.now)} | _way_back(again, plan.former))
@@ -80,8 +80,8 @@ async def upgrade(
         )
 
 
-def _named(one: Implementation) -> str:
-    return f"{one.address} (version {one.version})"
+def _named(implementation: Implementation) -> str:
+    return f"{implementation.address} (version {implementation.version})"
 
 
 async def _cost(chain: EvmChain, plan: UpgradePlan) -> str:
@@ -94,9 +94,9 @@ async def _replace(payer: Payer, plan: UpgradePlan, call: CallContract) -> dict[
     """Send the upgrade call, and verify the implementation as of the block that included the transaction."""
     receipt = await payer.send(call, "Upgrading the state machine")
     block = await payer.chain.block(receipt.block)
-    found = None if block is None else await present_implementation(payer.chain, block)
-    if found != plan.then:
-        detail = f"In block {receipt.block} the implementation is {found}. Somebody else may have upgraded."
+    implementation = None if block is None else await present_implementation(payer.chain, block)
+    if implementation != plan.then:
+        detail = f"In block {receipt.block} the implementation is {implementation}. Somebody else may have upgraded."
         raise ChainError(Reason.TRANSACTION_FAILED, detail)
     return {"upgraded in block": receipt.block, "transaction": "0x" + receipt.tx_hash.hex()}
 
@@ -110,5 +110,5 @@ def _call_for(upgrader: Address, call: CallContract) -> dict[str, Any]:
     }
 
 
-def _way_back(again: str, former: Implementation | None) -> dict[str, str]:
-    return {} if former is None else {"way back": f"{again} --to {former.address}"}
+def _way_back(command: str, former: Implementation | None) -> dict[str, str]:
+    return {} if former is None else {"way back": f"{command} --to {former.address}"}

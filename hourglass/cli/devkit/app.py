@@ -35,15 +35,15 @@ NO_TESTS = 5
 @app.command(name="deploy-l1")
 def deploy_l1(context: ContextJson) -> None:
     """Deploy the AVS's registrar on L1."""
-    read = read_context(context)
-    _print(asyncio.run(deployment.deploy_l1(read, load_devkit_settings(read))))
+    devkit_context = read_context(context)
+    _print(asyncio.run(deployment.deploy_l1(devkit_context, load_devkit_settings(devkit_context))))
 
 
 @app.command(name="deploy-l2")
 def deploy_l2(context: ContextJson) -> None:
     """Deploy the contracts on L2, with the context's certificate verifiers."""
-    read = read_context(context)
-    _print(asyncio.run(deployment.deploy_l2(read, load_devkit_settings(read))))
+    devkit_context = read_context(context)
+    _print(asyncio.run(deployment.deploy_l2(devkit_context, load_devkit_settings(devkit_context))))
 
 
 @app.command(name="operator-sets")
@@ -55,8 +55,8 @@ def operator_sets(context: ContextJson) -> None:
 @app.command(name="operator-registrations")
 def operator_registrations(context: ContextJson) -> None:
     """Print each operator's operator set registrations, including its socket address."""
-    read = read_context(context)
-    _print(registrations_of(read, load_devkit_settings(read)))
+    devkit_context = read_context(context)
+    _print(registrations_of(devkit_context, load_devkit_settings(devkit_context)))
 
 
 @app.command()
@@ -77,16 +77,16 @@ def call(
     parameters: Annotated[str, typer.Argument(metavar="PARAMETERS", help="key=value pairs, as JSON.")],
 ) -> None:
     """Handle `devkit avs call`: run a workflow command or create a TaskMailbox task."""
-    wish, read = read_call(parameters), read_context(context)
-    project = load_devkit_settings(read)
-    if isinstance(wish, CommandCall):
-        network = write_network(read, project)
+    request, devkit_context = read_call(parameters), read_context(context)
+    project = load_devkit_settings(devkit_context)
+    if isinstance(request, CommandCall):
+        network = write_network(devkit_context, project)
         sys.stdout.flush()
-        arguments = [sys.executable, "-P", "-m", "hourglass.cli", *wish.arguments, f"--network={network}"]
+        arguments = [sys.executable, "-P", "-m", "hourglass.cli", *request.arguments, f"--network={network}"]
         # Replace this process, so that the command handles signals, standard streams and the exit code directly.
         os.execv(sys.executable, arguments)
 
-    answer, code = asyncio.run(perform(read, project, wish.payload))
+    answer, code = asyncio.run(perform(devkit_context, project, request.payload))
     _print(answer)
     raise typer.Exit(code)
 
@@ -139,6 +139,6 @@ def _run(*command: str, fine: tuple[int, ...] = (0,)) -> None:
         raise typer.Exit(code)
 
 
-def _print(answer: dict[str, Any]) -> None:
+def _print(result: dict[str, Any]) -> None:
     """Print a script's result as JSON. Scripts must write nothing else to stdout."""
-    typer.echo(json.dumps(answer))
+    typer.echo(json.dumps(result))

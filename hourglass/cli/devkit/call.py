@@ -87,18 +87,18 @@ def read_call(text: str) -> CommandCall | TaskCall:
 
 
 def _command(pairs: dict[str, str]) -> CommandCall:
-    word = pairs.pop("workflow")
-    verb = VERBS.get(word)
+    verb_name = pairs.pop("workflow")
+    verb = VERBS.get(verb_name)
     if verb is None:
-        raise invalid_config(f"workflow={word} is unknown; expected one of {', '.join(VERBS)}.")
+        raise invalid_config(f"workflow={verb_name} is unknown; expected one of {', '.join(VERBS)}.")
     known = {*verb.arguments, *verb.options, *verb.flags}
     missing = [name for name in verb.arguments if not pairs.get(name)]
     unknown = sorted(pairs.keys() - known)
     if missing or unknown:
-        wrong = f"needs {_listed(missing)}" if missing else f"does not accept {_listed(unknown)}"
-        raise invalid_config(f"workflow={word} {wrong}; it takes {_listed(sorted(known))}.")
+        problem = f"needs {_listed(missing)}" if missing else f"does not accept {_listed(unknown)}"
+        raise invalid_config(f"workflow={verb_name} {problem}; it takes {_listed(sorted(known))}.")
     given = [pairs[name] for name in verb.arguments]
-    arguments = [*verb.command, *([":".join(given)] if word == "register" else given)]
+    arguments = [*verb.command, *([":".join(given)] if verb_name == "register" else given)]
     for name, option in verb.options.items():
         if name in pairs:
             values = pairs[name].split(",") if name in REPEATED else [pairs[name]]

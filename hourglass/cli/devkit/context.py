@@ -106,9 +106,9 @@ class DevkitContext(_DevkitModel):
     def operator(self, address: str) -> DevkitOperator:
         """Look up an operator by address. Raises ConfigError(INVALID_CONFIG) if the context does not list the operator."""
         wanted = Address.parse(address)
-        for one in self.operators:
-            if Address.parse(one.address) == wanted:
-                return one
+        for operator in self.operators:
+            if Address.parse(operator.address) == wanted:
+                return operator
         raise invalid_config(
             f"{SETTINGS / self.name}.yaml lists the operator {address}, but the context's `operators` do not."
         )
@@ -117,9 +117,9 @@ class DevkitContext(_DevkitModel):
         """Return an EigenLayer contract's address. Raises ConfigError(INVALID_CONFIG) if the context has no valid
         entry.
         """
-        found = getattr(self.eigenlayer, layer).get(name)
+        address = getattr(self.eigenlayer, layer).get(name)
         try:
-            return Address.parse(str(found))
+            return Address.parse(str(address))
         except ValueError as error:
             raise invalid_config(
                 f"The context's eigenlayer.{layer}.{name} is not an address: {error}."
@@ -128,9 +128,9 @@ class DevkitContext(_DevkitModel):
     @property
     def state_machine(self) -> Address:
         """The state machine's address. Raises ConfigError(INVALID_CONFIG) if it is not deployed."""
-        found = self.deployed(STATE_MACHINE)
-        if found is not None:
-            return found
+        address = self.deployed(STATE_MACHINE)
+        if address is not None:
+            return address
         raise invalid_config(
             f"The context's deployed_l2_contracts have no {STATE_MACHINE}: run `devkit avs deploy contracts l2`, or "
             "`devkit avs devnet start`, first."
@@ -139,7 +139,12 @@ class DevkitContext(_DevkitModel):
     def deployed(self, name: str) -> Address | None:
         """Return the address of the L2 contract with this name, or None if the context does not list the contract."""
         return next(
-            (Address.parse(one.address) for one in self.deployed_l2_contracts if one.name == name), None
+            (
+                Address.parse(contract.address)
+                for contract in self.deployed_l2_contracts
+                if contract.name == name
+            ),
+            None,
         )
 
 
@@ -205,9 +210,9 @@ class ProjectSettings(StrictModel):
 
     def curve_of(self, operator_set: int) -> Literal["BN254", "ECDSA"]:
         """Return an operator set's curve type. Raises ConfigError(INVALID_CONFIG) if `operatorSets` lacks the set."""
-        for one in self.operatorSets:
-            if one.id == operator_set:
-                return one.curve_type
+        for entry in self.operatorSets:
+            if entry.id == operator_set:
+                return entry.curve_type
         raise invalid_config(
             f"`operatorSets` lacks set {operator_set}, which `aggregator` or `executor` refers to."
         )
@@ -229,11 +234,12 @@ def read_context(text: str) -> DevkitContext:
     try:
         return DevkitContext.model_validate(raw["context"])
     except ValidationError as error:
-        wrong = "; ".join(
-            f"context.{'.'.join(str(part) for part in one['loc'])}: {one['msg']}" for one in error.errors()
+        problems = "; ".join(
+            f"context.{'.'.join(str(part) for part in problem['loc'])}: {problem['msg']}"
+            for problem in error.errors()
         )
         raise invalid_config(
-            f"{wrong}. This template reads contexts of version 0.1.2: newer releases of DevKit migrate older ones."
+            f"{problems}. This template reads contexts of version 0.1.2: newer releases of DevKit migrate older ones."
         ) from error
 
 
@@ -256,8 +262,8 @@ def settings_named(context: str) -> ProjectSettings:
 def chain_of(context: str) -> int | None:
     """Read the L2 chain ID from DevKit's context file. Return None if the file is missing or malformed."""
     try:
-        found = yaml.safe_load((CONTEXTS / f"{context}.yaml").read_text("utf-8"))
-        return int(found["context"]["chains"]["l2"]["chain_id"])
+        document = yaml.safe_load((CONTEXTS / f"{context}.yaml").read_text("utf-8"))
+        return int(document["context"]["chains"]["l2"]["chain_id"])
     except (OSError, yaml.YAMLError, LookupError, TypeError, ValueError):
         return None
 
@@ -267,11 +273,11 @@ def operator_sets(project: ProjectSettings) -> dict[str, Any]:
     return {
         "operator_sets": [
             {
-                "operator_set_id": one.id,
-                "curve_type": one.curve_type,
-                "strategies": [{"strategy": strategy} for strategy in one.strategies],
+                "operator_set_id": entry.id,
+                "curve_type": entry.curve_type,
+                "strategies": [{"strategy": strategy} for strategy in entry.strategies],
             }
-            for one in project.operatorSets
+            for entry in project.operatorSets
         ]
     }
 
@@ -285,11 +291,11 @@ def operator_registrations(context: DevkitContext, project: ProjectSettings) -> 
     return {
         "operator_registrations": [
             {
-                "address": context.operator(one.address).address,
+                "address": context.operator(operator.address).address,
                 "operator_set_id": role.operatorSetId,
-                "payload": encode(["string"], [one.socket]).hex(),
+                "payload": encode(["string"], [operator.socket]).hex(),
             }
             for role in (project.aggregator, project.executor)
-            for one in role.operators
+            for operator in role.operators
         ]
     }

@@ -38,10 +38,12 @@ async def deploy_l2(context: DevkitContext, project: ProjectSettings) -> dict[st
     ConfigError for invalid settings, or ChainError if a transaction fails.
     """
     app = address_of(secret_of(context.app_private_key, "app_private_key"))
-    aggregators = [Address.parse(one.address) for one in project.aggregator.operators]
+    aggregators = [Address.parse(operator.address) for operator in project.aggregator.operators]
     async with Wallet.open(context.chains.l2, context.deployer_private_key, "deployer_private_key") as wallet:
-        named = {f"aggregator.operators[{index}]": one for index, one in enumerate(aggregators)}
-        accounts = {"deployer_private_key": wallet.address, "app_private_key": app, **named}
+        aggregator_accounts = {
+            f"aggregator.operators[{index}]": address for index, address in enumerate(aggregators)
+        }
+        accounts = {"deployer_private_key": wallet.address, "app_private_key": app, **aggregator_accounts}
         await refuse_known_accounts(wallet.chain.rpc, accounts)
         deployed: dict[str, tuple[str, Address]] = {}
         if project.workflow.verifier == "local":
@@ -76,7 +78,9 @@ async def deploy_l2(context: DevkitContext, project: ProjectSettings) -> dict[st
     deployed["triggerConditions"] = "TriggerConditions", conditions
     deployed[DELIVERIES] = "Deliveries", deliveries
     deployed[SCHEDULES] = "Schedules", schedules
-    return {"deployed_l2_contracts": [deployed_entry(name, *one) for name, one in deployed.items()]}
+    return {
+        "deployed_l2_contracts": [deployed_entry(name, *deployment) for name, deployment in deployed.items()]
+    }
 
 
 async def _eigenlayer_contract(
@@ -131,25 +135,30 @@ async def own_tables(
     Raises ConfigError(KEY_UNUSABLE) before any transaction is sent, or ChainError if a transaction fails.
     """
     operator_set = OperatorSetId(Address.parse(context.avs.address), project.executor.operatorSetId)
-    executors = [context.operator(one.address) for one in project.executor.operators]
+    executors = [context.operator(executor.address) for executor in project.executor.operators]
     ecdsa = project.curve_of(operator_set.number) == "ECDSA"
-    bls_keys = [] if ecdsa else [bls_secret(one, operator_set.number) for one in executors]
-    signers = [address_of(ecdsa_secret(one, operator_set.number)) for one in executors] if ecdsa else []
+    bls_keys = [] if ecdsa else [bls_secret(executor, operator_set.number) for executor in executors]
+    signers = (
+        [address_of(ecdsa_secret(executor, operator_set.number)) for executor in executors] if ecdsa else []
+    )
     owner = str(wallet.address)
     table = await wallet.create(TABLE, owner)
     ecdsa_table = await wallet.create(ECDSA_TABLE, owner)
-    which, backend = (str(operator_set.avs), operator_set.number), default_backend()
-    weighted = [(Address.parse(one.address), one.weight) for one in project.executor.operators]
+    set_key, backend = (str(operator_set.avs), operator_set.number), default_backend()
+    weighted = [(Address.parse(executor.address), executor.weight) for executor in project.executor.operators]
     if ecdsa:
-        await wallet.call(ECDSA_TABLE, ecdsa_table, "configureOperatorSet", which, NO_STALENESS)
-        rows = [(str(who), str(key), [weight]) for (who, weight), key in zip(weighted, signers, strict=True)]
-        await wallet.call(ECDSA_TABLE, ecdsa_table, "publishTable", which, rows)
+        await wallet.call(ECDSA_TABLE, ecdsa_table, "configureOperatorSet", set_key, NO_STALENESS)
+        rows = [
+            (str(operator), str(key), [weight])
+            for (operator, weight), key in zip(weighted, signers, strict=True)
+        ]
+        await wallet.call(ECDSA_TABLE, ecdsa_table, "publishTable", set_key, rows)
         return table, ecdsa_table
-    await wallet.call(TABLE, table, "configureOperatorSet", which, NO_STALENESS)
-    for (who, weight), key in zip(weighted, bls_keys, strict=True):
+    await wallet.call(TABLE, table, "configureOperatorSet", set_key, NO_STALENESS)
+    for (operator, weight), key in zip(weighted, bls_keys, strict=True):
         key_data = key.public_key(backend).key_data
-        digest = key_registration_digest(table, wallet.chain.chain_id, who, operator_set, key_data)
+        digest = key_registration_digest(table, wallet.chain.chain_id, operator, operator_set, key_data)
         proof = sign(key, digest, backend).to_bytes()
-        await wallet.call(TABLE, table, "registerOperator", which, str(who), key_data, proof, [weight])
-    await wallet.call(TABLE, table, "publishTable", which)
+        await wallet.call(TABLE, table, "registerOperator", set_key, str(operator), key_data, proof, [weight])
+    await wallet.call(TABLE, table, "publishTable", set_key)
     return table, ecdsa_table

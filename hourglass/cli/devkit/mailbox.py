@@ -40,8 +40,8 @@ async def eigenlayer_mailbox(
             "available."
         )
         return None
-    which = context.avs.address, project.executor.operatorSetId
-    ((hook, *_),) = await wallet.chain.view(load_contract(MAILBOX), mailbox, TERMS, which)
+    set_key = context.avs.address, project.executor.operatorSetId
+    ((hook, *_),) = await wallet.chain.view(load_contract(MAILBOX), mailbox, TERMS, set_key)
     if hook != ZERO_ADDRESS:
         note(
             f"The AVS already has a task configuration at {mailbox}, with the hook {hook}. It is left unchanged."
@@ -61,8 +61,10 @@ async def eigenlayer_mailbox(
 async def _set_terms(
     wallet: Wallet, mailbox: Address, context: DevkitContext, project: ProjectSettings
 ) -> None:
-    number, wanted = project.executor.operatorSetId, project.mailbox
-    terms = TaskTerms(wanted.taskSla, BasisPoints(wanted.thresholdBps), CurveType[project.curve_of(number)])
+    number, settings = project.executor.operatorSetId, project.mailbox
+    terms = TaskTerms(
+        settings.taskSla, BasisPoints(settings.thresholdBps), CurveType[project.curve_of(number)]
+    )
     hook = await wallet.create(HOOK, FREE)
-    which = context.avs.address, number
-    await wallet.call(MAILBOX, mailbox, "setExecutorOperatorSetTaskConfig", which, terms.as_tuple(hook))
+    set_key = context.avs.address, number
+    await wallet.call(MAILBOX, mailbox, "setExecutorOperatorSetTaskConfig", set_key, terms.as_tuple(hook))

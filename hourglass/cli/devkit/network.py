@@ -35,8 +35,8 @@ def write_network(context: DevkitContext, project: ProjectSettings) -> Path:
         "key": {"file": str(key_file.resolve())},
         "aggregators": [f"http://127.0.0.1:{project.workflow.api_port}"],
         "names": {
-            str(Address.parse(one.address)): f"executor-{number}"
-            for number, one in enumerate(project.executor.operators, start=1)
+            str(Address.parse(operator.address)): f"executor-{number}"
+            for number, operator in enumerate(project.executor.operators, start=1)
         },
     }
     if project.workflow.bus_url is not None:

@@ -108,10 +108,10 @@ def _docker_does(*arguments: str, timeout_s: float | None = None) -> bool:
     if shutil.which("docker") is None:
         return False
     try:
-        asked = subprocess.run(["docker", *arguments], capture_output=True, timeout=timeout_s, check=False)
+        finished = subprocess.run(["docker", *arguments], capture_output=True, timeout=timeout_s, check=False)
     except subprocess.TimeoutExpired:
         return False
-    return asked.returncode == 0
+    return finished.returncode == 0
 
 
 def _docker(*arguments: str) -> str:

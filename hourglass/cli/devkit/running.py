@@ -69,39 +69,39 @@ def aggregators(
 ) -> list[NodeProcess]:
     """Write the aggregators' settings and keys, and return their processes, not yet started. Raises ConfigError."""
     nodes = []
-    for number, one in enumerate(project.aggregator.operators, start=1):
-        home = _made(folder / f"aggregator-{number}")
+    for number, aggregator in enumerate(project.aggregator.operators, start=1):
+        node_folder = _made(folder / f"aggregator-{number}")
         settings: dict[str, Any] = {
             "chain": chain_settings(context, project),
             "bus": {"url": bus_url},
-            "key": _account(context, one.address, project.aggregator.operatorSetId, home),
+            "key": _account(context, aggregator.address, project.aggregator.operatorSetId, node_folder),
             "api": {"port": project.workflow.api_port if number == 1 else 0},
         }
         if context.deployed(TASK_MAILBOX) is not None:
             settings["tasks"] = {"avss": [context.avs.address]}
-        nodes.append(_node(home, "aggregator", settings))
+        nodes.append(_node(node_folder, "aggregator", settings))
     return nodes
 
 
 def agents(context: DevkitContext, project: ProjectSettings, folder: Path, bus_url: str) -> list[NodeProcess]:
     """Write the agents' settings and keys, and return their processes, not yet started. Raises ConfigError."""
     nodes = []
-    for number, one in enumerate(project.executor.operators, start=1):
-        home, operator = _made(folder / f"executor-{number}"), context.operator(one.address)
+    for number, executor in enumerate(project.executor.operators, start=1):
+        node_folder, operator = _made(folder / f"executor-{number}"), context.operator(executor.address)
         settings: dict[str, Any] = {
             "chain": chain_settings(context, project),
             "bus": {"url": bus_url},
-            "operator_key": _account(context, one.address, project.executor.operatorSetId, home),
-            "journal": str((home / "journal.sqlite").resolve()),
+            "operator_key": _account(context, executor.address, project.executor.operatorSetId, node_folder),
+            "journal": str((node_folder / "journal.sqlite").resolve()),
             # Keep key locks per node, because all DevKit networks share the same few keys.
-            "key_locks": str(home.resolve()),
-            "operator_sets": [{"avs": context.avs.address, **_signing_key(operator, project, home)}],
-            "workflows": [_module(one) for one in project.workflow.modules],
+            "key_locks": str(node_folder.resolve()),
+            "operator_sets": [{"avs": context.avs.address, **_signing_key(operator, project, node_folder)}],
+            "workflows": [_module(module) for module in project.workflow.modules],
             "environment": project.workflow.environment,
         }
         if project.workflow.performer is not None:
             settings["performer"] = project.workflow.performer
-        nodes.append(_node(home, "agent", settings))
+        nodes.append(_node(node_folder, "agent", settings))
     return nodes
 
 
@@ -110,36 +110,38 @@ def _module(spec: str) -> str:
     return str(Path(spec).resolve()) if ".py:" in spec else spec
 
 
-def _signing_key(operator: DevkitOperator, project: ProjectSettings, home: Path) -> dict[str, Any]:
+def _signing_key(operator: DevkitOperator, project: ProjectSettings, node_folder: Path) -> dict[str, Any]:
     """Build an agent's `operator_sets` entry: the executors' operator set and the operator's key for that set."""
     number = project.executor.operatorSetId
     if project.curve_of(number) == "ECDSA":
-        return {"number": number, "ecdsa_key": _keystore(operator, number, "ecdsa", home)}
-    return {"number": number, "bls_key": _keystore(operator, number, "bls", home)}
+        return {"number": number, "ecdsa_key": _keystore(operator, number, "ecdsa", node_folder)}
+    return {"number": number, "bls_key": _keystore(operator, number, "bls", node_folder)}
 
 
-def _account(context: DevkitContext, address: str, operator_set: int, home: Path) -> dict[str, str]:
+def _account(context: DevkitContext, address: str, operator_set: int, node_folder: Path) -> dict[str, str]:
     """Build the key settings for an operator's account, from the context's `ecdsa_key` or else its keystore."""
     operator = context.operator(address)
     if operator.ecdsa_key is None or not operator.ecdsa_key.get_secret_value():
-        return _keystore(operator, operator_set, "ecdsa", home)
+        return _keystore(operator, operator_set, "ecdsa", node_folder)
     secret = secret_of(operator.ecdsa_key, f"ecdsa_key of operator {address}")
-    return {"file": str(write_secret(home / "operator.key", secret.hex()).resolve())}
+    return {"file": str(write_secret(node_folder / "operator.key", secret.hex()).resolve())}
 
 
 def _keystore(
-    operator: DevkitOperator, operator_set: int, kind: Literal["bls", "ecdsa"], home: Path
+    operator: DevkitOperator, operator_set: int, kind: Literal["bls", "ecdsa"], node_folder: Path
 ) -> dict[str, str]:
     """Write a keystore's password file, and return the settings that refer to both files."""
     path, password = keystore_of(operator, operator_set, kind)
-    password_file = write_secret(home / f"{kind}.password", password).resolve()
+    password_file = write_secret(node_folder / f"{kind}.password", password).resolve()
     return {"keystore" if kind == "bls" else "file": str(path.resolve()), "password_file": str(password_file)}
 
 
-def _node(home: Path, noun: str, settings: dict[str, Any]) -> NodeProcess:
-    config = home / "config.yaml"
+def _node(node_folder: Path, node_type: str, settings: dict[str, Any]) -> NodeProcess:
+    config = node_folder / "config.yaml"
     config.write_text(yaml.safe_dump(settings, sort_keys=False), "utf-8")
-    return NodeProcess(home.name, (noun, "run", "--config", str(config)), home / "log.jsonl")
+    return NodeProcess(
+        node_folder.name, (node_type, "run", "--config", str(config)), node_folder / "log.jsonl"
+    )
 
 
 def _made(folder: Path) -> Path:

@@ -48,9 +48,9 @@ async def supervise() -> None:
     await loop.connect_read_pipe(lambda: asyncio.StreamReaderProtocol(reader), sys.stdin)
     context = read_context((await reader.readline()).decode("utf-8"))
     node = asyncio.create_task(run(context, load_devkit_settings(context)))
-    owner = asyncio.create_task(reader.read())
-    await asyncio.wait((node, owner), return_when=asyncio.FIRST_COMPLETED)
-    owner.cancel()
+    stdin_closed = asyncio.create_task(reader.read())
+    await asyncio.wait((node, stdin_closed), return_when=asyncio.FIRST_COMPLETED)
+    stdin_closed.cancel()
     node.cancel()
     try:
         await node

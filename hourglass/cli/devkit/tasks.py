@@ -32,15 +32,15 @@ async def perform(
             f"The context's deployed_l2_contracts have no {TASK_MAILBOX}: run `devkit avs deploy contracts l2` on a "
             "chain that has EigenLayer's TaskMailbox, or with workflow.verifier set to `local`."
         )
-    which = context.avs.address, project.executor.operatorSetId
+    set_key = context.avs.address, project.executor.operatorSetId
     async with Wallet.open(context.chains.l2, context.app_private_key, "app_private_key") as wallet:
-        sent = await wallet.call(MAILBOX, mailbox, "createTask", (str(wallet.address), which, payload))
+        sent = await wallet.call(MAILBOX, mailbox, "createTask", (str(wallet.address), set_key, payload))
         receipt = await wallet.chain.rpc.request("eth_getTransactionReceipt", "0x" + sent.tx_hash.hex())
         (created,) = _events("TaskCreated", receipt["logs"], mailbox)
         task_hash = "0x" + created["taskHash"].hex()
         note(f"Task {task_hash} was created. Waiting for its result.")
         # Use the on-chain deadline: the project's settings apply only if the mailbox had no task configuration.
-        ((_, sla_s, *_),) = await wallet.chain.view(load_contract(MAILBOX), mailbox, TERMS, which)
+        ((_, sla_s, *_),) = await wallet.chain.view(load_contract(MAILBOX), mailbox, TERMS, set_key)
         patience_s = sla_s + GRACE_S
         try:
             async with asyncio.timeout(patience_s):
@@ -54,13 +54,17 @@ async def perform(
 
 def _events(name: str, logs: list[dict[str, Any]], mailbox: Address) -> list[dict[str, Any]]:
     """Decode the logs, and return the fields of each mailbox event with this name."""
-    found = (named(load_contract(MAILBOX), log) for log in logs if Address.parse(log["address"]) == mailbox)
-    return [fields for event, fields in filter(None, found) if event == name]
+    decoded = (named(load_contract(MAILBOX), log) for log in logs if Address.parse(log["address"]) == mailbox)
+    return [fields for event, fields in filter(None, decoded) if event == name]
 
 
 async def _verified(wallet: Wallet, mailbox: Address, task_hash: str, block: str) -> dict[str, Any]:
-    first = load_contract(MAILBOX).topic("TaskVerified")
-    wanted = {"address": str(mailbox), "fromBlock": block, "topics": ["0x" + first.hex(), None, task_hash]}
+    event_topic = load_contract(MAILBOX).topic("TaskVerified")
+    wanted = {
+        "address": str(mailbox),
+        "fromBlock": block,
+        "topics": ["0x" + event_topic.hex(), None, task_hash],
+    }
     while not (
         found := _events("TaskVerified", await wallet.chain.rpc.request("eth_getLogs", wanted), mailbox)
     ):

@@ -33,7 +33,7 @@ class Wallet:
 
     @classmethod
     @asynccontextmanager
-    async def open(cls, where: DevkitChain, key: SecretStr, what: str) -> AsyncIterator["Wallet"]:
+    async def open(cls, devkit_chain: DevkitChain, key: SecretStr, key_name: str) -> AsyncIterator["Wallet"]:
         """Connect to the chain's RPC endpoint. `key_name` is the key's name in the context, for error messages.
 
         Raises ConfigError(KEY_UNUSABLE) for an invalid key, ConfigError(INVALID_CONFIG) if the endpoint serves another
@@ -41,15 +41,15 @@ class Wallet:
         """
         from hourglass.chain.endpoints.http import open_rpc
 
-        secret = secret_of(key, what)
-        async with open_rpc(where.rpc_url) as opened:
+        secret = secret_of(key, key_name)
+        async with open_rpc(devkit_chain.rpc_url) as opened:
             rpc = MonotonicReads(opened, bridges_outages=True)
-            found = int(await rpc.request("eth_chainId"), 16)
-            if found != where.chain_id:
+            chain_id = int(await rpc.request("eth_chainId"), 16)
+            if chain_id != devkit_chain.chain_id:
                 raise invalid_config(
-                    f"The endpoint serves chain {found}, but the context says {where.chain_id}."
+                    f"The endpoint serves chain {chain_id}, but the context says {devkit_chain.chain_id}."
                 )
-            chain = EvmChain(rpc, ChainId(found), ZERO_ADDRESS, load_contract("WorkflowStateMachine"))
+            chain = EvmChain(rpc, ChainId(chain_id), ZERO_ADDRESS, load_contract("WorkflowStateMachine"))
             yield cls(chain, TransactionSender(chain, Account(address_of(secret), secret)))
 
     @property
@@ -73,11 +73,11 @@ class Wallet:
         return await self.sender.send(CallContract(to, load_contract(contract).call(function, *arguments)))
 
 
-def secret_of(key: SecretStr, what: str) -> bytes:
+def secret_of(key: SecretStr, key_name: str) -> bytes:
     """Decode a 32-byte private key from hex. Raises ConfigError(KEY_UNUSABLE), which never includes the key."""
     secret = hexadecimal(key.get_secret_value())
     if secret is None or len(secret) != WORD_BYTES:
-        raise unusable_key(f"The context's {what} is not 64 hexadecimal digits.")
+        raise unusable_key(f"The context's {key_name} is not 64 hexadecimal digits.")
     return secret
 
 
@@ -107,10 +107,10 @@ async def refuse_known_accounts(rpc: Requests, accounts: Mapping[str, Address]) 
     Anyone could take over the funds and roles of such an account. `accounts` maps setting names to addresses. Raises
     ConfigError(INVALID_CONFIG) or ChainError.
     """
-    known = {place: account for place, account in accounts.items() if account in KNOWN}
+    known = {setting: account for setting, account in accounts.items() if account in KNOWN}
     if not known or await is_for_development(rpc):
         return
-    named = ", ".join(f"{place} ({account})" for place, account in known.items())
+    listing = ", ".join(f"{setting} ({account})" for setting, account in known.items())
     raise invalid_config(
-        f"These accounts have publicly known keys: {named}. Use your own accounts on this chain."
+        f"These accounts have publicly known keys: {listing}. Use your own accounts on this chain."
     )
