@@ -1,5 +1,6 @@
-"""`hourglass doctor`: checks whether a node can run, and changes nothing.
+"""`hourglass doctor`: read-only diagnostics that check whether a node can run.
 
-`checks.py` lists all checks: a new one is a row there, and a function in the file for its subject. `resources.py` opens
-what the settings name; `results.py` has the possible results and the grades.
+`checks.py` lists all checks. To add a check, write a function in the module for its subject and add a row to that list.
+`resources.py` opens the keys and connections in the node's settings. `results.py` defines the check statuses and
+grades.
 """

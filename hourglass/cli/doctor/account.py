@@ -1,4 +1,4 @@
-"""Compares an aggregator's balance with the cost of results."""
+"""Checks that an aggregator's account has enough ether to submit results."""
 
 from collections.abc import AsyncIterator
 
@@ -16,11 +16,11 @@ from hourglass.reasons import Reason
 
 WEI_PER_ETHER = 10**18
 LITTLE_WEI = WEI_PER_ETHER // 20
-"""The same limit as the alert's."""
+"""The balance below which the check warns. Matches the threshold of the low-balance alert."""
 
 
 async def account_can_pay(examined: NodeResources) -> AsyncIterator[CheckResult]:
-    """Whether the account can pay for results at current fees."""
+    """Check that the aggregator's balance and spending limits allow submitting a result at current gas fees."""
     chain = examined.chain.get()
     balance, (quote, gas) = await chain.balance(examined.keys.get().address), await cost_of_result(chain)
     yield account_result(balance, quote, gas, examined.on_network.chain)
@@ -37,16 +37,22 @@ async def cost_of_result(chain: EvmChain) -> tuple[FeeQuote, int]:
 
 
 def strangers_result(quote: FeeQuote, gas: int, limit_ether: float | None) -> CheckResult | None:
-    """None if the daily limit for strangers suffices for at least one result without a fee."""
+    """Warn if the daily budget for third-party executions is too low to submit one result that pays no fee.
+
+    Returns None if the budget suffices or is unlimited.
+    """
     cost = gas * (quote.base_fee_wei + quote.priority_fee_wei)
     if limit_ether is None or cost <= limit_ether * WEI_PER_ETHER * UNPAID_PERCENT / 100:
         return None
-    seen = f"A result costs about {cost / WEI_PER_ETHER:.6f} ether, and strangers may cost {limit_ether:g} a day."
+    seen = (
+        f"Submitting a result costs about {cost / WEI_PER_ETHER:.6f} ether, but the budget for third-party "
+        f"executions is {limit_ether:g} ether a day."
+    )
     return warns(seen, Reason.STRANGERS_CAPPED, "Raise `strangers_ether_per_day`.")
 
 
 def account_result(balance_wei: int, quote: FeeQuote, gas: int, settings: ChainConfig) -> CheckResult:
-    """Compares the balance with the cost of a result of usual size, which uses this much gas."""
+    """Check the balance and spending limits against the cost of a typical result submission that uses `gas`."""
     cost = gas * (quote.base_fee_wei + quote.priority_fee_wei)
     told = f"{balance_wei / WEI_PER_ETHER:.4f} ether; a result costs about {cost / WEI_PER_ETHER:.6f}."
     budget = settings.budget_ether_per_day

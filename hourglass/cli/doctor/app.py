@@ -37,7 +37,7 @@ HOME = Path(hourglass.__file__).resolve().parents[1]
 
 
 class Subject(Enum):
-    """A type of node, or a network's contracts."""
+    """The target of `hourglass doctor`: a node type, or a network's contracts."""
 
     agent = "agent"
     aggregator = "aggregator"
@@ -56,7 +56,8 @@ def doctor(
         typer.Option(
             "--address",
             metavar="[CHAIN:]ADDRESS",
-            help="With `contracts`: also check this contract, such as a feed that no workflow names. Repeatable.",
+            help="With `contracts`: also check this contract, such as a feed that no workflow delivers to. "
+            "Repeatable.",
         ),
     ] = None,
     output: Output = Format.table,
@@ -64,18 +65,20 @@ def doctor(
 ) -> None:
     """Diagnose a running or stopped node, and suggest fixes.
 
-    Checks keys, certificates, journal, clock, chain endpoints, contract, operator sets, bus, handlers and account.
-    Changes nothing, and takes none of the node's messages. Grades: A all checks pass, B one or two warnings, C more
-    warnings, D part of the node's work is lost, F the node cannot work. A check that could not be made counts as a
-    warning. Exits with 0 for A to C, and with 1 for D and F.
+    Checks the keys, TLS certificates, journal, clock, RPC endpoints, contracts, operator sets, message bus, handlers
+    and account balance. The command is read-only and consumes none of the node's messages.
 
-    `hourglass doctor contracts` needs no node. It names the contracts of a network, of its workflows and of the project
-    in this folder that should be replaced or upgraded.
+    Grades: A, all checks pass; B, one or two warnings; C, more warnings; D, the node cannot do part of its work; F, the
+    node cannot work at all. A check that could not run counts as a warning. Exits with 0 for A to C, and with 1 for D
+    and F.
+
+    `hourglass doctor contracts` needs no node. It lists the contracts that should be replaced or upgraded, among those
+    of the network, its workflows, and the project in the current folder.
     """
     if node is Subject.contracts and config is not None:
-        raise invalid_config("`doctor contracts` reads a network's file: give --network instead of --config.")
+        raise invalid_config("`doctor contracts` reads a network file: use --network instead of --config.")
     if node is not Subject.contracts and addresses:
-        raise invalid_config("--address belongs to `hourglass doctor contracts`.")
+        raise invalid_config("--address applies only to `hourglass doctor contracts`.")
     with working(f"Checking the {node.value}"):
         findings = foreign_packages() or asyncio.run(
             _examine_contracts(network, addresses or ())
@@ -92,9 +95,9 @@ def doctor(
 
 
 def foreign_packages() -> list[CheckResult]:
-    """A result for each package of this project that is missing, or hidden by another project's.
+    """Return a failure for each of this project's top-level packages that is missing or shadowed by another module.
 
-    Runs before any of them is imported, since no node can start with another project's module.
+    Call this before importing those packages: a node cannot start if one of them is shadowed.
     """
     found = []
     for name in OURS:
@@ -103,7 +106,7 @@ def foreign_packages() -> list[CheckResult]:
             if Path(spec.origin).resolve() == HOME / name / "__init__.py":
                 continue
             seen = f"Python loads {spec.origin} instead of this project's `{name}`."
-            advice = "Start the node from another folder, or remove that one from PYTHONPATH."
+            advice = "Start the node from another folder, or remove the conflicting folder from PYTHONPATH."
         else:
             seen, advice = f"This project's package `{name}` is missing.", "Install hourglass-workflow again."
         found.append(stops(seen, advice=advice, about=name))
@@ -118,7 +121,7 @@ async def _examine(node: NodeType, config: ConfigFile) -> list[CheckResult]:
 
     set_up_logs(logging.CRITICAL)
     keep_memory_closed()
-    # asyncio warns of children that ended early, which the handlers' process may do.
+    # asyncio warns about child processes that exit early, which is normal for the handler process.
     logging.getLogger("asyncio").setLevel(logging.ERROR)
     model: Any = model_of(node)
     return await examine(node, check_settings(given_to_node(config, model, os.environ), model))
@@ -134,7 +137,7 @@ async def _examine_contracts(network_file: Path | None, addresses: Sequence[str]
         chain_id, _, address = text.rpartition(":")
         if chain_id and chain_id not in chain_ids:
             raise invalid_config(
-                f"--address {text}: the network's file has only chains {', '.join(chain_ids)}."
+                f"--address {text}: the network file has only chains {', '.join(chain_ids)}."
             )
         extra.append((int(chain_id or chain_ids[0]), address_of(address)))
     return await examine_network(network, Path.cwd(), extra)
@@ -158,7 +161,7 @@ def _show(findings: Sequence[CheckResult], given: Grade) -> None:
         if one.remedy:
             told.append(f"\n→ {one.remedy}", style="bold")
         table.add_row(Text(one.verdict.value, style=STYLES[one.verdict]), one.check, told)
-    # A terminal wraps long lines; grep needs them whole.
+    # When the output is piped, do not wrap lines, so that grep can match them.
     Screen(width=None if out.is_terminal else ANY_WIDTH).print(table)
     style = "green" if given is Grade.A else "yellow" if given.is_fit else "bold red"
     out.print(Text.assemble("\nGrade ", (given.name, style), f": {given.value}"))

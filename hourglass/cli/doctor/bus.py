@@ -1,4 +1,4 @@
-"""Checks the bus: reachable, fast, with a valid certificate and the permissions that the node needs."""
+"""Checks the message bus: reachability, latency, TLS certificate and the node's permissions."""
 
 from collections.abc import AsyncIterator
 from dataclasses import replace
@@ -15,31 +15,36 @@ from messages.node_permissions import STREAM_NAMES, agent_access, aggregator_acc
 from messages.subjects import RESPONSES
 
 SLOW_S = 0.5
-"""A request, its answers and a proposal each pass the server, one after another."""
+"""The latency above which the check warns. A phase's request, responses and proposal pass through the server in
+sequence, so delays add up.
+"""
 
 
 async def bus_answers(examined: NodeResources) -> AsyncIterator[CheckResult]:
-    """Whether the server accepts this node and has the streams."""
+    """Check that the NATS server accepts this node's connection, responds quickly, and has the required streams."""
     seen = await look_at_server(examined.bus.own(), STREAM_NAMES)
-    told = f"The server answers in {seen.latency_s * 1_000:.1f} ms."
+    told = f"The server responds in {seen.latency_s * 1_000:.1f} ms."
     if seen.full:
-        yield stops(f"{' and '.join(seen.full)} stores nothing.", Reason.BUS_FULL)
+        yield stops(f"{' and '.join(seen.full)} cannot store new messages.", Reason.BUS_FULL)
     elif seen.leaderless:
         yield stops(
             f"The servers have no leader for {' and '.join(seen.leaderless)}.", Reason.BUS_UNREACHABLE
         )
     elif seen.latency_s > SLOW_S:
-        advice = "Connect to a nearer server: a site may have its own (docs/operators/secure-the-bus.md)."
+        advice = "Connect to a closer server. Each site can run its own (docs/operators/secure-the-bus.md)."
         yield warns(told, advice=advice)
     elif seen.lacks:
         missing = f"The server does not have {' and '.join(seen.lacks)} yet."
-        advice = "Start an aggregator, which creates them. Agents wait for that."
+        advice = "Start an aggregator, which creates the streams. Agents wait until the streams exist."
         yield warns(missing, advice=advice)
     elif RESPONSES.name in seen.on_disk:
-        slow = "The server writes each answer to its disk: a node that sends too many holds up all others."
+        slow = (
+            "The server writes every response to disk, so a node that sends too many responses delays all "
+            "other nodes."
+        )
         advice = (
-            "Run `hourglass bus init` again, and reload the server. Within ten minutes an aggregator moves the "
-            "answers to the server's memory, if that has 1 GiB for them."
+            "Run `hourglass bus init` again, and reload the server. Within ten minutes, an aggregator moves the "
+            "response stream to memory, provided that the server has 1 GiB available for it."
         )
         yield warns(slow, advice=advice)
     else:
@@ -47,17 +52,20 @@ async def bus_answers(examined: NodeResources) -> AsyncIterator[CheckResult]:
 
 
 async def bus_certificate_lasts(examined: NodeResources) -> AsyncIterator[CheckResult]:
-    """The server's certificate, if it has one."""
+    """Check when the NATS server's TLS certificate expires. Yields nothing if the server has no certificate."""
     ends = await examined.bus.get().certified_until()
     if ends is not None:
         yield lasting(ends, "of the server")
 
 
 async def bus_permits(examined: NodeResources) -> AsyncIterator[CheckResult]:
-    """Whether the server permits everything that the node does. Publishes nothing, and takes no message."""
+    """Check that the NATS server grants every permission that the node needs.
+
+    The check neither publishes nor consumes messages.
+    """
     access = await _access(examined)
     bus = examined.bus.get()
-    # Without permission to replace a stream the node works with the stream as it is.
+    # Permission to delete streams is optional: without it, the node uses the existing stream unchanged.
     refused = await forbidden(bus, replace(access, deletes=()))
     server = bus.client.connected_server_version
     later = [
@@ -65,18 +73,22 @@ async def bus_permits(examined: NodeResources) -> AsyncIterator[CheckResult]:
     ]
     if later and len(later) == len(refused):
         told = (
-            "With NATS 2.16 the node could not acknowledge messages, and would receive each again and again."
+            "With NATS 2.16, the node could not acknowledge messages, so the server would redeliver them "
+            "repeatedly."
         )
         advice = "Before you update the server, run `hourglass bus init` again, and reload the server."
         yield warns(told, advice=advice)
         refused = ()
     if not refused and not access.publishes:
-        yield passes("The node may receive answers. No recent phase shows which operator sets it must ask.")
+        yield passes(
+            "The node may receive responses. Its permission to publish requests was not checked, because no "
+            "recent phase identifies an operator set."
+        )
         return
     if not refused:
         yield passes("The node has every permission that it needs.")
         return
-    # Without its consumer a node receives nothing.
+    # Without permission to use its JetStream consumer, a node receives no messages.
     verdict = CheckStatus.STOPS if any(one.startswith(ASKED) for one in refused) else CheckStatus.FAILS
     yield CheckResult(verdict, f"The server forbids {', '.join(refused)}.", Reason.BUS_DENIED)
 

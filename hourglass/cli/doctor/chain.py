@@ -1,4 +1,4 @@
-"""Checks the chain's endpoints and the contracts."""
+"""Checks the source chain's RPC endpoints and the state machine contract."""
 
 import asyncio
 import time
@@ -19,8 +19,11 @@ from hourglass.errors import ChainError, ConfigError, HourglassError
 from hourglass.reasons import UNANSWERED, Reason
 
 SLOW_S = 1.0
-"""An agent sends several requests before it signs."""
-SILENT = "It refuses eth_subscribe, so the node polls for new blocks. Use an endpoint that announces them."
+"""The endpoint latency above which the check warns. An agent makes several RPC requests before each signature."""
+SILENT = (
+    "The endpoint rejects eth_subscribe, so the node polls for new blocks. Use an endpoint that supports "
+    "subscriptions."
+)
 
 
 async def endpoints_answer(examined: NodeResources) -> AsyncIterator[CheckResult]:
@@ -37,7 +40,7 @@ async def check_endpoints(
 
     A faulty endpoint is only a warning while enough others remain for the quorum.
     """
-    # By a clock that is ahead every endpoint would lag.
+    # If the local clock is ahead, every endpoint would appear to lag, so prefer the bus server's time if earlier.
     now = min(time.time(), await bus_clock(examined) or float("inf"))
     outcomes = await asyncio.gather(
         *(
@@ -58,7 +61,7 @@ async def check_endpoints(
             case ConfigError():
                 result = CheckResult.from_error(outcome, CheckStatus.STOPS)
             case EndpointSeen() if outcome.chain_id != chain.chain_id:
-                seen = f"It serves chain {outcome.chain_id}, but the settings name {chain.chain_id}."
+                seen = f"The endpoint serves chain {outcome.chain_id}, but the settings specify {chain.chain_id}."
                 result = stops(seen, Reason.WRONG_CHAIN, chain.advice_for(Reason.WRONG_CHAIN))
             case (ChainError() as error) | EndpointSeen(lag=ChainError() as error):
                 advice = chain.advice_for(error.reason)
@@ -77,7 +80,7 @@ async def check_endpoints(
 
 
 def _newest(seen: Sequence[EndpointSeen]) -> Block:
-    """Return the latest head. Ignores a single endpoint that claims to be far ahead of two or more others."""
+    """Return the highest head block. With three or more endpoints, return the second highest, to ignore an outlier."""
     heads = sorted((endpoint.head for endpoint in seen), key=lambda head: -head.number)
     return heads[1 if len(heads) > 2 else 0]
 
@@ -87,16 +90,16 @@ def _judged(seen: EndpointSeen, newest: Block, max_lag: LagLimit) -> CheckResult
     if max_lag.is_exceeded(newest.number - seen.head.number, newest.timestamp - seen.head.timestamp):
         return warns(summary, Reason.ENDPOINT_LAGS)
     if seen.latency_s > SLOW_S:
-        return warns(summary, advice="Use an endpoint that is nearer or less busy.")
+        return warns(summary, advice="Use an endpoint that is closer or less busy.")
     return passes(summary)
 
 
 async def contract_is_there(examined: NodeResources) -> AsyncIterator[CheckResult]:
-    """Whether the state machine, and the mailbox if configured, exist and accept work."""
+    """Check that the state machine and, if configured, the TaskMailbox exist. Warn if the state machine is paused."""
     try:
         chain = examined.chain.own()
     except HourglassError as error:
-        # The check of the endpoints reports these, unless they are about `chain.eigenlayer`.
+        # The endpoint check already reports these errors, except those about `chain.eigenlayer`.
         is_reported = isinstance(error, ConfigError) or error.reason in UNANSWERED | {Reason.WRONG_CHAIN}
         if is_reported and "`chain.eigenlayer" not in str(error):
             raise OutOfReachError(examined.chain.what) from error
@@ -111,18 +114,21 @@ async def contract_is_there(examined: NodeResources) -> AsyncIterator[CheckResul
 
 
 async def history_is_there(examined: NodeResources) -> AsyncIterator[CheckResult]:
-    """An aggregator reads all of the state machine's events; some endpoints lack old ones."""
+    """Check that the endpoint has logs back to the state machine's deployment.
+
+    An aggregator reads all of the state machine's events, but some endpoints prune old logs.
+    """
     chain = examined.chain.get()
     first = await chain.start_block()
     if await chain.logs_matching(chain.state_machine, (), first, first):
         yield passes(f"The endpoint has events since block {first}.")
     else:
-        seen = f"The endpoint lacks the events of block {first}, the state machine's first."
+        seen = f"The endpoint lacks the events of block {first}, in which the state machine was deployed."
         yield stops(seen, advice="Use an endpoint that keeps all logs.")
 
 
 async def aggregator_is_listed(examined: NodeResources) -> AsyncIterator[CheckResult]:
-    """Whether the contract lists this aggregator: only listed ones may propose."""
+    """Check that this aggregator is on the state machine's allowlist. Only allowlisted aggregators may propose."""
     chain, me = examined.chain.get(), examined.keys.get().address
     if me in await chain.aggregators():
         yield passes(f"The contract lists {me}.")

@@ -1,4 +1,4 @@
-"""Lists all checks, and runs them."""
+"""Lists the checks of `hourglass doctor` and runs them concurrently."""
 
 import asyncio
 from collections.abc import AsyncIterator, Callable, Sequence
@@ -37,7 +37,7 @@ from hourglass.cli.doctor.running_node import running_node_is_ready
 from hourglass.errors import HourglassError
 
 CHECK_S = 30.0
-"""The longest time for a check, as for a worker that loads workflows."""
+"""The timeout for each check. Matches the time that a worker process gets to load workflows."""
 
 RUNNING = "running"
 OPERATORS = frozenset({NodeType.agent, NodeType.signer})
@@ -48,15 +48,15 @@ UNFIT = frozenset({CheckStatus.FAILS, CheckStatus.STOPS})
 
 @dataclass(frozen=True, slots=True)
 class Check:
-    """One check."""
+    """A diagnostic check, and the node types to which it applies."""
 
     name: str
     nodes: frozenset[NodeType]
-    """The nodes to which it applies."""
+    """The node types to which the check applies."""
     look: Callable[[NodeResources], AsyncIterator[CheckResult]]
-    """Runs the check, and changes nothing. Yields nothing if the settings name nothing to check."""
+    """The read-only function that runs the check. Yields nothing if the checked feature is not configured."""
     without: CheckStatus
-    """The status if the function raises a HourglassError or takes too long."""
+    """The status to report if the check raises a HourglassError or times out."""
 
 
 CHECKS = (
@@ -88,7 +88,7 @@ CHECKS = (
 
 
 async def examine(node: NodeType, settings: Settings) -> list[CheckResult]:
-    """Run every check for this type of node, in the table's order."""
+    """Run all checks for this node type concurrently, and return the results in the order of `CHECKS`."""
     rows = [check for check in CHECKS if node in check.nodes]
     async with opened(settings) as examined:
         found = [one for some in await asyncio.gather(*(_run(row, examined) for row in rows)) for one in some]
@@ -98,7 +98,11 @@ async def examine(node: NodeType, settings: Settings) -> list[CheckResult]:
 
 
 def unreported(used: Sequence[OpenedResource[Any]], found: Sequence[CheckResult]) -> list[CheckResult]:
-    """Why checks are unknown although none fails: an endpoint may answer its own check, and refuse the next request."""
+    """Return failures for resources that could not be opened, unless another check has already failed.
+
+    For example, an endpoint may pass its own check and then reject the next request. Without this function, the
+    dependent checks would only be reported as unknown.
+    """
     if any(one.verdict in UNFIT for one in found):
         return []
     return [
@@ -113,9 +117,9 @@ async def _run(row: Check, examined: NodeResources) -> list[CheckResult]:
     try:
         async with asyncio.timeout(CHECK_S):
             async for one in row.look(examined):
-                found.append(one)  # noqa: PERF401 - what was found before an error counts
+                found.append(one)  # noqa: PERF401  # keep the results yielded before an error
     except OutOfReachError as error:
-        found.append(unclear(f"This check needs {error}, which can't be reached."))
+        found.append(unclear(f"This check needs {error}, which could not be reached."))
     except HourglassError as error:
         found.append(CheckResult.from_error(error, row.without))
     except TimeoutError:

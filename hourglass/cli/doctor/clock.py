@@ -1,4 +1,4 @@
-"""Checks this machine's clock. Nodes follow the chain's clock; certificates and logs depend on this one."""
+"""Checks the local clock. The protocol uses chain time, but TLS certificates and logs depend on the local clock."""
 
 import time
 from collections.abc import AsyncIterator
@@ -12,34 +12,34 @@ from hourglass.reasons import Reason
 from messages.node_permissions import STREAM_NAMES
 
 APART_S = 15.0
-"""The greatest difference from the newest block; a bus server's clock is much closer."""
+"""The maximum tolerated clock skew relative to the head block or the bus server."""
 STANDING_S = 120.0
-"""The same limit as the alert's for a chain that lags."""
+"""The head block age above which the check warns. Matches the threshold of the chain lag alert."""
 COMPARE = "Compare the endpoint with another, and this machine's clock with NTP."
 
 
 async def clock_is_right(examined: NodeResources) -> AsyncIterator[CheckResult]:
-    """Compares this clock with the newest block and the bus server."""
+    """Compare the local clock with the head block's timestamp and with the bus server's clock."""
     chain, now, server_at = examined.chain.get(), time.time(), await bus_clock(examined)
     newest = await chain.head()
     found = clock_result(now, float(newest.timestamp), server_at)
     if found.verdict is CheckStatus.WARNS and found.reason is None:
         with suppress(ChainError):
             await chain.check_lag(newest, now)
-            # A local chain mines on request.
+            # A local chain mines on demand, so an old head block is normal.
             found = passes("No newer block is due.")
     yield found
 
 
 async def bus_clock(examined: NodeResources) -> float | None:
-    """The bus server's time, in seconds since 1970; None if it does not answer."""
+    """Return the bus server's Unix time, or None if the server is unreachable."""
     with suppress(OutOfReachError, BusError):
         return (await look_at_server(examined.bus.get(), STREAM_NAMES)).clock
     return None
 
 
 def clock_result(now: float, block_at: float, server_at: float | None) -> CheckResult:
-    """All times in seconds since 1970."""
+    """Evaluate the local time against the head block's and the bus server's. All arguments are Unix times."""
     if server_at is not None and abs(server_at - now) > APART_S:
         where = "behind" if server_at > now else "ahead of"
         seen = f"This clock is {abs(server_at - now):.0f} s {where} the bus server's."

@@ -1,4 +1,4 @@
-"""Finds the deployed contracts that a node or a network relies on, and names those that should be replaced."""
+"""Finds the deployed contracts that a node or network relies on, and reports which should be replaced."""
 
 from collections.abc import AsyncIterator, Container, Iterable, Sequence
 from dataclasses import dataclass, field, replace
@@ -26,11 +26,11 @@ from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, BlockNumber, P
 
 CHECK_NAME = "contract versions"
 REVIEW = (
-    "If a contract of yours uses ResultConsumer or StreamProofs, compare it with this release's: "
+    "If one of your contracts uses ResultConsumer or StreamProofs, compare it with this release's version: "
     "docs/contracts.md#earlier-contracts."
 )
 Location = tuple[int, Address]
-"""A chain id and an address."""
+"""A contract's chain ID and address."""
 
 
 async def contracts_are_current(examined: NodeResources) -> AsyncIterator[CheckResult]:
@@ -43,10 +43,10 @@ async def contracts_are_current(examined: NodeResources) -> AsyncIterator[CheckR
 async def examine_network(
     network: NetworkConfig, folder: Path, extra: Sequence[Location]
 ) -> list[CheckResult]:
-    """Check a network's contracts, those of the project around `folder`, and `extra`.
+    """Check a network's contracts, the contracts of the project that contains `folder`, and the `extra` addresses.
 
     Raises:
-        HourglassError: The state machine's chain is unreachable, or the project's addresses are unreadable.
+        HourglassError: The source chain is unreachable, or the project's addresses cannot be read.
     """
     located = list(extra)
     if network.judge is not None:
@@ -66,9 +66,9 @@ async def check_contracts(
     destinations: Sequence[WatchedChainConfig],
     extra: Iterable[Location] = (),
 ) -> AsyncIterator[CheckResult]:
-    """Yield a result for each outdated contract, and one each for the current and the unknown ones.
+    """Yield one result per outdated contract, then one summary each for unrecognized and up-to-date contracts.
 
-    The configured contracts come first: finding the consumers reads all past events, and may exceed a time limit.
+    Configured contracts are checked first, because finding the consumers scans all past events and may time out.
     """
     yield await _check_state_machine(home, config)
     configured = [
@@ -104,20 +104,20 @@ async def _check_state_machine(home: EvmChain, config: ChainConfig) -> CheckResu
     age_s = await max_table_age(home)
     if age_s is None:
         return _outdated(OLD_STATE_MACHINE, about)
-    # No deallocation delay applies to a network's own tables.
+    # A local operator table has no deallocation delay, so it needs no age limit.
     if age_s == 0 and (config.eigenlayer is not None or await home.uses_eigenlayer()):
         return _outdated(NO_TABLE_AGE, about)
     return passes("It is up to date.", about=about)
 
 
 def _outdated(flaw: Flaw, about: str) -> CheckResult:
-    """A warning: the contract still works for honest users."""
+    """Report a known flaw as a warning, because the contract still works for honest users."""
     return warns(flaw.description, advice=flaw.remedy, about=about)
 
 
 @dataclass(slots=True)
 class _Survey:
-    """Identifies each contract once, and collects those that need no result of their own."""
+    """Identifies each contract once by its bytecode, and collects unrecognized and up-to-date contracts for a summary."""
 
     home: EvmChain
     config: ChainConfig
@@ -165,7 +165,10 @@ class _Survey:
         return results
 
     async def _code(self, chain: EvmChain, address: Address) -> bytes:
-        """Read the code that identifies a contract. Releases of `Schedules` differ in their `eventSchedule()`."""
+        """Read the bytecode that identifies a contract.
+
+        For `Schedules`, read the code at `eventSchedule()` instead, because that is where its releases differ.
+        """
         schedules = self.config.schedules
         if chain is self.home and schedules is not None and address == Address.parse(schedules):
             (address,) = await chain.view(load_contract("Schedules"), address, "eventSchedule")
@@ -175,7 +178,7 @@ class _Survey:
 async def find_consumers(
     home: EvmChain, config: ChainConfig, creators: Container[Address] | None = None
 ) -> list[Location]:
-    """Return the consumers that the latest version of each workflow names, optionally only of these creators.
+    """Return the consumer contracts of each workflow's latest version, optionally filtered by workflow creator.
 
     Raises ChainError.
     """
@@ -209,7 +212,9 @@ async def find_consumers(
 async def _consumer_events(
     home: EvmChain, contract: Contract, event_name: str, address: str, first: BlockNumber, last: BlockNumber
 ) -> tuple[decoding.Json, ...]:
-    """Return the fields of the named events in these blocks, without the far more numerous deliveries."""
+    """Return the fields of one event type in a block range. The topic filter skips the far more numerous delivery
+    events.
+    """
 
     def decode(logs: list[decoding.Json]) -> tuple[decoding.Json, ...]:
         return tuple(event[1] for log in logs if (event := decoding.named(contract, log)))
@@ -229,7 +234,7 @@ async def _is_latest(home: EvmChain, workflow_id: WorkflowId, creators: Containe
 
 
 async def optional_view(chain: EvmChain, name: str, address: Address, *call: Any) -> tuple[Any, ...] | None:
-    """Return a view's values, or None if the contract lacks the view."""
+    """Call a view function and return its values, or None if the call reverts or the contract is missing."""
     try:
         return await chain.view(load_contract(name), address, *call)
     except ChainError as error:

@@ -1,4 +1,4 @@
-"""Checks the stream feeds that an aggregator updates. Each trusts its own operator set, on its own chain."""
+"""Checks the stream feeds that an aggregator updates. Each feed verifies against its own operator set and chain."""
 
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack
@@ -18,7 +18,10 @@ from hourglass.workflow.identifiers import Address, OperatorSetId
 
 
 async def feeds_take_values(examined: NodeResources) -> AsyncIterator[CheckResult]:
-    """Check the operator table of each feed that a creator in `feeds_of` has named, on the configured chains."""
+    """Check the operator table of each stream feed whose workflow creator is in the `feeds_of` allowlist.
+
+    Feeds on chains that are not configured are skipped.
+    """
     settings = examined.settings
     if not isinstance(settings, AggregatorConfig) or not settings.feeds_of:
         return
@@ -40,7 +43,7 @@ async def feeds_take_values(examined: NodeResources) -> AsyncIterator[CheckResul
 
 
 async def _trusted_set(chain: EvmChain, feed: Address) -> TrustedSet | None:
-    """Return the set that a `StreamFeed` trusts, or None for another kind of consumer."""
+    """Return the operator set that a `StreamFeed` trusts, or None if the contract is another type of consumer."""
     source = await _read(chain, feed, "verifier", "avs", "operatorSetId")
     if source is None:
         return None
@@ -50,7 +53,7 @@ async def _trusted_set(chain: EvmChain, feed: Address) -> TrustedSet | None:
 
 
 async def _read(chain: EvmChain, feed: Address, *functions: str) -> list[Any] | None:
-    """Return the values of these views, or None if the contract lacks one."""
+    """Call the feed's view functions and return their values, or None if any of the functions is missing."""
     values: list[Any] = []
     for function in functions:
         if (returned := await optional_view(chain, "StreamFeed", feed, function)) is None:

@@ -1,4 +1,4 @@
-"""Checks the AVS's Python workflows: whether they load, run in the agent and are registered."""
+"""Checks that an agent's Python workflows load, match the code that the agent is running, and are registered."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -16,9 +16,13 @@ from hourglass.monitoring.status_client import ask_status
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import BlockNumber
 
-RESTART = "Restart the agent together with the other operators'. Until then it signs with the old code."
+RESTART = (
+    "Restart the agent in coordination with the other operators. Until then, it signs with the old code."
+)
 LOOK_BACK_S = 10.0
-"""The time for finding registered workflows. With endpoints that limit ranges, reading all blocks could take hours."""
+"""The time limit for searching for workflow registrations. A full scan can take hours on endpoints that limit log
+ranges.
+"""
 
 
 async def workflows_fit(examined: NodeResources) -> AsyncIterator[CheckResult]:
@@ -33,10 +37,13 @@ async def workflows_fit(examined: NodeResources) -> AsyncIterator[CheckResult]:
         seen = f"The running agent has older code than {', '.join(changed)}."
         yield warns(seen, advice=RESTART, about="running")
     if not loaded:
-        return  # plain tasks only, which need no registration
+        return  # only TaskMailbox tasks, which need no registration
     registered, oldest = await _registered(examined.chain.get(), loaded)
     if oldest is not None and loaded - registered:
-        seen = f"Some were not registered since block {oldest}. The endpoint is too slow to search earlier blocks."
+        seen = (
+            f"Some workflows were not registered since block {oldest}. The endpoint is too slow to search "
+            "earlier blocks."
+        )
         yield unclear(seen, about="registered")
     elif not registered:
         yield passes("No workflow is registered yet.", about="registered")
@@ -50,19 +57,22 @@ async def workflows_fit(examined: NodeResources) -> AsyncIterator[CheckResult]:
 
 
 async def _loaded(settings: AgentConfig) -> tuple[frozenset[bytes], tuple[str, ...]]:
-    """The workflows' definitions and source files. Raises ConfigError."""
+    """Load the workflows, and return their definition hashes and source files. Raises ConfigError."""
     try:
         async with open_workflows(settings.workflows, settings.handler_environment) as performers:
             definitions = frozenset[bytes]().union(*(one.definition_hashes for one in performers))
             return definitions, tuple(path for one in performers for path in one.files)
     except ExceptionGroup as group:
-        # Of a group's errors the first counts: it cancelled the other tasks.
+        # Raise only the group's first error, which is the one that cancelled the other tasks.
         raise _first(group) from None
 
 
 def _changed(settings: AgentConfig, keys: OpenedResource[Keys], files: tuple[str, ...]) -> list[str]:
-    """Files that changed since the running agent loaded them: as it reports itself, or else those newer than its
-    process."""
+    """Return the source files that changed since the running agent loaded them.
+
+    Uses the agent's status API if it is available. Otherwise compares file modification times with the time at which
+    the agent locked its key.
+    """
     if settings.api is not None and settings.api.port:
         told = ask_status(f"http://{settings.api.host}:{settings.api.port}")
         if told is not None and told.get("agent") == str(keys.get().address):
@@ -80,8 +90,10 @@ def _first(error: Exception) -> Exception:
 async def _registered(
     chain: EvmChain, wanted: frozenset[bytes]
 ) -> tuple[frozenset[bytes], BlockNumber | None]:
-    """The registered definitions, searched back until all of these are found; with the oldest block read, if time ran
-    out. Raises ChainError."""
+    """Scan `WorkflowRegistered` events backwards from the head until all `wanted` definition hashes are found.
+
+    Returns the hashes found, and the oldest block scanned if the scan timed out (otherwise None). Raises ChainError.
+    """
     topics = (chain.machine.topic("WorkflowRegistered"),)
     first, head = await chain.start_block(), (await chain.head()).number
     read = partial(chain.logs_matching, chain.state_machine, topics)

@@ -1,4 +1,4 @@
-"""Checks the journal, whether the node runs or not, and its disk."""
+"""Checks an operator's journal and its free disk space, whether or not the node is running."""
 
 import os
 import time
@@ -16,19 +16,24 @@ from hourglass.reasons import Reason
 
 MEBIBYTE = 1024 * 1024
 LITTLE_BYTES = 500 * MEBIBYTE
-"""A phase needs a kilobyte, and up to 32 with the longest results."""
+"""The free space below which the check warns. Each phase needs about 1 KB, or up to 32 KB with the largest results."""
 FULL_BYTES = 10 * MEBIBYTE
-"""Other programs may fill the rest quickly, and each signature needs room for a rollback."""
+"""The free space below which the disk counts as full. Other programs may use the rest quickly, and each write needs
+room for a rollback.
+"""
 APART_S = 60
-"""The chain's clock may be some blocks behind this machine's."""
+"""The tolerated skew between the local clock and chain time, which may be a few blocks behind."""
 BRING_BACK = (
-    "If you still have the newest journal, put it back with its mark. Otherwise start a new one, as "
-    "docs/operators/on-call.md#after-a-lost-disk says."
+    "If you still have the latest journal, restore it together with its high-water mark file. Otherwise start a "
+    "new journal as described in docs/operators/on-call.md#after-a-lost-disk."
 )
 
 
 async def journal_is_usable(examined: NodeResources) -> AsyncIterator[CheckResult]:
-    """Whether the journal is current, matches its mark and can be written. A remote signer checks its own."""
+    """Check that the journal is up to date, matches its high-water mark, and is writable.
+
+    Yields nothing for an agent with a remote signer, because the signer keeps the journal.
+    """
     settings = examined.settings
     if isinstance(settings, AggregatorConfig) or settings.journal is None:
         return
@@ -54,7 +59,7 @@ async def journal_is_usable(examined: NodeResources) -> AsyncIterator[CheckResul
 
 
 def room(disk: os.statvfs_result) -> CheckResult:
-    """Whether the disk has room for the journal. Without room nothing is signed."""
+    """Check that the journal's disk has free space and inodes. A node cannot sign while its disk is full."""
     free = disk.f_bavail * disk.f_frsize
     told = f"{free // MEBIBYTE:,} MiB are free."
     # Some file systems do not count inodes, and report 0 of 0.
@@ -75,35 +80,44 @@ def _missing(keys: OpenedResource[Keys], key_locks: Path | None) -> CheckResult:
         and held_since(keys.outcome.address, key_locks) is not None
     )
     if is_running:
-        told = "The running node's journal was deleted. Once the node stops, nobody knows what it has signed."
+        told = (
+            "The running node's journal was deleted. Once the node stops, the record of what it has signed is "
+            "lost."
+        )
         return fails(told, Reason.JOURNAL_UNAVAILABLE, BRING_BACK)
     told = (
-        "There is none yet, as it should be only before the node's first start. The node will not sign what began "
-        "before that."
+        "The journal does not exist yet, which is expected only before the node's first start. The node will not "
+        "sign what began before that start."
     )
     return warns(told, advice=f"If the node has run before: {BRING_BACK}")
 
 
 def journal_result(seen: JournalSeen, trusted_s: int, now: float, written_at: float) -> CheckResult:
-    """How the node's next start will treat the journal. `now` and `written_at` are in seconds since 1970."""
+    """Predict how the node will treat the journal at its next start. `now` and `written_at` are Unix times."""
     unsigned = "the node will not sign what began before its next start"
     match seen:
         case JournalSeen(in_use=True):
-            return passes("The node is running and uses it.")
+            return passes("The node is running and uses the journal.")
         case JournalSeen(cut_short=True):
-            return passes("The node stopped during a write. Its next start undoes that.")
+            return passes("The node stopped during a write. The write is rolled back at the next start.")
         case JournalSeen(is_doubtful=True):
-            told = f"It has no mark, or was copied while in use, so it may lack signatures: {unsigned}."
+            told = (
+                "The journal has no high-water mark, or was copied while in use, so it may lack signatures: "
+                f"{unsigned}."
+            )
             return fails(told, Reason.BELOW_WATERMARK, BRING_BACK)
         case JournalSeen(alive=None):
-            return passes(f"It is new: {unsigned}.")
+            return passes(f"The journal is new: {unsigned}.")
         case JournalSeen(alive=int(alive)) if written_at - alive > max(trusted_s, APART_S):
             told = (
-                f"It was last used at {clock(alive)}, and copied here at {clock(int(written_at))}: it may lack "
-                f"later signatures, and {unsigned}."
+                f"The journal was last used at {clock(alive)}, and copied here at {clock(int(written_at))}: it may "
+                f"lack later signatures, and {unsigned}."
             )
             return fails(told, Reason.BELOW_WATERMARK, BRING_BACK)
         case JournalSeen(alive=int(alive)) if now - alive > trusted_s:
-            return passes(f"It was last used at {clock(alive)}: {unsigned}, except what the journal has.")
+            return passes(
+                f"The journal was last used at {clock(alive)}: {unsigned}, except for what is already in the "
+                "journal."
+            )
         case _:
-            return passes(f"{seen.commits:,} commits, and its mark agrees.")
+            return passes(f"{seen.commits:,} commits, and the high-water mark matches.")

@@ -1,4 +1,4 @@
-"""Checks that keys open, secrets are protected, certificates remain valid, and the BLS library is native."""
+"""Checks a node's keys, secret file permissions, TLS certificates, tokens and BLS library."""
 
 import os
 import time
@@ -20,26 +20,26 @@ from hourglass.monitoring.alerts.webhook import Webhook
 from hourglass.reasons import Reason
 
 CERTIFICATES = ("certificate_file", "client_certificate_file")
-"""Settings that name this node's certificates."""
+"""The settings that hold the paths of this node's TLS certificates."""
 DAY_S = 86_400
 ENDS_SOON_S = 14 * DAY_S
-"""Certificates that renew automatically do so earlier."""
+"""The remaining validity below which the check warns. Automatic renewal normally happens earlier."""
 
 
 async def keys_open(examined: NodeResources) -> AsyncIterator[CheckResult]:
-    """Open each key with its password, on its curve. A key on a server must sign a test message."""
+    """Check that each key can be decrypted and is on the right curve. A remote key must sign a test message."""
     keys = examined.keys.own()
     of_sets = "".join(f", {curve.name} key for {which}" for which, curve in keys.of_sets or ())
     yield passes(f"{keys.address}{of_sets}")
 
 
 async def key_locks_have_a_folder(examined: NodeResources) -> AsyncIterator[CheckResult]:
-    """Whether the folder for key locks exists and is writable."""
+    """Check that the folder for key locks exists and is writable."""
     settings = examined.settings
     if isinstance(settings, AggregatorConfig) or settings.key_locks is None:
         return
     if isinstance(settings, AgentConfig) and settings.signer is not None:
-        return  # the signer has the keys and locks
+        return  # the remote signer holds the keys and their locks
     folder = settings.key_locks
     if not folder.is_dir():
         advice = "Create or mount one folder for all processes of this machine."
@@ -51,7 +51,7 @@ async def key_locks_have_a_folder(examined: NodeResources) -> AsyncIterator[Chec
 
 
 async def secrets_closed(examined: NodeResources) -> AsyncIterator[CheckResult]:
-    """Whether other users of this machine can read a secret."""
+    """Warn about each secret file that other users of this machine can read."""
     exposed = list(exposed_secrets(examined.settings))
     for path in exposed:
         seen = "Every user of this machine can read this secret."
@@ -61,7 +61,7 @@ async def secrets_closed(examined: NodeResources) -> AsyncIterator[CheckResult]:
 
 
 async def certificates_last(examined: NodeResources) -> AsyncIterator[CheckResult]:
-    """The certificates with which this node identifies itself."""
+    """Check that this node's TLS certificates are readable and not about to expire."""
     for path in files_named(examined.settings, CERTIFICATES):
         try:
             certificate = x509.load_pem_x509_certificate(path.read_bytes())
@@ -73,7 +73,7 @@ async def certificates_last(examined: NodeResources) -> AsyncIterator[CheckResul
 
 
 def lasting(ends: float, about: str) -> CheckResult:
-    """The result for a certificate that expires at this time, in seconds since 1970."""
+    """Evaluate a TLS certificate that expires at the Unix time `expires_at`."""
     left_s = ends - time.time()
     if left_s <= 0:
         return stops("It has expired.", advice="Renew it.", about=about)
@@ -83,7 +83,7 @@ def lasting(ends: float, about: str) -> CheckResult:
 
 
 async def tokens_are_usable(examined: NodeResources) -> AsyncIterator[CheckResult]:
-    """Whether each token file is valid: a node reads them at its start, and ends if it can't."""
+    """Check that each token file is valid. A node reads these files at startup and exits if one is invalid."""
     for setting, read in _tokens(examined.on_network):
         try:
             read()
@@ -97,7 +97,7 @@ def _tokens(settings: OnNetwork) -> Iterator[tuple[str, Callable[[], object]]]:
     if settings.alerts is not None and settings.alerts.token_file is not None:
         yield "alerts.token_file", partial(Webhook.from_config, settings.alerts)
     if settings.tracing is not None and settings.tracing.headers_file is not None:
-        # It imports OpenTelemetry.
+        # Import lazily, because the module loads OpenTelemetry.
         from hourglass.monitoring.otlp import headers_of
 
         yield "tracing.headers_file", partial(headers_of, settings.tracing)

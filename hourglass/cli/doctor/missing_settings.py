@@ -1,7 +1,8 @@
-"""Warns if an agent's settings lack a `Deliveries` or `Schedules` contract that its network has.
+"""Warns if an agent's settings omit a `Deliveries` or `Schedules` contract that is deployed on its network.
 
-The state machine does not know these contracts, so the check looks where this project's tools put them. It can miss
-one. Anyone can deploy another, so the remedy refers to the network's file and not to the address found.
+The state machine does not store these addresses, so the check probes the addresses at which this project's tools deploy
+them, and may miss a deployment. Anyone can deploy such a contract, so the advice points to the network file rather than
+to the address that was found.
 """
 
 from collections.abc import AsyncIterator
@@ -20,11 +21,11 @@ from hourglass.workflow.identifiers import ZERO_ADDRESS, Address
 NEXT_NONCES = 16
 """Deployment scripts create both contracts within this many transactions after the state machine."""
 OWN_VIEWS = {"Deliveries": ("startsFor", ZERO_ADDRESS, ZERO_ADDRESS), "Schedules": ("timedSchedule",)}
-"""For each contract, a call that no other contract of the state machine accepts."""
+"""For each contract, a view call that no other extension contract supports. Used to detect the contract's type."""
 
 
 async def network_contracts_are_named(examined: NodeResources) -> AsyncIterator[CheckResult]:
-    """Yield a warning for each of the two contracts that exists but is missing in `chain`."""
+    """Warn about each `Deliveries` or `Schedules` contract that is deployed but missing from the `chain` settings."""
     config = examined.on_network.chain
     missing = [name for name in OWN_VIEWS if getattr(config, name.lower()) is None]
     if not missing:
@@ -44,7 +45,7 @@ async def network_contracts_are_named(examined: NodeResources) -> AsyncIterator[
                 setting = config.setting(name.lower())
                 seen = f"{setting} is not set, but {address} is a `{name}` contract of this state machine."
                 advice = (
-                    f"Copy {setting} from the network's file, or the agent may reject authorized executions."
+                    f"Copy {setting} from the network file, or the agent may reject authorized executions."
                 )
                 yield warns(seen, advice=advice)
                 break
@@ -60,6 +61,6 @@ async def _deployed_after_machine(chain: EvmChain) -> list[Address]:
         creation = await calls.ask("eth_getTransactionByHash", logs[0]["transactionHash"])
         deployer, nonce = Address.parse(creation["from"]), int(creation["nonce"], 16)
     except (ChainError, LookupError, TypeError, ValueError):
-        # An agent's endpoint need not keep old logs or transactions.
+        # An agent's endpoint may have pruned old logs or transactions.
         return []
     return [create_address(deployer, nonce + offset) for offset in range(1, NEXT_NONCES + 1)]

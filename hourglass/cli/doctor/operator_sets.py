@@ -1,5 +1,4 @@
-"""Checks operator sets on the chain: whether the stake table exists and is fresh, and has this operator and its
-keys."""
+"""Checks that each operator set has a fresh operator table that includes this operator and its keys."""
 
 from collections.abc import AsyncIterator, Mapping
 from dataclasses import replace
@@ -19,17 +18,22 @@ from hourglass.workflow.events import PhaseStarted
 from hourglass.workflow.identifiers import Address, OperatorSetId
 
 LATELY = Span(2_000, 1_000)
-"""How far back phases are looked for. Most endpoints answer for this range at once."""
+"""The block range to search for recent phases. Most endpoints serve this range in a single request."""
 STALE_SOON_S = 6 * 3_600
-"""The same limit as the alert's; for tables that last less than a day, a quarter of their life."""
+"""The remaining table lifetime below which the check warns, as the alert does. Capped at a quarter of the table's total
+lifetime.
+"""
 ALLOCATE = "Allocate stake to the operator set, and wait for its next table."
-JOIN = "Join the operator set with ECDSA keys that replaces it: docs/operators/leave-bn254.md."
-LEAVE = "Remove it from the settings once the operator is in a set with ECDSA keys."
-TRANSPORT = "Ask for a new stake table of the operator set before that."
+JOIN = "Join the replacement operator set, which uses ECDSA keys: docs/operators/leave-bn254.md."
+LEAVE = "Remove the operator set from the settings once the operator is in a set with ECDSA keys."
+TRANSPORT = "Request a new stake table for the operator set before then."
 
 
 async def sets_at_work(examined: NodeResources) -> tuple[OperatorSetId, ...]:
-    """An operator's own sets; for an aggregator, the sets of recent phases. Raises ChainError."""
+    """Return an operator's configured operator sets, or, for an aggregator, the sets of recent phases.
+
+    Raises ChainError.
+    """
     if examined.operator_sets:
         return examined.operator_sets
     chain = examined.chain.get()
@@ -40,7 +44,7 @@ async def sets_at_work(examined: NodeResources) -> tuple[OperatorSetId, ...]:
 
 
 async def operator_sets_are_fit(examined: NodeResources) -> AsyncIterator[CheckResult]:
-    """Check each set. If none is usable, an operator has no work."""
+    """Check each operator set. If every set fails, the node has no work and the status is `STOPS`."""
     chain, sets = examined.chain.get(), await sets_at_work(examined)
     head = await chain.head()
     found = []
@@ -48,7 +52,7 @@ async def operator_sets_are_fit(examined: NodeResources) -> AsyncIterator[CheckR
         try:
             state = await operator_set_state(chain, which)
             if state.reference_timestamp is not None and state.table is None:
-                # Asked again for the reason: an endpoint may lack the state from which tables are rebuilt.
+                # Request the table again to get the error: the endpoint may lack the state needed to rebuild it.
                 await chain.operator_table(which, state.reference_timestamp)
             found.append(_judged(state, head, examined))
         except ChainError as error:
@@ -60,9 +64,9 @@ async def operator_sets_are_fit(examined: NodeResources) -> AsyncIterator[CheckR
 
 def _judged(state: OperatorSetState, head: Block, examined: NodeResources) -> CheckResult:
     if state.table is None:
-        return fails("It has no stake table yet.", Reason.TABLE_UNAVAILABLE)
+        return fails("The operator set has no stake table yet.", Reason.TABLE_UNAVAILABLE)
     if state.is_disabled:
-        return fails("EigenLayer has disabled its newest table.", Reason.TABLE_DISABLED)
+        return fails("EigenLayer has disabled the operator set's latest table.", Reason.TABLE_DISABLED)
     problem = freshness(state, head)
     if problem is not None and problem.verdict is CheckStatus.FAILS:
         return problem
@@ -87,7 +91,7 @@ def _judged(state: OperatorSetState, head: Block, examined: NodeResources) -> Ch
 
 
 def freshness(state: OperatorSetState, head: Block) -> CheckResult | None:
-    """What is wrong with the newest table's age."""
+    """Return a failure if the latest operator table is stale, a warning if it will be soon, or otherwise None."""
     if state.fresh_until is None:
         return None
     left_s = state.fresh_until - head.timestamp
@@ -99,24 +103,29 @@ def freshness(state: OperatorSetState, head: Block) -> CheckResult | None:
 
 
 def keys_end(state: OperatorSetState, head: Block) -> CheckResult | None:
-    """What is wrong if the state machine's admin has set an end for the set's BN254 keys."""
+    """Return a warning if the state machine's admin has set a cutoff time for the set's BN254 keys."""
     if state.keys_end is None:
         return None
     left_s = state.keys_end - head.timestamp
     if left_s < 0:
-        return warns("Its BN254 keys no longer count.", Reason.BN254_ENDED, LEAVE)
-    return warns(f"Its BN254 keys count for another {left_s / 3_600:.1f} h.", advice=JOIN)
+        return warns("The operator set's BN254 keys are no longer accepted.", Reason.BN254_ENDED, LEAVE)
+    return warns(
+        f"The operator set's BN254 keys are accepted for another {left_s / 3_600:.1f} h.", advice=JOIN
+    )
 
 
 def _wrong_key(
     table: AnyTable, operator: Address, keys: Mapping[tuple[OperatorSetId, CurveType], bytes]
 ) -> CheckResult | None:
-    """Whether the table lacks the key with which this operator signs."""
+    """Return a failure if the operator's configured signing key is missing or differs from its key in the table."""
     key = keys.get((table.operator_set, table.curve))
     setting = "ecdsa_key" if table.curve is CurveType.ECDSA else "bls_key"
     if key is None:
-        return fails(f"The settings have no `{setting}` for it.", Reason.KEY_MISSING)
+        return fails(f"The settings have no `{setting}` for this operator set.", Reason.KEY_MISSING)
     if key == key_in(table, operator):
         return None
-    advice = f"Give the set the `{setting}` that is registered for it; after a change of keys, wait for the next table."
-    return fails("Its table has another key of this operator.", Reason.KEY_UNREGISTERED, advice)
+    advice = (
+        f"Configure the `{setting}` that is registered for this operator set. After a key rotation, wait for "
+        "the next table."
+    )
+    return fails("The operator table has a different key for this operator.", Reason.KEY_UNREGISTERED, advice)

@@ -1,4 +1,4 @@
-"""Checks destination chains: endpoints, contract, operator table and account, as on the source chain."""
+"""Checks each destination chain's RPC endpoints, delivery contract, operator table and aggregator account."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -21,7 +21,10 @@ from hourglass.reasons import Reason
 
 
 async def other_chains_take_results(examined: NodeResources) -> AsyncIterator[CheckResult]:
-    """Check each entry of `chains`. A fault there costs part of the node's work, never all of it."""
+    """Check each destination chain in `chains`.
+
+    A fault on a destination chain affects only part of the node's work, so `STOPS` is downgraded to `FAILS`.
+    """
     destinations = examined.on_network.chains
     if not destinations:
         return
@@ -60,13 +63,11 @@ async def _check_chain(
 async def check_remote_deliveries(
     home: EvmChain, remote: EvmRemoteDeliveries, config: ChainConfig
 ) -> CheckResult:
-    """Check that the contract accepts this network's reports under its latest table. Raises ChainError."""
+    """Check that `RemoteDeliveries` accepts this network's reports and has a valid operator table. Raises ChainError."""
     terms, reports = await remote.terms(), await open_reports(home, config)
     if reports is None or (terms.home_chain, terms.reports) != (home.chain_id, reports.address):
         seen = f"{remote.address} accepts reports of {terms.reports} on chain {terms.home_chain}."
-        advice = (
-            "Compare `chain.reports`, and this chain's `deliveries` in `chains`, with the network's file."
-        )
+        advice = "Compare `chain.reports`, and this chain's `deliveries` in `chains`, with the network file."
         return fails(seen, Reason.CONTRACT_MISSING, advice)
     return await check_trusted_set(
         home, TrustedSet(remote.chain, terms.verifier, terms.operator_set, terms.limits)

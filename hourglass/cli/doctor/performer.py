@@ -1,4 +1,4 @@
-"""Checks the AVS's gRPC performer, or whether the agent can start it."""
+"""Checks that the AVS's gRPC performer is healthy, or that the agent can start it."""
 
 import shutil
 from collections.abc import AsyncIterator
@@ -12,7 +12,7 @@ from hourglass.reasons import Reason
 
 
 async def performer_serves(examined: NodeResources) -> AsyncIterator[CheckResult]:
-    """Whether its health check passes. A performer that the agent starts may not run yet."""
+    """Run the performer's health check. A performer that the agent starts itself does not have to be running yet."""
     settings = examined.settings
     if not isinstance(settings, AgentConfig) or settings.performer is None:
         return

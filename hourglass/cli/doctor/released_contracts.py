@@ -1,7 +1,7 @@
-"""The contracts of earlier releases, and their known flaws. Pure.
+"""Bytecode fingerprints and known flaws of the contracts in earlier releases. Does no I/O.
 
-When a released contract's bytecode changes, add the old build's `fingerprint` here. Otherwise `doctor` reports its
-deployments as unknown.
+When a released contract's bytecode changes, add the old build's `fingerprint` here. Otherwise `doctor` reports
+deployments of the old build as unknown.
 """
 
 from dataclasses import dataclass
@@ -16,52 +16,60 @@ class Flaw:
     description: str
     remedy: str
     only_on_destination: bool = False
-    """True if the contract is sound on the state machine's own chain."""
+    """True if the flaw affects only deployments on a destination chain."""
 
 
 @dataclass(frozen=True, slots=True)
 class Build:
-    """One build of a contract."""
+    """A released build of a contract, and its known flaw, if any."""
 
     name: str
     flaw: Flaw | None = None
 
 
-REDEPLOY = "Deploy it again, move its permissions and readers, and name the new address in `deliver_to`."
+REDEPLOY = "Redeploy the contract, move its permissions and readers, and put the new address in `deliver_to`."
 
 OLD_STATE_MACHINE = Flaw(
-    "It accepts any number of speculative rounds, and has no limit of its own on the age of operator tables.",
-    "Run `hourglass deploy upgrade`. On EigenLayer's tables, then have the admin call `setMaxTableAge(1123200)`.",
+    "The contract accepts any number of speculative rounds, and sets no limit on the age of operator tables.",
+    "Run `hourglass deploy upgrade`. If the network uses EigenLayer's tables, the admin must then call "
+    "`setMaxTableAge(1123200)`.",
 )
 NO_TABLE_AGE = Flaw(
-    "Its `maxTableAge` is 0, so unless the verifier limits it, stake that is no longer slashable can certify results.",
-    "Have the admin call `setMaxTableAge(1123200)`, which is 13 days.",
+    "`maxTableAge` is 0, so unless the verifier limits the table age, stake that is no longer slashable can "
+    "certify results.",
+    "The admin must call `setMaxTableAge(1123200)`, which is 13 days.",
 )
 UNLIMITED_FEED = Flaw(
-    "It has no minimum stake, accepts tables whose stake is no longer slashable, and one false version number blocks "
-    "it for ever.",
+    "The feed has no minimum stake and accepts tables whose stake is no longer slashable. A single false version "
+    "number blocks it permanently.",
     "Run `hourglass deploy stream-feed`, then move its readers and `deliver_to` to the new address.",
 )
 UNLIMITED_REPORTS = Flaw(
-    "It has no minimum stake, and neither its operator table nor its reports expire.",
+    "The contract has no minimum stake, and neither its operator table nor its reports expire.",
     "Run `hourglass deploy remote-deliveries`, deploy that chain's consumers again, and update `chains`.",
 )
 ONE_ROUND_JUDGE = Flaw(
-    "It does not convict conflicting signatures across rounds.",
+    "The contract does not slash conflicting signatures from different rounds.",
     "Deploy a new EquivocationJudge and move JUDGE_ROLE to it: docs/contracts.md#equivocationjudge.",
 )
 EARLY_STARTS = Flaw(
-    "Anybody can delay or lose an event's execution by starting it early. Timed schedules are not affected.",
+    "Anyone can delay or prevent an event's execution by starting it early. Timed schedules are not affected.",
     "Move to a new Schedules: docs/contracts.md#move-schedules.",
 )
 UNCHECKED_STARTERS = Flaw(
-    "It lets any account's execution drive a consumer written for CRE (`onReport`).",
+    "The contract lets any account's execution drive a consumer written for Chainlink CRE (`onReport`).",
     "Move to a new Deliveries: docs/contracts.md#move-deliveries.",
 )
-CANCELLED_ALARM = Flaw('Anybody can cancel a "yes" by delivering a later "no" first.', REDEPLOY)
-OLD_RESULTS = Flaw("It acts on results of executions that started before it was deployed.", REDEPLOY)
+CANCELLED_ALARM = Flaw(
+    'Anyone can suppress a "yes" result by delivering a later "no" result first.', REDEPLOY
+)
+OLD_RESULTS = Flaw(
+    "The contract acts on results of executions that started before it was deployed.", REDEPLOY
+)
 BLOCKED_BY_NUMBER = Flaw(
-    "One false report with a huge execution number blocks it for ever.", REDEPLOY, only_on_destination=True
+    "A single false report with a huge execution number blocks the contract permanently.",
+    REDEPLOY,
+    only_on_destination=True,
 )
 
 RELEASED = {
@@ -93,17 +101,19 @@ RELEASED = {
     "468b8eb2c9a4decf20030be180c53019": Build("Freezer"),
     "a54205253de37803922852267e55f860": Build("Governor"),
 }
-"""Released contracts by fingerprint. `Schedules` uses that of its `eventSchedule()`, whose code its schedules run."""
+"""Released builds, keyed by bytecode fingerprint. `Schedules` is keyed by the fingerprint of its `eventSchedule()`
+implementation.
+"""
 CURRENT = (
     *dict.fromkeys(build.name for build in RELEASED.values()),
     "StreamFeedWithLimits",
     "RemoteDeliveriesWithLimits",
 )
-"""The contracts whose present build is recognised."""
+"""The names of the contracts whose current build `identify` recognizes."""
 
 
 def identify(runtime_code: bytes) -> Build | None:
-    """Return the build that has this code; None if it belongs to no release."""
+    """Return the build with this runtime bytecode, or None if the bytecode matches no release."""
     if (released := RELEASED.get(fingerprint(runtime_code))) is not None:
         return released
     name = bundled_name(runtime_code, CURRENT)

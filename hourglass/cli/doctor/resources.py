@@ -1,4 +1,4 @@
-"""Opens everything that a node's settings name, once for all checks."""
+"""Opens a node's keys, chain connection and bus connection once, for use by all checks."""
 
 import asyncio
 from collections.abc import AsyncIterator, Mapping
@@ -21,9 +21,9 @@ from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address, OperatorSetId
 
 OPENING_S = 30.0
-"""The limit for all attempts together. Each has a shorter limit of its own, with a more detailed error."""
+"""The overall timeout for opening a connection. Each attempt has its own shorter timeout with a more specific error."""
 KEYS_S = 600.0
-"""The same for keys: each keystore may take a minute."""
+"""The overall timeout for opening keys. Decrypting one keystore can take a minute."""
 
 T = TypeVar("T")
 OnNetwork = AgentConfig | AggregatorConfig
@@ -31,24 +31,24 @@ Settings = OnNetwork | SignerConfig
 
 
 class OutOfReachError(Exception):
-    """A check needs something that could not be opened. Another check reports the reason."""
+    """Raised when a check needs a resource that could not be opened. Another check reports the cause."""
 
 
 @dataclass(frozen=True, slots=True)
 class OpenedResource(Generic[T]):
-    """Something that the settings name, or the error on opening it."""
+    """A resource such as the keys or a connection, or the error that occurred when opening it."""
 
     what: str
     outcome: T | HourglassError
 
     def get(self) -> T:
-        """Raises OutOfReachError if it could not be opened."""
+        """Return the resource. Raises OutOfReachError if it could not be opened."""
         if isinstance(self.outcome, HourglassError):
             raise OutOfReachError(self.what)
         return self.outcome
 
     def own(self) -> T:
-        """The same for the check that reports the error. Raises HourglassError."""
+        """Return the resource, or raise the original HourglassError. For the check that reports that error."""
         if isinstance(self.outcome, HourglassError):
             raise self.outcome
         return self.outcome
@@ -56,16 +56,17 @@ class OpenedResource(Generic[T]):
 
 @dataclass(frozen=True, slots=True)
 class Keys:
-    """The keys with which a node signs."""
+    """A node's account address and public signing keys."""
 
     address: Address
     of_sets: Mapping[tuple[OperatorSetId, CurveType], bytes] | None = None
-    """An operator's public keys, as `OperatorSigner.public_keys`; None if its signer does not say."""
+    """An operator's public keys by operator set and curve. None for an aggregator, or if a remote signer reports none.
+    """
 
 
 @dataclass(frozen=True, slots=True)
 class NodeResources:
-    """The settings, and everything that they name."""
+    """A node's settings, with its opened keys, chain connection and bus connection."""
 
     settings: Settings
     keys: OpenedResource[Keys]
@@ -74,14 +75,14 @@ class NodeResources:
 
     @property
     def on_network(self) -> OnNetwork:
-        """The settings of a node with a chain and a bus. Raises OutOfReachError for a signer."""
+        """The settings of an agent or aggregator. Raises OutOfReachError for a signer, which has no chain or bus."""
         if isinstance(self.settings, SignerConfig):
             raise OutOfReachError("a chain and a bus")
         return self.settings
 
     @property
     def operator_sets(self) -> tuple[OperatorSetId, ...]:
-        """The operator sets in an operator's settings; an aggregator's settings have none."""
+        """The operator sets in an agent's or signer's settings. Empty for an aggregator."""
         if isinstance(self.settings, AggregatorConfig):
             return ()
         return tuple(OperatorSetId(Address.parse(one.avs), one.number) for one in self.settings.operator_sets)
@@ -89,7 +90,7 @@ class NodeResources:
 
 @asynccontextmanager
 async def opened(settings: Settings) -> AsyncIterator[NodeResources]:
-    """Open everything that the settings name, concurrently. Failures are kept as errors."""
+    """Open the node's keys, then its chain and bus connections. Errors are stored in the result rather than raised."""
     async with AsyncExitStack() as stack:
 
         async def enter(
@@ -102,7 +103,7 @@ async def opened(settings: Settings) -> AsyncIterator[NodeResources]:
                 return OpenedResource(what, error)
             except TimeoutError:
                 return OpenedResource(
-                    what, HourglassError(silence, f"There was no answer within {limit_s:g} s.")
+                    what, HourglassError(silence, f"There was no response within {limit_s:g} s.")
                 )
 
         keys = await enter("its keys", _keys(settings), Reason.SIGNER_UNREACHABLE, KEYS_S)

@@ -1,4 +1,4 @@
-"""The possible results of checks, and the grade that follows. Pure."""
+"""Check results and the overall grade derived from them. Does no I/O."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -13,34 +13,34 @@ class CheckStatus(Enum):
     """The outcome of a check."""
 
     PASSES = "passes"
-    """Everything is right."""
+    """The check found no problem."""
     WARNS = "warns"
     """The node works, but needs attention soon."""
     FAILS = "fails"
-    """Part of the node's work is lost."""
+    """The node cannot do part of its work."""
     STOPS = "stops"
     """The node can't work at all."""
     UNKNOWN = "unknown"
-    """The check needs something that can't be reached; another check reports the reason."""
+    """The check could not be completed, usually because a resource was unreachable."""
 
 
 class Grade(Enum):
-    """A node's grade and its meaning. There is no E."""
+    """A node's overall grade, with its description as the value. There is no grade E."""
 
     A = "everything passes."
     B = "ready, with one or two warnings or unknown results."
     C = "ready, with several warnings or unknown results."
-    D = "part of the node's work is lost."
+    D = "the node cannot do part of its work."
     F = "the node cannot work."
 
     @property
     def is_fit(self) -> bool:
-        """Whether such a node can run."""
+        """True if a node with this grade is ready to run (A to C)."""
         return self not in (Grade.D, Grade.F)
 
 
 FEW = 2
-"""The most warnings for a B."""
+"""The maximum number of warnings for grade B."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -49,24 +49,24 @@ class CheckResult:
 
     verdict: CheckStatus
     seen: str
-    """The result as a sentence."""
+    """A sentence that describes what the check found."""
     reason: Reason | None = None
-    """The reason from the closed list, if one applies."""
+    """The reason code, if one applies."""
     advice: str = ""
-    """The remedy, if the reason does not name it."""
+    """A remedy that overrides the reason code's default advice."""
     about: str = ""
-    """Which of several things it concerns."""
+    """The subject of the result, such as an endpoint or a file, for checks that yield several results."""
     check: str = ""
     """The check's name."""
 
     @classmethod
     def from_error(cls, error: HourglassError, verdict: CheckStatus, about: str = "") -> "CheckResult":
-        """A result that reports this error."""
+        """Create a result from an error's detail, reason code and advice."""
         return cls(verdict, error.detail or error.reason.summary, error.reason, error.advice, about)
 
     @property
     def remedy(self) -> str:
-        """The remedy; empty if nothing is wrong."""
+        """The suggested fix: `advice`, or else the reason code's default advice. Empty if there is neither."""
         return self.advice or (self.reason.advice if self.reason is not None else "")
 
 
@@ -78,7 +78,7 @@ unclear = partial(CheckResult, CheckStatus.UNKNOWN)
 
 
 def grade(findings: Sequence[CheckResult]) -> Grade:
-    """The worst result decides; for B and C, the number of warnings. What is unknown is no pass, and counts as one."""
+    """Grade a node by its worst result. The number of warnings and unknown results decides between A, B and C."""
     verdicts = [one.verdict for one in findings]
     if CheckStatus.STOPS in verdicts:
         return Grade.F

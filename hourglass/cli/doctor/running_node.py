@@ -1,4 +1,4 @@
-"""Asks the running node whether it is ready: it knows more than the doctor, such as whether it signs."""
+"""Queries a running node's readiness checks, which cover runtime state such as whether the node is signing."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -15,8 +15,10 @@ from hourglass.reasons import Fault, reason_by_code
 
 
 async def running_node_is_ready(examined: NodeResources) -> AsyncIterator[CheckResult]:
-    """Yields each check of `hourglass health` that fails; nothing if the node does not run, or its settings have no
-    `api`."""
+    """Yield each failing readiness check of the running node, as `hourglass health` reports them.
+
+    Yields nothing if the node is not running or has no `api` setting.
+    """
     settings = examined.settings
     if isinstance(settings, SignerConfig) or settings.api is None or not settings.api.port:
         return
@@ -36,8 +38,8 @@ async def running_node_is_ready(examined: NodeResources) -> AsyncIterator[CheckR
 
 
 def _token(settings: Settings) -> str:
-    """The token of an aggregator that shows its status only to visitors with one."""
+    """Return the console token that an aggregator requires for its status API, or an empty string."""
     if isinstance(settings, AggregatorConfig) and settings.console is not None:
-        with suppress(ConfigError):  # another check reports it
+        with suppress(ConfigError):  # the token check reports this error
             return (ConsoleAccess.read(settings.console.token_file).token or b"").decode()
     return ""

@@ -1,4 +1,4 @@
-"""Checks the operator table under which a contract verifies certificates, on any chain."""
+"""Checks the operator table against which a contract verifies certificates, on any chain."""
 
 from dataclasses import dataclass
 
@@ -12,37 +12,39 @@ from hourglass.extensions.delivery.contracts.reports_port import RemoteLimits
 from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address, OperatorSetId
 
-TRANSPORT = "Have a new table transported to that chain."
+TRANSPORT = "Request that a new operator table be transported to that chain."
 
 
 @dataclass(frozen=True, slots=True)
 class TrustedSet:
-    """The operator set that a contract trusts, and the limits that it puts on the set's tables."""
+    """The operator set that a contract trusts, and the contract's limits on that set's operator tables."""
 
     chain: EvmChain
     verifier: Address
     operator_set: OperatorSetId
     limits: RemoteLimits | None
-    """None for contracts of earlier releases."""
+    """The minimum stake and maximum table age. None for contracts of earlier releases, which have no limits."""
 
 
 async def check_trusted_set(source: EvmChain, trusted: TrustedSet) -> CheckResult:
-    """Check that the set's latest table is valid on the contract's chain, and known on the source chain.
+    """Check that the set's latest table is valid on the contract's chain and available on the source chain.
 
-    Each chain disables roots and judges staleness by itself. Raises ChainError.
+    Disabled roots and staleness limits are tracked separately on each chain. Raises ChainError.
     """
     chain, verifier, operator_set = trusted.chain, trusted.verifier, trusted.operator_set
     abi, limits = load_contract("OperatorTable"), trusted.limits or RemoteLimits(0, 0)
     (timestamp,) = await chain.view(abi, verifier, "latestReferenceTimestamp", operator_set)
     if not timestamp:
-        return fails(f"Set {operator_set} has no stake table there yet.", Reason.TABLE_UNAVAILABLE, TRANSPORT)
+        return fails(
+            f"Set {operator_set} has no stake table on that chain yet.", Reason.TABLE_UNAVAILABLE, TRANSPORT
+        )
     if await root_is_disabled(chain, verifier, timestamp):
-        seen = f"EigenLayer has disabled the root of the latest table of set {operator_set} there."
+        seen = f"EigenLayer has disabled the root of the latest table of set {operator_set} on that chain."
         return fails(seen, Reason.TABLE_DISABLED, TRANSPORT)
     table = await source.operator_table(operator_set, timestamp)
     if (total := table.total_weights[0]) < limits.min_stake:
         seen = f"Set {operator_set} holds {total:,} stake, but the contract requires {limits.min_stake:,}."
-        return fails(seen, Reason.REQUIRED_STAKE_NOT_MET, "Have more stake allocated to the set.")
+        return fails(seen, Reason.REQUIRED_STAKE_NOT_MET, "Allocate more stake to the operator set.")
     (staleness_s,) = await chain.view(abi, verifier, "maxOperatorTableStaleness", operator_set)
     state = OperatorSetState(
         operator_set,
@@ -54,4 +56,4 @@ async def check_trusted_set(source: EvmChain, trusted: TrustedSet) -> CheckResul
     )
     if (problem := freshness(state, await chain.head())) is not None:
         return CheckResult(problem.verdict, f"Set {operator_set}: {problem.seen}", problem.reason, TRANSPORT)
-    return passes(f"{len(table.operators)} operators of set {operator_set} count there.")
+    return passes(f"The table on that chain has {len(table.operators)} operators of set {operator_set}.")

@@ -1,4 +1,4 @@
-"""`hourglass fees`: prices, operators' shares, credit and allowances in the fee vault."""
+"""`hourglass fees`: shows prices, and manages operators' fee shares, credit and allowances in the fee vault."""
 
 from dataclasses import asdict
 from typing import Annotated, Any
@@ -32,26 +32,29 @@ VaultOption = Annotated[
     str | None,
     typer.Option(
         "--vault",
-        help="Another fee vault than the state machine's current one, which earlier executions may use.",
+        help="The address of a fee vault other than the state machine's current one, such as a vault that "
+        "earlier executions used.",
     ),
 ]
 PERCENT_BPS = 100
 NO_TOKEN = "ether"
 MOST_WEI = 2**96 - 1
-"""The vault's highest limit: 79 billion ether."""
+"""The largest allowance that the fee vault can store: about 79 billion ether."""
 WEI_PER_GWEI = 10**9
 
 
 @app.command(name="show")
 async def show_(
     context: Context,
-    address: Annotated[str | None, typer.Argument(help="The account. Default: the network's own.")] = None,
+    address: Annotated[
+        str | None, typer.Argument(help="The account's address. Default: the account in the network file.")
+    ] = None,
     vault: VaultOption = None,
     output: Output = Format.table,
 ) -> None:
     """Show the fee vault's prices, and an account's credit."""
     who = context.address(address)
-    with working("Asking the fee vault"):
+    with working("Querying the fee vault"):
         chain = await context.chain()
         found = await _find_vault(chain, vault)
         fields = await _prices(found) | {"account": str(who)}
@@ -67,17 +70,17 @@ async def claim(
     context: AccountContext,
     execution: ExecutionArgument,
     phase: Annotated[
-        str | None, typer.Argument(help="The phase's name, or its number from 0. Default: all phases.")
+        str | None, typer.Argument(help="The phase's name or zero-based index. Default: all phases.")
     ] = None,
     operator: Annotated[
-        str | None, typer.Option(help="The operator's address. Default: the account itself.")
+        str | None, typer.Option(help="The operator's address. Default: the sending account.")
     ] = None,
     vault: VaultOption = None,
     output: Output = Format.table,
 ) -> None:
-    """Turn an operator's shares of completed phases into credit.
+    """Claim an operator's fee shares of completed phases, and add them to the operator's credit.
 
-    Anybody may do this for any operator. Exits with 1 if there was nothing to claim.
+    Anyone may claim on behalf of any operator. Exits with 1 if there was nothing to claim.
     """
     who, execution_id = context.address(operator), execution_of(execution)
     payer = await context.payer()
@@ -95,16 +98,19 @@ async def claim(
 @app.command()
 async def withdraw(
     context: AccountContext,
-    to: Annotated[str | None, typer.Option(help="The receiver. Default: the account itself.")] = None,
+    to: Annotated[
+        str | None, typer.Option(help="The recipient's address. Default: the sending account.")
+    ] = None,
     token: Annotated[
-        str | None, typer.Option(help="Only this token's credit, or `ether`. Default: all.")
+        str | None,
+        typer.Option(help="Withdraw only this token: its address, or `ether`. Default: all tokens."),
     ] = None,
     vault: VaultOption = None,
     output: Output = Format.table,
 ) -> None:
-    """Pay out the account's whole credit.
+    """Withdraw all of the account's credit from the fee vault.
 
-    Exits with 1 if there is none.
+    Exits with 1 if the account has no credit.
     """
     receiver = address_of(to) if to else None
     named = None if token is None else (None if token == NO_TOKEN else address_of(token),)
@@ -125,14 +131,17 @@ async def withdraw(
 @app.command()
 async def deposit(
     context: AccountContext,
-    amount: Annotated[str, typer.Argument(help="Ether, such as 0.5.")],
+    amount: Annotated[str, typer.Argument(help="The amount in ether, such as 0.5.")],
     to: Annotated[
         str | None, typer.Option(help="The account that gets the credit. Default: the paying account.")
     ] = None,
     vault: VaultOption = None,
     output: Output = Format.table,
 ) -> None:
-    """Add ether to an account's credit. The account can withdraw it at any time, or allow contracts to spend it."""
+    """Deposit ether as an account's credit in the fee vault.
+
+    The account can withdraw the credit at any time, or allow contracts to spend it.
+    """
     whose, amount_wei = context.address(to), wei_of(amount)
     payer = await context.payer()
     found = await _find_paying_vault(payer.chain, vault)
@@ -146,7 +155,10 @@ async def deposit(
 async def allow(
     context: AccountContext,
     per_day: Annotated[
-        str, typer.Argument(metavar="PER_DAY", help="Ether, such as 0.01. 0 ends the permission.")
+        str,
+        typer.Argument(
+            metavar="PER_DAY", help="The daily limit in ether, such as 0.01. Use 0 to revoke the allowance."
+        ),
     ],
     spender: Annotated[
         str | None, typer.Option(help="The contract's address. Default: the network's Deliveries.")
@@ -154,16 +166,17 @@ async def allow(
     vault: VaultOption = None,
     output: Output = Format.table,
 ) -> None:
-    """Let a contract spend some of the account's ether credit each day (UTC), to pay for deliveries.
+    """Allow a contract to spend the account's ether credit on deliveries, up to a daily limit (UTC).
 
-    Whoever delivers a result of the account's workflows then gets the gas back, within credit and limit.
+    Whoever delivers a result of the account's workflows is then reimbursed for gas, as far as the credit and the limit
+    allow.
     """
     wei_per_day, named = wei_of(per_day), spender or context.network.chain.deliveries
     if named is None:
-        raise invalid_config("The network's file has no `chain.deliveries`: set it, or name a --spender.")
+        raise invalid_config("The network file has no `chain.deliveries`: set it, or pass --spender.")
     who, payer = address_of(named), await context.payer()
     found = await _find_paying_vault(payer.chain, vault)
-    await payer.send(found.allow(who, wei_per_day), "Allowing")
+    await payer.send(found.allow(who, wei_per_day), "Setting the allowance")
     allowance = await found.allowance(payer.address, who)
     left = 0 if allowance is None else allowance.available
     if wei_per_day and not (await found.schedule()).max_gas_price_wei:
@@ -175,7 +188,7 @@ async def allow(
 
 
 def wei_of(text: str) -> int:
-    """Parse an amount of ether. Raises ConfigError(INVALID_CONFIG) if it is invalid or too large for a vault."""
+    """Parse an ether amount into wei. Raises ConfigError(INVALID_CONFIG) if the amount is invalid or too large."""
     amount = ETHER.parsed(text)
     if amount > MOST_WEI:
         raise invalid_config(f"{text} ether is more than exists.")
@@ -198,8 +211,10 @@ async def _prices(vault: FeeVault) -> dict[str, Any]:
 
 
 async def _allowance(vault: FeeVault, who: Address, deliveries: str | None) -> dict[str, str]:
-    """How much deliveries may still cost the account today; empty if there are no deliveries, or the vault can't pay
-    for them."""
+    """Return the account's daily delivery allowance and the amount left today, as display fields.
+
+    Returns an empty dict if no Deliveries contract is configured or the vault does not support allowances.
+    """
     allowance = None if deliveries is None else await vault.allowance(who, address_of(deliveries))
     if allowance is None:
         return {}
@@ -210,12 +225,16 @@ async def _allowance(vault: FeeVault, who: Address, deliveries: str | None) -> d
 
 
 async def _find_vault(chain: EvmChain, named: str | None) -> FeeVault:
-    """The named vault, or the state machine's. Raises ConfigError(NO_FEE_VAULT) if there is none."""
+    """Return the vault at the given address, or else the state machine's. Raises ConfigError(NO_FEE_VAULT) if it has
+    none.
+    """
     return await FeeVault.require(chain) if named is None else FeeVault(chain, address_of(named))
 
 
 async def _find_paying_vault(chain: EvmChain, named: str | None) -> FeeVault:
-    """The same. Raises ConfigError(CONTRACT_OUTDATED) if it does not support spending another account's credit."""
+    """Find the fee vault as `_find_vault` does. Raises ConfigError(CONTRACT_OUTDATED) if it does not support
+    allowances.
+    """
     found = await _find_vault(chain, named)
     if await found.allowance(found.address, found.address) is None:
         detail = f"The fee vault {found.address} can't pay for deliveries. Use a vault of this release."

@@ -11,7 +11,7 @@ from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex
 
 OF_ONE_PHASE = frozenset({Reason.TABLE_UNAVAILABLE, Reason.TABLE_MISMATCH, Reason.CALL_REFUSED})
-"""These errors concern one phase's share only."""
+"""Error reasons that affect only one phase's claim, so the remaining phases are still claimed."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,7 +33,7 @@ class Claims:
     operator: Address
 
     async def claim(self, phase: PhaseIndex) -> Claim:
-        """Claim this phase's share, if there is one. Raises ChainError for errors that concern all phases."""
+        """Claim the operator's share of one phase's fee, if any. Raises ChainError for errors that affect all phases."""
         try:
             return await self._claim(phase)
         except ChainError as error:

@@ -1,4 +1,4 @@
-"""`hourglass cover`: pays ether if an execution fails or is late."""
+"""`hourglass cover`: insurance that pays out ether if an execution fails or misses its deadline."""
 
 from typing import Annotated, Any
 
@@ -34,7 +34,9 @@ MOST_PREMIUM = 100.0
 CoverContract = Annotated[
     str | None,
     typer.Option(
-        "--contract", help="The address of another ExecutionCover contract. Default: this release's."
+        "--contract",
+        help="The address of another ExecutionCover contract. Default: the deployment of this release's "
+        "contract.",
     ),
 ]
 
@@ -49,7 +51,7 @@ async def list_(
     contract: CoverContract = None,
     output: Output = Format.table,
 ) -> None:
-    """List the offers to cover executions, the cheapest first."""
+    """List insurance offers for executions, cheapest first."""
     payer = await context.payer()
     cover = await _find_cover(payer, contract)
     await _warn_of_released_offers(payer)
@@ -65,29 +67,30 @@ async def offer(
         str,
         typer.Argument(metavar="WORKFLOW", help="The workflow's name, or its id.", autocompletion=workflows),
     ],
-    deposit: Annotated[str, typer.Argument(help="The ether that covers executions.")],
+    deposit: Annotated[str, typer.Argument(help="The ether to deposit as collateral for payouts.")],
     premium: Annotated[
-        float, typer.Option(min=0, max=MOST_PREMIUM, help="The premium in percent of the covered amount.")
+        float,
+        typer.Option(min=0, max=MOST_PREMIUM, help="The premium as a percentage of the insured amount."),
     ],
     most: Annotated[
         str | None,
-        typer.Option(help="The most ether that is covered at a time. Default: a tenth of the deposit."),
+        typer.Option(help="The maximum ether insured at any one time. Default: a tenth of the deposit."),
     ] = None,
     input: Annotated[
         str,
         typer.Option(
-            "--input", "-i", help="The payload of covered executions: text, 0x-hexadecimal, or @FILE."
+            "--input", "-i", help="The payload of insured executions: text, 0x-prefixed hex, or @FILE."
         ),
     ] = "",
     creator: CreatorOption = None,
     contract: CoverContract = None,
     output: Output = Format.table,
 ) -> None:
-    """Offer cover for a workflow: you pay if an execution fails, and earn the premium if not.
+    """Offer insurance for a workflow: you earn a premium, and pay out if an insured execution fails or is late.
 
-    The offer covers executions with one payload. After it has paid out, it covers no more until you renew it, so an
-    outage costs you `--most`. The workflow's definition needs a timeout for the whole execution. Cover only definitions
-    that you have read and operators that you trust.
+    An offer applies to executions with one specific payload. After a payout, the offer is suspended until you renew it,
+    so an outage costs you at most `--most`. The workflow must define a timeout for the whole execution. Insure only
+    workflows whose definitions you have reviewed and whose operators you trust.
     """
     deposit_wei, payload_hash = wei_of(deposit), keccak(payload_of(input))
     most_wei = deposit_wei // 10 if most is None else wei_of(most)
@@ -104,13 +107,15 @@ async def offer(
 @app.command()
 async def renew(
     context: AccountContext,
-    offer: Annotated[int, typer.Argument(min=0, help="The offer's number, see `hourglass cover list`.")],
+    offer: Annotated[
+        int, typer.Argument(min=0, help="The offer's number, as shown by `hourglass cover list`.")
+    ],
     contract: CoverContract = None,
     output: Output = Format.table,
 ) -> None:
-    """Let an offer of yours that has paid out cover executions again.
+    """Reactivate one of your offers that was suspended after a payout.
 
-    First find out why the execution failed: `hourglass why EXECUTION`.
+    Before renewing, find out why the execution failed with `hourglass why EXECUTION`.
     """
     payer = await context.payer()
     cover = await _find_cover(payer, contract)
@@ -126,10 +131,11 @@ async def buy(
     contract: CoverContract = None,
     output: Output = Format.table,
 ) -> None:
-    """Refuses: cover is sold when an execution starts. Use `hourglass workflow execute --cover`."""
+    """Always fails: insurance can only be bought when an execution starts. Use `hourglass workflow execute --cover`."""
     execution_of(execution)
     raise ConfigError(
-        Reason.COVER_TOO_LATE, f"For a new one, run `hourglass workflow execute NAME --cover {amount}`."
+        Reason.COVER_TOO_LATE,
+        f"To insure a new execution, run `hourglass workflow execute NAME --cover {amount}`.",
     )
 
 
@@ -140,9 +146,9 @@ async def claim(
     contract: CoverContract = None,
     output: Output = Format.table,
 ) -> None:
-    """Settle the cover of an execution that has ended or is late, and withdraw what the account is owed.
+    """Settle the insurance of an execution that has ended or is late, and withdraw any amount due to the account.
 
-    Anybody may settle it. Exits with 1 if the account is owed nothing.
+    Anyone may settle an execution's insurance. Exits with 1 if nothing is due to the account.
     """
     payer = await context.payer()
     covers, which = await _find_all_covers(payer, contract), execution_of(execution)
@@ -157,13 +163,16 @@ async def withdraw(
     context: AccountContext,
     contract: CoverContract = None,
     vault: Annotated[
-        str | None, typer.Option(help="A replaced fee vault, which may still owe fees of covered executions.")
+        str | None,
+        typer.Option(
+            help="The address of a previous fee vault that may still hold fee refunds of insured executions."
+        ),
     ] = None,
     output: Output = Format.table,
 ) -> None:
-    """End the account's offers, and withdraw unused deposits, all premiums, and fees of covered executions.
+    """Close the account's offers, and withdraw unused deposits, premiums, and fee refunds of insured executions.
 
-    Deposits that cover running executions can be withdrawn once those are settled.
+    Deposits that back running executions can be withdrawn after those executions are settled.
     """
     payer = await context.payer()
     covers = await _find_all_covers(payer, contract)
@@ -175,12 +184,12 @@ async def withdraw(
 
 
 async def _find_cover(payer: Payer, contract: str | None) -> EvmCover:
-    """The named contract, or this release's."""
+    """Return the insurance contract at the given address, or by default this release's deployment."""
     return await EvmCover.find(payer.chain, address_of(contract) if contract else None)
 
 
 async def _find_all_covers(payer: Payer, contract: str | None) -> list[EvmCover]:
-    """The named contract, or all that may owe the account something, also the first version."""
+    """Return the insurance contract at the given address, or by default both the current and the first version."""
     released = None if contract else await EvmCover.find_released(payer.chain)
     covers = [] if released is None else [released]
     try:
@@ -207,13 +216,13 @@ async def _row(cover: EvmCover, one: CoverOffer) -> dict[str, Any]:
 
 
 async def _warn_of_released_offers(payer: Payer) -> None:
-    """Warn an underwriter whose deposit can still be covered by the terms of the first version."""
+    """Warn an underwriter who still has open offers in the first version of the insurance contract."""
     released = await EvmCover.find_released(payer.chain)
     offers = () if released is None else await released.offers()
     free = sum(one.free_wei for one in offers if one.underwriter == payer.address)
     if free:
         note(
-            f"{ETHER.shown(free)} of yours can still be covered by offers in an earlier contract, which buyers can "
+            f"{ETHER.shown(free)} of your deposit still backs offers in an earlier contract, which buyers can "
             "accept after an execution has failed. → hourglass cover withdraw"
         )
 
@@ -234,7 +243,7 @@ async def _withdraw(payer: Payer, covers: list[EvmCover], vault: str | None, out
 
 
 async def _collect_fees(payer: Payer, named: str | None) -> list[str]:
-    """Have the fee vault pay back fees of covered executions; the amounts."""
+    """Withdraw the fee vault's refunds for the payer's insured executions, and return the formatted amounts."""
     chain = payer.chain
     vault = FeeVault(chain, address_of(named)) if named else await FeeVault.find(chain)
     if vault is None:

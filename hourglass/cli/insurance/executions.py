@@ -1,4 +1,4 @@
-"""Executions under cover: starts them for `hourglass workflow execute --cover`, and cancels them."""
+"""Starts insured executions for `hourglass workflow execute --cover`, and cancels them."""
 
 from hourglass.chain.calls import CallContract
 from hourglass.chain.fees.tokens import ETHER
@@ -20,9 +20,11 @@ def print_fee(fee: str) -> None:
 async def start_covered(
     payer: Payer, workflow: RegisteredWorkflow, payload: bytes, amount_wei: int, max_fee: str | None
 ) -> ExecutionId:
-    """Start an execution by the cheapest offer. Raises ConfigError(UNKNOWN_NAME) without one, and
-    ConfigError(FEE_NOT_MET) above `max_fee`."""
-    # The client's package loads structlog.
+    """Start an insured execution using the cheapest matching offer.
+
+    Raises ConfigError(UNKNOWN_NAME) if no offer matches, and ConfigError(FEE_NOT_MET) if the fee exceeds `max_fee`.
+    """
+    # Import lazily, because the client package loads structlog.
     from hourglass.client.paying import pay
 
     chain, fee_wei = payer.chain, 0
@@ -42,22 +44,27 @@ async def start_covered(
 
 
 async def _have_trusted(payer: Payer, creator: Address, account: Address) -> None:
-    """Let consumers accept what the account starts, if they accept what the payer starts."""
+    """Authorize the payer's insurance account as a starter, so that consumers accept its executions.
+
+    Only the workflow creator can do this. If the payer is another authorized starter, print a note instead.
+    """
     deliveries = await open_deliveries(payer.chain, payer.network.chain)
     if deliveries is None or await deliveries.starts_for(creator, account):
         return
     if creator == payer.address:
-        await payer.send(deliveries.trusting(account), "Trusting the account that starts covered executions")
+        await payer.send(
+            deliveries.trusting(account), "Authorizing the account that starts insured executions"
+        )
         note(f"Consumers now accept the executions that {account} starts for you.")
     elif await deliveries.starts_for(creator, payer.address):
         note(
-            f"Consumers refuse this execution's results until {creator} calls `setStarter({account}, true)` of "
+            f"Consumers reject this execution's results until {creator} calls `setStarter({account}, true)` on "
             f"{deliveries.address}."
         )
 
 
 async def cancelling_covered(payer: Payer, execution_id: ExecutionId) -> CallContract | None:
-    """The call that cancels the payer's covered execution; None if the execution is not one."""
+    """Build the call that cancels the payer's insured execution, or return None for any other execution."""
     view = await payer.chain.execution(execution_id)
     if view is None or view.initiator == payer.address:
         return None

@@ -1,4 +1,4 @@
-"""`hourglass keys`: creates, imports, exports, shows, lists, registers and changes operators' keys."""
+"""`hourglass keys`: creates, imports, exports, shows, lists, registers and rotates operator keys."""
 
 import asyncio
 import codecs
@@ -41,11 +41,19 @@ app = typer.Typer()
 KeystorePath = Annotated[Path, typer.Argument(help="The keystore file.")]
 PasswordFile = Annotated[
     Path | None,
-    typer.Option("--password-file", help="A file with the keystore's password. Without it the command asks."),
+    typer.Option(
+        "--password-file",
+        help="A file that contains the keystore's password. If omitted, the command prompts for the password.",
+    ),
 ]
 NoPassword = Annotated[bool, typer.Option("--no-password", help="The keystore has no password.")]
 KindOption = Annotated[
-    KeyType, typer.Option("--kind", help="bn254 signs results; ecdsa (secp256k1) names operators and pays.")
+    KeyType,
+    typer.Option(
+        "--kind",
+        help="The key type: bn254 signs results; ecdsa (secp256k1) identifies an operator and pays for "
+        "transactions.",
+    ),
 ]
 DEFAULT_FORM = {KeyType.bn254: KeystoreFormat.eip2335, KeyType.ecdsa: KeystoreFormat.ethereum}
 
@@ -58,7 +66,7 @@ def new(
     no_password: NoPassword = False,
     output: Output = Format.table,
 ) -> None:
-    """Create a key, and write its keystore: EIP-2335 for bn254, Ethereum's version 3 for ecdsa."""
+    """Generate a key and write it to a keystore: EIP-2335 for bn254, or Ethereum keystore v3 for ecdsa."""
     key, form = new_key(kind), DEFAULT_FORM[kind]
     write_new(keystore, sealed(key, form, _password(password_file, no_password, keystore, confirm=True)))
     _show(keystore, form, key, output)
@@ -71,18 +79,19 @@ def import_(
         Path,
         typer.Option(
             "--from",
-            help="A keystore of Hourglass, EigenLayer's tools, Cerberus or Ethereum, or an unencrypted key: 64 "
-            "hexadecimal digits, or a decimal number.",
+            help="The file to import: a Hourglass, EigenLayer, Cerberus or Ethereum keystore, or an "
+            "unencrypted key as 64 hexadecimal digits or a decimal number.",
         ),
     ],
     source_password_file: Annotated[
-        Path | None, typer.Option("--from-password-file", help="The password of the keystore to import.")
+        Path | None,
+        typer.Option("--from-password-file", help="A file with the password of the keystore to import."),
     ] = None,
     kind: Annotated[
         KeyType | None,
         typer.Option(
             "--kind",
-            help="The key's kind if the file does not say it. Default for an unencrypted key: bn254.",
+            help="The key type, if the file does not specify one. Default for an unencrypted key: bn254.",
         ),
     ] = None,
     password_file: PasswordFile = None,
@@ -90,7 +99,7 @@ def import_(
     output: Output = Format.table,
 ) -> None:
     """Import a key from another tool, and write a new keystore."""
-    # Read once: it may be a pipe from a key manager.
+    # Read the source only once, because it may be a pipe from a secrets manager.
     data = read_sealed(source)
     if data.lstrip(codecs.BOM_UTF8 + b" \t\r\n").startswith(b"{"):
         _, key = key_in(source, data, lambda: _password(source_password_file, no_password, source), kind)
@@ -107,16 +116,20 @@ def export(
     target: Annotated[Path, typer.Option("--to", help="The file to write. It must not exist.")],
     form: Annotated[
         KeystoreFormat,
-        typer.Option("--form", help="eip2335 for Hourglass, legacy for DevKit, ethereum for an ecdsa key."),
+        typer.Option(
+            "--form",
+            help="The keystore format: eip2335 for Hourglass, legacy for DevKit, or ethereum for an ecdsa key.",
+        ),
     ],
     target_password_file: Annotated[
-        Path | None, typer.Option("--to-password-file", help="The password of the file to write.")
+        Path | None,
+        typer.Option("--to-password-file", help="A file with the password for the exported keystore."),
     ] = None,
     password_file: PasswordFile = None,
     no_password: NoPassword = False,
     output: Output = Format.table,
 ) -> None:
-    """Write a key as a keystore in another form, for other tools. The key always stays encrypted."""
+    """Export a key to a keystore in another format, for use with other tools. The key is never written unencrypted."""
     _, key = read_key(keystore, lambda: _password(password_file, no_password, keystore))
     write_new(target, sealed(key, form, _password(target_password_file, no_password, target, confirm=True)))
     _show(target, form, key, output)
@@ -129,7 +142,7 @@ def show_(
     no_password: NoPassword = False,
     output: Output = Format.table,
 ) -> None:
-    """Show a keystore's public key, in the forms that registration needs. Never shows the private key."""
+    """Show a keystore's public key in the encodings needed for registration. Never shows the private key."""
     form, key = read_key(keystore, lambda: _password(password_file, no_password, keystore))
     _show(keystore, form, key, output)
 
@@ -139,8 +152,10 @@ def list_(
     folder: Annotated[Path, typer.Argument(help="The folder with the keystores.")],
     output: Output = Format.table,
 ) -> None:
-    """List the keystores in a folder with the public keys that they state. Needs no password, so it does not verify
-    them."""
+    """List the keystores in a folder, with the public key that each file declares.
+
+    No password is needed, so the public keys are not verified.
+    """
     try:
         files = sorted(path for path in folder.iterdir() if path.is_file())
     except OSError as error:
@@ -153,9 +168,12 @@ def registration(
     operator: Annotated[str, typer.Option("--operator", help="The operator's address.")],
     avs: Annotated[str, typer.Option("--avs", help="The address of the operator set's AVS.")],
     operator_set: Annotated[
-        int, typer.Option("--operator-set", min=0, max=2**32 - 1, help="The set's number.")
+        int, typer.Option("--operator-set", min=0, max=2**32 - 1, help="The operator set's ID.")
     ],
-    chain_id: Annotated[int, typer.Option("--chain-id", min=1, help="The id of the registrar's chain.")],
+    chain_id: Annotated[
+        int,
+        typer.Option("--chain-id", min=1, help="The ID of the chain on which the KeyRegistrar is deployed."),
+    ],
     registrar: Annotated[str, typer.Option("--registrar", help="The address of EigenLayer's KeyRegistrar.")],
     keystore: Annotated[
         Path | None, typer.Argument(help="The keystore file. Omit it with --agent-config.")
@@ -164,17 +182,18 @@ def registration(
         Path | None,
         typer.Option(
             "--agent-config",
-            help="An agent's YAML file, to use its key for this set, also one in a remote signer.",
+            help="An agent's settings file. Uses the agent's key for this operator set, which may be held "
+            "by a remote signer.",
         ),
     ] = None,
     kind: Annotated[
-        KeyType, typer.Option("--kind", help="With --agent-config: which of the set's keys.")
+        KeyType, typer.Option("--kind", help="With --agent-config: the type of key to register.")
     ] = KeyType.bn254,
     password_file: PasswordFile = None,
     no_password: NoPassword = False,
     output: Output = Format.table,
 ) -> None:
-    """Print the arguments of `KeyRegistrar.registerKey`: key data and proof of possession; and the whole call."""
+    """Print the key data, proof of possession and complete calldata for `KeyRegistrar.registerKey`."""
     which = OperatorSetId(address_of(avs), operator_set)
     where = (address_of(registrar), ChainId(chain_id), address_of(operator), which)
     match keystore, agent_config:
@@ -207,21 +226,28 @@ async def change(
     context: Context,
     keystore: Annotated[Path, typer.Argument(help="The new key's keystore. Created if it does not exist.")],
     operator_set: Annotated[
-        str, typer.Option(help="AVS/NUMBER, or a NUMBER in the state machine's own AVS.")
+        str,
+        typer.Option(
+            help="The operator set: AVS/NUMBER, or just NUMBER for a set of the state machine's AVS."
+        ),
     ],
     operator: Annotated[
         str | None,
-        typer.Option(help="The operator's address, if it is not the network's account: prints the calls."),
+        typer.Option(
+            help="The operator's address. If it differs from the account in the network file, the calls are "
+            "printed instead of sent."
+        ),
     ] = None,
     password_file: PasswordFile = None,
     no_password: NoPassword = False,
     yes: Yes = False,
     output: Output = Format.table,
 ) -> None:
-    """Give an operator another BLS key in an operator set.
+    """Rotate an operator's BLS key in an operator set.
 
-    EigenLayer replaces no key while the operator can be slashed, so this takes two weeks on Ethereum. The command does
-    what can be done now, and says when to run it again and when the node needs the new key.
+    EigenLayer does not allow replacing a key while the operator is slashable, so a rotation takes two weeks on
+    Ethereum. Each run performs the next possible step, and reports when to run the command again and when to give the
+    node the new key.
     """
     from hourglass.cli.keys.changing import change_key
 
@@ -255,7 +281,9 @@ async def _with_key_of_agent(
 
 
 def _password(file: Path | None, none: bool, of: Path, confirm: bool = False) -> str:
-    """Read the password, or ask for it with the keystore's name: a command may need two."""
+    """Read a password from a file, or prompt for it. The prompt names the keystore, as a command may need two
+    passwords.
+    """
     if file is not None:
         if found := read_open(file):
             return found
@@ -265,13 +293,13 @@ def _password(file: Path | None, none: bool, of: Path, confirm: bool = False) ->
     with warnings.catch_warnings():
         warnings.simplefilter("error", GetPassWarning)
         try:
-            # On standard error, since standard output may go to a program.
+            # Prompt on stderr, because stdout may be piped to another program.
             answer: str = typer.prompt(
                 f"Password of {of.name}", hide_input=True, confirmation_prompt=confirm, err=True
             )
         except GetPassWarning as error:
             raise invalid_config(
-                "Without a terminal the command cannot ask for the password: use --password-file."
+                "Without a terminal the command cannot prompt for the password: use --password-file."
             ) from error
     return answer
 

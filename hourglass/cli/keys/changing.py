@@ -1,4 +1,4 @@
-"""`hourglass keys change`: gives an operator another BLS key in an operator set, step by step."""
+"""`hourglass keys change`: rotates an operator's BLS key in an operator set, one step per run."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -25,12 +25,12 @@ DAY_S = 86_400
 
 @dataclass(frozen=True, slots=True)
 class KeyChange:
-    """A new key for an operator in an operator set."""
+    """The rotation of an operator's BLS key in one operator set."""
 
     keys: OperatorKeys
     machine: EvmChain
     new: SecretKey
-    """The new key."""
+    """The new BLS secret key."""
 
     @property
     def point(self) -> G1Point:
@@ -38,7 +38,7 @@ class KeyChange:
         return self.new.public_key(default_backend()).g1
 
     async def calls(self, state: OperatorKeyState, step: KeyChangeStep) -> Sequence[CallContract]:
-        """The transactions of this step."""
+        """Return the contract calls that perform this step. Empty if the step needs no transaction."""
         if step is KeyChangeStep.LEAVE:
             return [self.keys.leaving()]
         if step is not KeyChangeStep.EXCHANGE:
@@ -48,7 +48,7 @@ class KeyChange:
         return await keys.exchanging(state, bn254_registration(*where, signer), self.point)
 
     async def explained(self, step: KeyChangeStep) -> str:
-        """The step in words, with what to do with the node."""
+        """Describe a rotation step for the user, including which key the node should use."""
         newest = await self.keys.chain.head()
         block_s = await measure_block_s(self.keys.chain, newest)
         match step:
@@ -56,24 +56,24 @@ class KeyChange:
                 days = await self.keys.delay_blocks() * block_s / DAY_S
                 return (
                     f"Leave the operator set. For {days:.1f} days after that the operator can still be slashed, and "
-                    "EigenLayer takes no other key. Let the node run with the old key: phases that have begun, "
-                    "which last a week at most, still count it."
+                    "EigenLayer accepts no new key. Keep the node running with the old key: phases that have "
+                    "already started, which last a week at most, still use it."
                 )
             case KeyChangeStep.WAIT:
                 last = await self.keys.free_after(newest)
                 then = clock(int(newest.timestamp + (last - newest.number) * block_s))
                 return (
-                    f"Wait until block {last + 1}, about {then}, and run the command again. Let the node run with "
-                    "the old key."
+                    f"Wait until block {last + 1}, about {then}, and run the command again. Keep the node running "
+                    "with the old key."
                 )
             case KeyChangeStep.EXCHANGE:
                 return "Register the new key in place of the old one, and join the operator set again."
             case KeyChangeStep.JOINED:
                 if await self._is_in_table():
-                    return "Nothing: the newest operator table counts the new key."
+                    return "Nothing: the latest operator table contains the new key."
                 return (
                     "Give the node the new key now, as `bls_key` in agent.yaml or signer.yaml, and restart it with "
-                    "the journal that it has. The next operator table counts the new key."
+                    "its existing journal. The next operator table will contain the new key."
                 )
 
     async def _is_in_table(self) -> bool:
@@ -85,7 +85,7 @@ class KeyChange:
 async def change_key(
     context: Context, new: SecretKey, operator_set: str, operator: str | None, yes: bool, output: Format
 ) -> None:
-    """Show where the change stands, do the next step, and say what comes after it."""
+    """Show the state of the key rotation, perform the next step, and describe the step that follows."""
     config, who, machine = context.network, context.address(operator), await context.chain()
     (home,) = await machine.view(machine.machine, machine.state_machine, "avs")
     which = operator_set_of(operator_set, str(home))
@@ -95,7 +95,8 @@ async def change_key(
         step = state.next_step(change.point)
         if state.key != change.point and await keys.was_registered(change.point):
             raise unusable_key(
-                "The new key was registered before, and EigenLayer takes no key twice: make another one."
+                "The new key was registered before, and EigenLayer does not accept a key twice: generate another "
+                "key."
             )
         shown: dict[str, Any] = {
             "operator": str(who),

@@ -1,4 +1,4 @@
-"""Reads and writes key files of every form, recognized by content, not by name."""
+"""Reads and writes key files. The format is detected from a file's content, not its name."""
 
 import os
 import secrets
@@ -40,11 +40,11 @@ class KeystoreFormat(Enum):
     """The format of a keystore file."""
 
     eip2335 = "eip2335"
-    """BN254, Hourglass' own format."""
+    """A BN254 key in the EIP-2335 format that Hourglass uses."""
     legacy = "legacy"
-    """BN254, for DevKit, in the shape of Ethereum's version 3."""
+    """A BN254 key in DevKit's format, which is modelled on Ethereum keystore v3."""
     ethereum = "ethereum"
-    """secp256k1, Ethereum's version 3."""
+    """A secp256k1 key in the Ethereum keystore v3 format."""
 
 
 KIND_OF = {
@@ -56,21 +56,21 @@ BN254_FORM = {KeystoreFormat.eip2335: Bn254Keystore.EIP2335, KeystoreFormat.lega
 
 
 def new_key(kind: KeyType) -> KeyPair:
-    """A random key from the operating system's generator."""
+    """Generate a key with the operating system's secure random number generator."""
     if kind is KeyType.bn254:
         return SecretKey.from_entropy(secrets.token_bytes(ENTROPY_BYTES))
     while True:
         secret = secrets.token_bytes(WORD_BYTES)
         try:
             return Account(address_of(secret), secret)
-        except ValueError:  # zero, or not below the group's order: once in 2¹²⁸ times
+        except ValueError:  # zero, or not below the group order; the probability is about 2⁻¹²⁸
             continue
 
 
 def form_of(data: bytes, kind: KeyType | None = None) -> KeystoreFormat:
-    """The keystore's format. `kind` decides if the file names no public key, as with eigensdk-rs.
+    """Detect a keystore's format. `kind` resolves ambiguous files that have no public key, as eigensdk-rs writes them.
 
-    Raises ConfigError(KEY_UNUSABLE) if it is not a keystore, or its key is of another kind.
+    Raises ConfigError(KEY_UNUSABLE) if the data is not a keystore or holds another type of key.
     """
     keystore = parse(data)
     is_of_account = is_ethereum_keystore(keystore) and "pubKey" not in keystore
@@ -86,7 +86,7 @@ def form_of(data: bytes, kind: KeyType | None = None) -> KeystoreFormat:
 
 
 def read_key(path: Path, password: Callable[[], str]) -> tuple[KeystoreFormat, KeyPair]:
-    """Read the key in a keystore file. Asks for the password only if the file is a keystore.
+    """Read and decrypt a keystore file. Calls `password` only if the file is a keystore.
 
     Raises ConfigError(KEY_UNUSABLE) with the file's name.
     """
@@ -96,7 +96,10 @@ def read_key(path: Path, password: Callable[[], str]) -> tuple[KeystoreFormat, K
 def key_in(
     path: Path, data: bytes, password: Callable[[], str], kind: KeyType | None = None
 ) -> tuple[KeystoreFormat, KeyPair]:
-    """The same for content that was read already, and for this kind if one is given. Raises as `read_key`."""
+    """Decrypt keystore data that was read from `path`, optionally requiring a key type.
+
+    Raises ConfigError(KEY_UNUSABLE) with the file's name.
+    """
     try:
         form = form_of(data, kind)
         given = password()
@@ -110,9 +113,9 @@ def key_in(
 
 
 def read_bare(path: Path, text: str, kind: KeyType) -> KeyPair:
-    """Read an unencrypted key: 64 hexadecimal digits, with or without 0x, or a decimal number.
+    """Parse an unencrypted key: 64 hexadecimal digits, with or without 0x, or a decimal number.
 
-    Raises ConfigError(KEY_UNUSABLE) with only the file's name.
+    Raises ConfigError(KEY_UNUSABLE), which names the file but never includes its content.
     """
     try:
         if kind is KeyType.ecdsa:
@@ -145,9 +148,10 @@ def sealed(key: KeyPair, form: KeystoreFormat, password: str) -> bytes:
 
 
 def write_new(path: Path, data: bytes | Iterable[bytes]) -> None:
-    """Write a new file for its owner only, and flush it to disk. Never overwrites one: a lost key can't be replaced.
+    """Create a file that only its owner can read, and flush it to disk.
 
-    Raises ConfigError(INVALID_CONFIG).
+    Never overwrites an existing file, because an overwritten key cannot be recovered. Raises
+    ConfigError(INVALID_CONFIG).
     """
     try:
         descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
@@ -170,7 +174,7 @@ def write_new(path: Path, data: bytes | Iterable[bytes]) -> None:
 
 
 def _sync_folder(path: Path) -> None:
-    """A new file is only safe once its name is on disk, too. Windows offers no way to ensure that."""
+    """Flush a folder to disk, so that a new file's directory entry survives a crash. Does nothing on Windows."""
     if not POSIX:
         return
     folder = os.open(path, os.O_RDONLY)
