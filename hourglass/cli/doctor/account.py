@@ -19,15 +19,15 @@ LITTLE_WEI = WEI_PER_ETHER // 20
 """The balance below which the check warns. Matches the threshold of the low-balance alert."""
 
 
-async def account_can_pay(examined: NodeResources) -> AsyncIterator[CheckResult]:
+async def account_can_pay(resources: NodeResources) -> AsyncIterator[CheckResult]:
     """Check that the aggregator's balance and spending limits allow submitting a result at current gas fees."""
-    chain = examined.chain.get()
-    balance, (quote, gas) = await chain.balance(examined.keys.get().address), await cost_of_result(chain)
-    yield account_result(balance, quote, gas, examined.on_network.chain)
-    if isinstance(examined.settings, AggregatorConfig):
-        limit = examined.settings.strangers_ether_per_day
-        if (found := strangers_result(quote, gas, limit)) is not None:
-            yield found
+    chain = resources.chain.get()
+    balance, (quote, gas) = await chain.balance(resources.keys.get().address), await cost_of_result(chain)
+    yield account_result(balance, quote, gas, resources.on_network.chain)
+    if isinstance(resources.settings, AggregatorConfig):
+        limit = resources.settings.strangers_ether_per_day
+        if (result := strangers_result(quote, gas, limit)) is not None:
+            yield result
 
 
 async def cost_of_result(chain: EvmChain) -> tuple[FeeQuote, int]:
@@ -44,17 +44,17 @@ def strangers_result(quote: FeeQuote, gas: int, limit_ether: float | None) -> Ch
     cost = gas * (quote.base_fee_wei + quote.priority_fee_wei)
     if limit_ether is None or cost <= limit_ether * WEI_PER_ETHER * UNPAID_PERCENT / 100:
         return None
-    seen = (
+    message = (
         f"Submitting a result costs about {cost / WEI_PER_ETHER:.6f} ether, but the budget for third-party "
         f"executions is {limit_ether:g} ether a day."
     )
-    return warns(seen, Reason.STRANGERS_CAPPED, "Raise `strangers_ether_per_day`.")
+    return warns(message, Reason.STRANGERS_CAPPED, "Raise `strangers_ether_per_day`.")
 
 
 def account_result(balance_wei: int, quote: FeeQuote, gas: int, settings: ChainConfig) -> CheckResult:
     """Check the balance and spending limits against the cost of a typical result submission that uses `gas`."""
     cost = gas * (quote.base_fee_wei + quote.priority_fee_wei)
-    told = f"{balance_wei / WEI_PER_ETHER:.4f} ether; a result costs about {cost / WEI_PER_ETHER:.6f}."
+    summary = f"{balance_wei / WEI_PER_ETHER:.4f} ether; a result costs about {cost / WEI_PER_ETHER:.6f}."
     budget = settings.budget_ether_per_day
     budget_wei = None if budget is None else int(budget * WEI_PER_ETHER)
     problem = payment_problem(balance_wei, quote, gas, settings.max_fee_gwei, budget_wei)
@@ -65,5 +65,5 @@ def account_result(balance_wei: int, quote: FeeQuote, gas: int, settings: ChainC
             advice = f"Raise {settings.setting('budget_ether_per_day')}."
         return CheckResult(verdict, problem.detail, problem.reason, advice)
     if balance_wei < LITTLE_WEI:
-        return warns(told, Reason.INSUFFICIENT_FUNDS, "Send ether to the account soon.")
-    return passes(told)
+        return warns(summary, Reason.INSUFFICIENT_FUNDS, "Send ether to the account soon.")
+    return passes(summary)

@@ -85,12 +85,16 @@ def doctor(
             if node is Subject.contracts
             else _examine(NodeType(node.value), config)
         )
-    given = grade(findings)
+    node_grade = grade(findings)
     if as_json or output is Format.json:
-        typer.echo(json.dumps({"grade": given.name, "checks": [_plain(one) for one in findings]}, indent=2))
+        typer.echo(
+            json.dumps(
+                {"grade": node_grade.name, "checks": [_plain(finding) for finding in findings]}, indent=2
+            )
+        )
     else:
-        _show(findings, given)
-    if not given.is_fit:
+        _show(findings, node_grade)
+    if not node_grade.is_fit:
         raise typer.Exit(Exit.FAILED)
 
 
@@ -99,18 +103,21 @@ def foreign_packages() -> list[CheckResult]:
 
     Call this before importing those packages: a node cannot start if one of them is shadowed.
     """
-    found = []
+    failures = []
     for name in OURS:
         spec = importlib.util.find_spec(name)
         if spec is not None and spec.origin is not None:
             if Path(spec.origin).resolve() == HOME / name / "__init__.py":
                 continue
-            seen = f"Python loads {spec.origin} instead of this project's `{name}`."
+            message = f"Python loads {spec.origin} instead of this project's `{name}`."
             advice = "Start the node from another folder, or remove the conflicting folder from PYTHONPATH."
         else:
-            seen, advice = f"This project's package `{name}` is missing.", "Install hourglass-workflow again."
-        found.append(stops(seen, advice=advice, about=name))
-    return found
+            message, advice = (
+                f"This project's package `{name}` is missing.",
+                "Install hourglass-workflow again.",
+            )
+        failures.append(stops(message, advice=advice, about=name))
+    return failures
 
 
 async def _examine(node: NodeType, config: ConfigFile) -> list[CheckResult]:
@@ -154,14 +161,14 @@ def _plain(finding: CheckResult) -> dict[str, str | None]:
     }
 
 
-def _show(findings: Sequence[CheckResult], given: Grade) -> None:
+def _show(findings: Sequence[CheckResult], node_grade: Grade) -> None:
     table = Table.grid("", "", Column(overflow="fold"), padding=(0, 2))
-    for one in findings:
-        told = Text(f"{one.about}: {one.seen}" if one.about else one.seen)
-        if one.remedy:
-            told.append(f"\n→ {one.remedy}", style="bold")
-        table.add_row(Text(one.verdict.value, style=STYLES[one.verdict]), one.check, told)
+    for finding in findings:
+        text = Text(f"{finding.about}: {finding.seen}" if finding.about else finding.seen)
+        if finding.remedy:
+            text.append(f"\n→ {finding.remedy}", style="bold")
+        table.add_row(Text(finding.verdict.value, style=STYLES[finding.verdict]), finding.check, text)
     # When the output is piped, do not wrap lines, so that grep can match them.
     Screen(width=None if out.is_terminal else ANY_WIDTH).print(table)
-    style = "green" if given is Grade.A else "yellow" if given.is_fit else "bold red"
-    out.print(Text.assemble("\nGrade ", (given.name, style), f": {given.value}"))
+    style = "green" if node_grade is Grade.A else "yellow" if node_grade.is_fit else "bold red"
+    out.print(Text.assemble("\nGrade ", (node_grade.name, style), f": {node_grade.value}"))

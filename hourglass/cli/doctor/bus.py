@@ -20,24 +20,25 @@ sequence, so delays add up.
 """
 
 
-async def bus_answers(examined: NodeResources) -> AsyncIterator[CheckResult]:
+async def bus_answers(resources: NodeResources) -> AsyncIterator[CheckResult]:
     """Check that the NATS server accepts this node's connection, responds quickly, and has the required streams."""
-    seen = await look_at_server(examined.bus.own(), STREAM_NAMES)
-    told = f"The server responds in {seen.latency_s * 1_000:.1f} ms."
-    if seen.full:
-        yield stops(f"{' and '.join(seen.full)} cannot store new messages.", Reason.BUS_FULL)
-    elif seen.leaderless:
+    server_status = await look_at_server(resources.bus.own(), STREAM_NAMES)
+    message = f"The server responds in {server_status.latency_s * 1_000:.1f} ms."
+    if server_status.full:
+        yield stops(f"{' and '.join(server_status.full)} cannot store new messages.", Reason.BUS_FULL)
+    elif server_status.leaderless:
         yield stops(
-            f"The servers have no leader for {' and '.join(seen.leaderless)}.", Reason.BUS_UNREACHABLE
+            f"The servers have no leader for {' and '.join(server_status.leaderless)}.",
+            Reason.BUS_UNREACHABLE,
         )
-    elif seen.latency_s > SLOW_S:
+    elif server_status.latency_s > SLOW_S:
         advice = "Connect to a closer server. Each site can run its own (docs/operators/secure-the-bus.md)."
-        yield warns(told, advice=advice)
-    elif seen.lacks:
-        missing = f"The server does not have {' and '.join(seen.lacks)} yet."
+        yield warns(message, advice=advice)
+    elif server_status.lacks:
+        missing = f"The server does not have {' and '.join(server_status.lacks)} yet."
         advice = "Start an aggregator, which creates the streams. Agents wait until the streams exist."
         yield warns(missing, advice=advice)
-    elif RESPONSES.name in seen.on_disk:
+    elif RESPONSES.name in server_status.on_disk:
         slow = (
             "The server writes every response to disk, so a node that sends too many responses delays all "
             "other nodes."
@@ -48,53 +49,55 @@ async def bus_answers(examined: NodeResources) -> AsyncIterator[CheckResult]:
         )
         yield warns(slow, advice=advice)
     else:
-        yield passes(told)
+        yield passes(message)
 
 
-async def bus_certificate_lasts(examined: NodeResources) -> AsyncIterator[CheckResult]:
+async def bus_certificate_lasts(resources: NodeResources) -> AsyncIterator[CheckResult]:
     """Check when the NATS server's TLS certificate expires. Yields nothing if the server has no certificate."""
-    ends = await examined.bus.get().certified_until()
-    if ends is not None:
-        yield lasting(ends, "of the server")
+    expires_at = await resources.bus.get().certified_until()
+    if expires_at is not None:
+        yield lasting(expires_at, "of the server")
 
 
-async def bus_permits(examined: NodeResources) -> AsyncIterator[CheckResult]:
+async def bus_permits(resources: NodeResources) -> AsyncIterator[CheckResult]:
     """Check that the NATS server grants every permission that the node needs.
 
     The check neither publishes nor consumes messages.
     """
-    access = await _access(examined)
-    bus = examined.bus.get()
+    access = await _access(resources)
+    bus = resources.bus.get()
     # Permission to delete streams is optional: without it, the node uses the existing stream unchanged.
-    refused = await forbidden(bus, replace(access, deletes=()))
+    denied = await forbidden(bus, replace(access, deletes=()))
     server = bus.client.connected_server_version
-    later = [
-        one for one in refused if names_account(one) and (server.major, server.minor) < ACKS_NAME_ACCOUNT
+    future_denials = [
+        subject
+        for subject in denied
+        if names_account(subject) and (server.major, server.minor) < ACKS_NAME_ACCOUNT
     ]
-    if later and len(later) == len(refused):
-        told = (
+    if future_denials and len(future_denials) == len(denied):
+        message = (
             "With NATS 2.16, the node could not acknowledge messages, so the server would redeliver them "
             "repeatedly."
         )
         advice = "Before you update the server, run `hourglass bus init` again, and reload the server."
-        yield warns(told, advice=advice)
-        refused = ()
-    if not refused and not access.publishes:
+        yield warns(message, advice=advice)
+        denied = ()
+    if not denied and not access.publishes:
         yield passes(
             "The node may receive responses. Its permission to publish requests was not checked, because no "
             "recent phase identifies an operator set."
         )
         return
-    if not refused:
+    if not denied:
         yield passes("The node has every permission that it needs.")
         return
     # Without permission to use its JetStream consumer, a node receives no messages.
-    verdict = CheckStatus.STOPS if any(one.startswith(ASKED) for one in refused) else CheckStatus.FAILS
-    yield CheckResult(verdict, f"The server forbids {', '.join(refused)}.", Reason.BUS_DENIED)
+    verdict = CheckStatus.STOPS if any(subject.startswith(ASKED) for subject in denied) else CheckStatus.FAILS
+    yield CheckResult(verdict, f"The server forbids {', '.join(denied)}.", Reason.BUS_DENIED)
 
 
-async def _access(examined: NodeResources) -> Access:
-    me = examined.keys.get().address
-    if isinstance(examined.settings, AggregatorConfig):
-        return aggregator_access(me, await sets_at_work(examined))
-    return agent_access(me, examined.operator_sets)
+async def _access(resources: NodeResources) -> Access:
+    node_address = resources.keys.get().address
+    if isinstance(resources.settings, AggregatorConfig):
+        return aggregator_access(node_address, await sets_at_work(resources))
+    return agent_access(node_address, resources.operator_sets)

@@ -26,22 +26,22 @@ SILENT = (
 )
 
 
-async def endpoints_answer(examined: NodeResources) -> AsyncIterator[CheckResult]:
+async def endpoints_answer(resources: NodeResources) -> AsyncIterator[CheckResult]:
     """Check the source chain's endpoints."""
-    follows_blocks = isinstance(examined.settings, AggregatorConfig)
-    for result in await check_endpoints(examined, examined.on_network.chain, follows_blocks):
+    follows_blocks = isinstance(resources.settings, AggregatorConfig)
+    for result in await check_endpoints(resources, resources.on_network.chain, follows_blocks):
         yield result
 
 
 async def check_endpoints(
-    examined: NodeResources, chain: ConnectionConfig, follows_blocks: bool = False
+    resources: NodeResources, chain: ConnectionConfig, follows_blocks: bool = False
 ) -> list[CheckResult]:
     """Check that each endpoint of a chain is reachable, on that chain, up to date and fast.
 
     A faulty endpoint is only a warning while enough others remain for the quorum.
     """
     # If the local clock is ahead, every endpoint would appear to lag, so prefer the bus server's time if earlier.
-    now = min(time.time(), await bus_clock(examined) or float("inf"))
+    now = min(time.time(), await bus_clock(resources) or float("inf"))
     outcomes = await asyncio.gather(
         *(
             look_at_endpoint(endpoint, chain.request_timeout_s, chain.max_lag, now)
@@ -53,7 +53,7 @@ async def check_endpoints(
         seen for seen in outcomes if isinstance(seen, EndpointSeen) and seen.chain_id == chain.chain_id
     ]
     has_quorum = sum(seen.lag is None for seen in on_chain) >= chain.quorum
-    if_bad = CheckStatus.WARNS if has_quorum else CheckStatus.STOPS
+    failure_status = CheckStatus.WARNS if has_quorum else CheckStatus.STOPS
     results = []
     for index, (endpoint, outcome) in enumerate(zip(chain.endpoints, outcomes, strict=True)):
         name = masked(endpoint.url)
@@ -68,7 +68,9 @@ async def check_endpoints(
                 if has_quorum and error.reason is Reason.CHAIN_UNREACHABLE:
                     setting = chain.setting(f"fallback_rpc_urls[{index - 1}]" if index else "rpc_url")
                     advice = f"Check {setting}, and that the endpoint is up. The others are used until then."
-                result = CheckResult(if_bad, error.detail.removeprefix(f"{name}: "), error.reason, advice)
+                result = CheckResult(
+                    failure_status, error.detail.removeprefix(f"{name}: "), error.reason, advice
+                )
             case EndpointSeen():
                 result = _judged(outcome, _newest(on_chain), chain.max_lag)
                 if follows_blocks and outcome.announces is False and result.verdict is CheckStatus.PASSES:
@@ -85,27 +87,29 @@ def _newest(seen: Sequence[EndpointSeen]) -> Block:
     return heads[1 if len(heads) > 2 else 0]
 
 
-def _judged(seen: EndpointSeen, newest: Block, max_lag: LagLimit) -> CheckResult:
+def _judged(seen: EndpointSeen, latest_head: Block, max_lag: LagLimit) -> CheckResult:
     summary = f"Block {seen.head.number}, in {seen.latency_s * 1_000:.0f} ms."
-    if max_lag.is_exceeded(newest.number - seen.head.number, newest.timestamp - seen.head.timestamp):
+    if max_lag.is_exceeded(
+        latest_head.number - seen.head.number, latest_head.timestamp - seen.head.timestamp
+    ):
         return warns(summary, Reason.ENDPOINT_LAGS)
     if seen.latency_s > SLOW_S:
         return warns(summary, advice="Use an endpoint that is closer or less busy.")
     return passes(summary)
 
 
-async def contract_is_there(examined: NodeResources) -> AsyncIterator[CheckResult]:
+async def contract_is_there(resources: NodeResources) -> AsyncIterator[CheckResult]:
     """Check that the state machine and, if configured, the TaskMailbox exist. Warn if the state machine is paused."""
     try:
-        chain = examined.chain.own()
+        chain = resources.chain.own()
     except HourglassError as error:
         # The endpoint check already reports these errors, except those about `chain.eigenlayer`.
         is_reported = isinstance(error, ConfigError) or error.reason in UNANSWERED | {Reason.WRONG_CHAIN}
         if is_reported and "`chain.eigenlayer" not in str(error):
-            raise OutOfReachError(examined.chain.what) from error
+            raise OutOfReachError(resources.chain.what) from error
         raise
     await chain.require_table_source()
-    await open_mailbox(chain, examined.on_network.chain)
+    await open_mailbox(chain, resources.on_network.chain)
     (paused,) = await chain.view(chain.machine, chain.state_machine, "paused")
     if paused:
         yield warns(f"{chain.state_machine} is paused.", Reason.PAUSED)
@@ -113,12 +117,12 @@ async def contract_is_there(examined: NodeResources) -> AsyncIterator[CheckResul
         yield passes(f"{chain.state_machine} accepts work.")
 
 
-async def history_is_there(examined: NodeResources) -> AsyncIterator[CheckResult]:
+async def history_is_there(resources: NodeResources) -> AsyncIterator[CheckResult]:
     """Check that the endpoint has logs back to the state machine's deployment.
 
     An aggregator reads all of the state machine's events, but some endpoints prune old logs.
     """
-    chain = examined.chain.get()
+    chain = resources.chain.get()
     first = await chain.start_block()
     if await chain.logs_matching(chain.state_machine, (), first, first):
         yield passes(f"The endpoint has events since block {first}.")
@@ -127,11 +131,11 @@ async def history_is_there(examined: NodeResources) -> AsyncIterator[CheckResult
         yield stops(seen, advice="Use an endpoint that keeps all logs.")
 
 
-async def aggregator_is_listed(examined: NodeResources) -> AsyncIterator[CheckResult]:
+async def aggregator_is_listed(resources: NodeResources) -> AsyncIterator[CheckResult]:
     """Check that this aggregator is on the state machine's allowlist. Only allowlisted aggregators may propose."""
-    chain, me = examined.chain.get(), examined.keys.get().address
-    if me in await chain.aggregators():
-        yield passes(f"The contract lists {me}.")
+    chain, node_address = resources.chain.get(), resources.keys.get().address
+    if node_address in await chain.aggregators():
+        yield passes(f"The contract lists {node_address}.")
     else:
-        seen = f"The contract does not list {me}: agents refuse its proposals."
+        seen = f"The contract does not list {node_address}: agents refuse its proposals."
         yield fails(seen, Reason.AGGREGATOR_UNLISTED)

@@ -90,38 +90,51 @@ CHECKS = (
 async def examine(node: NodeType, settings: Settings) -> list[CheckResult]:
     """Run all checks for this node type concurrently, and return the results in the order of `CHECKS`."""
     rows = [check for check in CHECKS if node in check.nodes]
-    async with opened(settings) as examined:
-        found = [one for some in await asyncio.gather(*(_run(row, examined) for row in rows)) for one in some]
-    known = {one.reason for one in found if one.check != RUNNING and one.verdict in UNFIT}
-    found = [one for one in found if one.check != RUNNING or one.reason not in known]
-    return found + ([] if node is NodeType.signer else unreported((examined.chain, examined.bus), found))
+    async with opened(settings) as resources:
+        results = [
+            result
+            for check_results in await asyncio.gather(*(_run(check, resources) for check in rows))
+            for result in check_results
+        ]
+    reported_reasons = {
+        result.reason for result in results if result.check != RUNNING and result.verdict in UNFIT
+    }
+    results = [
+        result for result in results if result.check != RUNNING or result.reason not in reported_reasons
+    ]
+    return results + (
+        [] if node is NodeType.signer else unreported((resources.chain, resources.bus), results)
+    )
 
 
-def unreported(used: Sequence[OpenedResource[Any]], found: Sequence[CheckResult]) -> list[CheckResult]:
+def unreported(used: Sequence[OpenedResource[Any]], results: Sequence[CheckResult]) -> list[CheckResult]:
     """Return failures for resources that could not be opened, unless another check has already failed.
 
     For example, an endpoint may pass its own check and then reject the next request. Without this function, the
     dependent checks would only be reported as unknown.
     """
-    if any(one.verdict in UNFIT for one in found):
+    if any(result.verdict in UNFIT for result in results):
         return []
     return [
-        replace(CheckResult.from_error(one.outcome, CheckStatus.STOPS), check=one.what.removeprefix("the "))
-        for one in used
-        if isinstance(one.outcome, HourglassError)
+        replace(
+            CheckResult.from_error(resource.outcome, CheckStatus.STOPS),
+            check=resource.what.removeprefix("the "),
+        )
+        for resource in used
+        if isinstance(resource.outcome, HourglassError)
     ]
 
 
-async def _run(row: Check, examined: NodeResources) -> list[CheckResult]:
-    found: list[CheckResult] = []
+async def _run(check: Check, resources: NodeResources) -> list[CheckResult]:
+    results: list[CheckResult] = []
     try:
         async with asyncio.timeout(CHECK_S):
-            async for one in row.look(examined):
-                found.append(one)  # noqa: PERF401  # keep the results yielded before an error
+            async for result in check.look(resources):
+                results.append(result)  # noqa: PERF401  # keep the results yielded before an error
     except OutOfReachError as error:
-        found.append(unclear(f"This check needs {error}, which could not be reached."))
+        results.append(unclear(f"This check needs {error}, which could not be reached."))
     except HourglassError as error:
-        found.append(CheckResult.from_error(error, row.without))
+        results.append(CheckResult.from_error(error, check.without))
     except TimeoutError:
-        found.append(CheckResult(row.without, f"The check did not finish within {CHECK_S:g} s."))
-    return [replace(one, check=row.name) for one in found]
+        results.append(CheckResult(check.without, f"The check did not finish within {CHECK_S:g} s."))
+    return [replace(result, check=check.name) for result in results]

@@ -18,36 +18,36 @@ STANDING_S = 120.0
 COMPARE = "Compare the endpoint with another, and this machine's clock with NTP."
 
 
-async def clock_is_right(examined: NodeResources) -> AsyncIterator[CheckResult]:
+async def clock_is_right(resources: NodeResources) -> AsyncIterator[CheckResult]:
     """Compare the local clock with the head block's timestamp and with the bus server's clock."""
-    chain, now, server_at = examined.chain.get(), time.time(), await bus_clock(examined)
-    newest = await chain.head()
-    found = clock_result(now, float(newest.timestamp), server_at)
-    if found.verdict is CheckStatus.WARNS and found.reason is None:
+    chain, now, server_at = resources.chain.get(), time.time(), await bus_clock(resources)
+    head = await chain.head()
+    result = clock_result(now, float(head.timestamp), server_at)
+    if result.verdict is CheckStatus.WARNS and result.reason is None:
         with suppress(ChainError):
-            await chain.check_lag(newest, now)
+            await chain.check_lag(head, now)
             # A local chain mines on demand, so an old head block is normal.
-            found = passes("No newer block is due.")
-    yield found
+            result = passes("No newer block is due.")
+    yield result
 
 
-async def bus_clock(examined: NodeResources) -> float | None:
+async def bus_clock(resources: NodeResources) -> float | None:
     """Return the bus server's Unix time, or None if the server is unreachable."""
     with suppress(OutOfReachError, BusError):
-        return (await look_at_server(examined.bus.get(), STREAM_NAMES)).clock
+        return (await look_at_server(resources.bus.get(), STREAM_NAMES)).clock
     return None
 
 
 def clock_result(now: float, block_at: float, server_at: float | None) -> CheckResult:
     """Evaluate the local time against the head block's and the bus server's. All arguments are Unix times."""
     if server_at is not None and abs(server_at - now) > APART_S:
-        where = "behind" if server_at > now else "ahead of"
-        seen = f"This clock is {abs(server_at - now):.0f} s {where} the bus server's."
-        return warns(seen, Reason.CLOCK_WRONG)
+        direction = "behind" if server_at > now else "ahead of"
+        message = f"This clock is {abs(server_at - now):.0f} s {direction} the bus server's."
+        return warns(message, Reason.CLOCK_WRONG)
     if block_at - now > APART_S:
-        seen = f"This clock is {block_at - now:.0f} s behind the newest block."
-        return warns(seen, Reason.CLOCK_WRONG)
+        message = f"This clock is {block_at - now:.0f} s behind the newest block."
+        return warns(message, Reason.CLOCK_WRONG)
     if now - block_at > STANDING_S:
-        seen = f"The newest block is {now - block_at:.0f} s old: the endpoint has stopped, or this clock is ahead."
-        return warns(seen, advice=COMPARE)
+        message = f"The newest block is {now - block_at:.0f} s old: the endpoint has stopped, or this clock is ahead."
+        return warns(message, advice=COMPARE)
     return passes(f"The newest block is {max(0.0, now - block_at):.0f} s old.")

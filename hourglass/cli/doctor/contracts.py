@@ -33,10 +33,10 @@ Location = tuple[int, Address]
 """A contract's chain ID and address."""
 
 
-async def contracts_are_current(examined: NodeResources) -> AsyncIterator[CheckResult]:
+async def contracts_are_current(resources: NodeResources) -> AsyncIterator[CheckResult]:
     """Check the contracts in a node's settings, and the consumers of the network's workflows."""
-    settings = examined.on_network
-    async for result in check_contracts(examined.chain.get(), settings.chain, settings.chains):
+    settings = resources.on_network
+    async for result in check_contracts(resources.chain.get(), settings.chain, settings.chains):
         yield result
 
 
@@ -48,20 +48,20 @@ async def examine_network(
     Raises:
         HourglassError: The source chain is unreachable, or the project's addresses cannot be read.
     """
-    located = list(extra)
+    locations = list(extra)
     if network.judge is not None:
-        located.append((network.chain.chain_id, Address.parse(network.judge)))
+        locations.append((network.chain.chain_id, Address.parse(network.judge)))
     for chain_id in (network.chain.chain_id, *(other.chain_id for other in network.chains)):
-        located += [
+        locations += [
             (chain_id, address) for address in read_addresses(project_folder(folder), chain_id).values()
         ]
     async with EvmChain.connect(network.chain) as chain:
-        results = check_contracts(chain, network.chain, network.chains, located)
+        results = check_contracts(chain, network.chain, network.chains, locations)
         return [replace(result, check=CHECK_NAME) async for result in results]
 
 
 async def check_contracts(
-    home: EvmChain,
+    source_chain: EvmChain,
     config: ChainConfig,
     destinations: Sequence[WatchedChainConfig],
     extra: Iterable[Location] = (),
@@ -70,21 +70,21 @@ async def check_contracts(
 
     Configured contracts are checked first, because finding the consumers scans all past events and may time out.
     """
-    yield await _check_state_machine(home, config)
+    yield await _check_state_machine(source_chain, config)
     configured = [
         *(
-            (home.chain_id, Address.parse(text))
+            (source_chain.chain_id, Address.parse(text))
             for text in (config.deliveries, config.reports, config.schedules)
             if text
         ),
         *((other.chain_id, Address.parse(other.deliveries)) for other in destinations),
         *extra,
     ]
-    survey = _Survey(home, config, destinations)
+    survey = _Survey(source_chain, config, destinations)
     async for result in survey.check(configured):
         yield result
     try:
-        consumers = await find_consumers(home, config)
+        consumers = await find_consumers(source_chain, config)
     except HourglassError as error:
         yield unclear(f"The workflows' consumers could not be listed: {error}")
     else:
@@ -96,16 +96,16 @@ async def check_contracts(
         yield passes(f"No known flaw in {', '.join(dict.fromkeys(survey.current))}.")
 
 
-async def _check_state_machine(home: EvmChain, config: ChainConfig) -> CheckResult:
-    (version,) = await home.view(home.machine, home.state_machine, "version")
-    about = f"WorkflowStateMachine {version} at {home.state_machine}"
+async def _check_state_machine(source_chain: EvmChain, config: ChainConfig) -> CheckResult:
+    (version,) = await source_chain.view(source_chain.machine, source_chain.state_machine, "version")
+    about = f"WorkflowStateMachine {version} at {source_chain.state_machine}"
     if version not in VERSIONS:
         return unclear("This release does not know that version.", advice="Use a newer release.", about=about)
-    age_s = await max_table_age(home)
+    age_s = await max_table_age(source_chain)
     if age_s is None:
         return _outdated(OLD_STATE_MACHINE, about)
     # A local operator table has no deallocation delay, so it needs no age limit.
-    if age_s == 0 and (config.eigenlayer is not None or await home.uses_eigenlayer()):
+    if age_s == 0 and (config.eigenlayer is not None or await source_chain.uses_eigenlayer()):
         return _outdated(NO_TABLE_AGE, about)
     return passes("It is up to date.", about=about)
 
@@ -126,9 +126,9 @@ class _Survey:
     unknown: list[str] = field(default_factory=list)
     _seen: set[Location] = field(default_factory=set)
 
-    async def check(self, located: Iterable[Location]) -> AsyncIterator[CheckResult]:
+    async def check(self, locations: Iterable[Location]) -> AsyncIterator[CheckResult]:
         by_chain: dict[int, list[Address]] = {}
-        for chain_id, address in located:
+        for chain_id, address in locations:
             if (chain_id, address) not in self._seen:
                 self._seen.add((chain_id, address))
                 by_chain.setdefault(chain_id, []).append(address)
@@ -176,14 +176,14 @@ class _Survey:
 
 
 async def find_consumers(
-    home: EvmChain, config: ChainConfig, creators: Container[Address] | None = None
+    source_chain: EvmChain, config: ChainConfig, creators: Container[Address] | None = None
 ) -> list[Location]:
     """Return the consumer contracts of each workflow's latest version, optionally filtered by workflow creator.
 
     Raises ChainError.
     """
-    named: dict[tuple[WorkflowId, PhaseIndex, int], Address] = {}
-    first, last = await home.start_block(), (await home.head()).number
+    consumers: dict[tuple[WorkflowId, PhaseIndex, int], Address] = {}
+    first, last = await source_chain.start_block(), (await source_chain.head()).number
     sources = (
         ("Deliveries", "ConsumerSet", config.deliveries),
         ("Reports", "RemoteConsumerSet", config.reports),
@@ -191,26 +191,31 @@ async def find_consumers(
     for name, event_name, address in sources:
         if address is None:
             continue
-        read = partial(_consumer_events, home, load_contract(name), event_name, address)
+        read = partial(_consumer_events, source_chain, load_contract(name), event_name, address)
         async for _, events in in_ranges(read, first, last, size=wide_ranges()):
             for event in events:
-                chain_id = event.get("chainId", home.chain_id)
-                named[event["workflowId"], event["phaseIndex"], chain_id] = event["consumer"]
-    named = {key: consumer for key, consumer in named.items() if consumer != ZERO_ADDRESS}
+                chain_id = event.get("chainId", source_chain.chain_id)
+                consumers[event["workflowId"], event["phaseIndex"], chain_id] = event["consumer"]
+    consumers = {key: consumer for key, consumer in consumers.items() if consumer != ZERO_ADDRESS}
     latest = {
         workflow_id
-        for workflow_id in {key[0] for key in named}
-        if await _is_latest(home, workflow_id, creators)
+        for workflow_id in {key[0] for key in consumers}
+        if await _is_latest(source_chain, workflow_id, creators)
     }
     return [
         (chain_id, consumer)
-        for (workflow_id, _, chain_id), consumer in named.items()
+        for (workflow_id, _, chain_id), consumer in consumers.items()
         if workflow_id in latest
     ]
 
 
 async def _consumer_events(
-    home: EvmChain, contract: Contract, event_name: str, address: str, first: BlockNumber, last: BlockNumber
+    source_chain: EvmChain,
+    contract: Contract,
+    event_name: str,
+    address: str,
+    first: BlockNumber,
+    last: BlockNumber,
 ) -> tuple[decoding.Json, ...]:
     """Return the fields of one event type in a block range. The topic filter skips the far more numerous delivery
     events.
@@ -220,16 +225,18 @@ async def _consumer_events(
         return tuple(event[1] for log in logs if (event := decoding.named(contract, log)))
 
     topics = ["0x" + contract.topic(event_name).hex()]
-    return await home.logs(
+    return await source_chain.logs(
         {"address": address, "fromBlock": hex(first), "toBlock": hex(last), "topics": topics}, decode
     )
 
 
-async def _is_latest(home: EvmChain, workflow_id: WorkflowId, creators: Container[Address] | None) -> bool:
-    workflow = await home.workflow(workflow_id)
+async def _is_latest(
+    source_chain: EvmChain, workflow_id: WorkflowId, creators: Container[Address] | None
+) -> bool:
+    workflow = await source_chain.workflow(workflow_id)
     if workflow is None or (creators is not None and workflow.creator not in creators):
         return False
-    latest = await home.latest_workflow(workflow.creator, workflow.definition.name)
+    latest = await source_chain.latest_workflow(workflow.creator, workflow.definition.name)
     return latest is not None and latest.workflow_id == workflow_id
 
 

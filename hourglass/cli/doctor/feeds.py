@@ -17,27 +17,27 @@ from hourglass.extensions.delivery.contracts.reports_port import RemoteLimits
 from hourglass.workflow.identifiers import Address, OperatorSetId
 
 
-async def feeds_take_values(examined: NodeResources) -> AsyncIterator[CheckResult]:
+async def feeds_take_values(resources: NodeResources) -> AsyncIterator[CheckResult]:
     """Check the operator table of each stream feed whose workflow creator is in the `feeds_of` allowlist.
 
     Feeds on chains that are not configured are skipped.
     """
-    settings = examined.settings
+    settings = resources.settings
     if not isinstance(settings, AggregatorConfig) or not settings.feeds_of:
         return
-    home = examined.chain.get()
+    source_chain = resources.chain.get()
     consumers = await find_consumers(
-        home, settings.chain, {Address.parse(text) for text in settings.feeds_of}
+        source_chain, settings.chain, {Address.parse(text) for text in settings.feeds_of}
     )
     async with AsyncExitStack() as stack:
-        chains = {int(home.chain_id): home}
+        chains = {int(source_chain.chain_id): source_chain}
         for config in settings.chains:
             chains[config.chain_id] = (await stack.enter_async_context(open_remote(config.settings()))).chain
         for chain_id, address in dict.fromkeys(consumers):
             about = f"{address} on chain {chain_id}"
             try:
                 if chain_id in chains and (trusted := await _trusted_set(chains[chain_id], address)):
-                    yield replace(await check_trusted_set(home, trusted), about=about)
+                    yield replace(await check_trusted_set(source_chain, trusted), about=about)
             except HourglassError as error:
                 yield CheckResult.from_error(error, CheckStatus.FAILS, about)
 

@@ -25,33 +25,37 @@ ranges.
 """
 
 
-async def workflows_fit(examined: NodeResources) -> AsyncIterator[CheckResult]:
+async def workflows_fit(resources: NodeResources) -> AsyncIterator[CheckResult]:
     """Load each workflow in its own process, as the agent does, and compare it with the registered version."""
-    settings = examined.settings
+    settings = resources.settings
     if not isinstance(settings, AgentConfig) or not settings.workflows:
         return
     loaded, files = await _loaded(settings)
     yield passes(f"{', '.join(settings.workflows)}: loaded.")
-    changed = await asyncio.to_thread(_changed, settings, examined.keys, files)
+    changed = await asyncio.to_thread(_changed, settings, resources.keys, files)
     if changed:
-        seen = f"The running agent has older code than {', '.join(changed)}."
-        yield warns(seen, advice=RESTART, about="running")
+        message = f"The running agent has older code than {', '.join(changed)}."
+        yield warns(message, advice=RESTART, about="running")
     if not loaded:
         return  # only TaskMailbox tasks, which need no registration
-    registered, oldest = await _registered(examined.chain.get(), loaded)
+    registered, oldest = await _registered(resources.chain.get(), loaded)
     if oldest is not None and loaded - registered:
-        seen = (
+        message = (
             f"Some workflows were not registered since block {oldest}. The endpoint is too slow to search "
             "earlier blocks."
         )
-        yield unclear(seen, about="registered")
+        yield unclear(message, about="registered")
     elif not registered:
         yield passes("No workflow is registered yet.", about="registered")
     elif loaded - registered:
-        strange = ", ".join(f"0x{one.hex()}" for one in sorted(loaded - registered))
-        seen = f"{len(loaded - registered)} of {len(loaded)} are not registered in this version: {strange}."
+        unregistered = ", ".join(
+            f"0x{definition_hash.hex()}" for definition_hash in sorted(loaded - registered)
+        )
+        message = (
+            f"{len(loaded - registered)} of {len(loaded)} are not registered in this version: {unregistered}."
+        )
         verdict = CheckStatus.WARNS if loaded & registered else CheckStatus.FAILS
-        yield CheckResult(verdict, seen, Reason.UNKNOWN_WORKFLOW, about="registered")
+        yield CheckResult(verdict, message, Reason.UNKNOWN_WORKFLOW, about="registered")
     else:
         yield passes("Each workflow is registered in this version.", about="registered")
 
@@ -60,8 +64,8 @@ async def _loaded(settings: AgentConfig) -> tuple[frozenset[bytes], tuple[str, .
     """Load the workflows, and return their definition hashes and source files. Raises ConfigError."""
     try:
         async with open_workflows(settings.workflows, settings.handler_environment) as performers:
-            definitions = frozenset[bytes]().union(*(one.definition_hashes for one in performers))
-            return definitions, tuple(path for one in performers for path in one.files)
+            definitions = frozenset[bytes]().union(*(performer.definition_hashes for performer in performers))
+            return definitions, tuple(path for performer in performers for path in performer.files)
     except ExceptionGroup as group:
         # Raise only the group's first error, which is the one that cancelled the other tasks.
         raise _first(group) from None
@@ -74,9 +78,9 @@ def _changed(settings: AgentConfig, keys: OpenedResource[Keys], files: tuple[str
     the agent locked its key.
     """
     if settings.api is not None and settings.api.port:
-        told = ask_status(f"http://{settings.api.host}:{settings.api.port}")
-        if told is not None and told.get("agent") == str(keys.get().address):
-            return list(told.get("changed_files", ()))
+        status = ask_status(f"http://{settings.api.host}:{settings.api.port}")
+        if status is not None and status.get("agent") == str(keys.get().address):
+            return list(status.get("changed_files", ()))
     if settings.reload or settings.signer is not None:
         return []
     since = held_since(keys.get().address, settings.key_locks)
@@ -102,7 +106,7 @@ async def _registered(
     try:
         async with asyncio.timeout(LOOK_BACK_S):
             async for start, logs in in_ranges(read, first, head, newest_first=True):
-                events = (chain.machine.event(list(one.topics), one.data) for one in logs)
+                events = (chain.machine.event(list(log.topics), log.data) for log in logs)
                 found |= {fields["definitionHash"] for _, fields in filter(None, events)}
                 oldest = start
                 if wanted <= found:

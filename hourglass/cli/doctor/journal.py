@@ -29,49 +29,53 @@ BRING_BACK = (
 )
 
 
-async def journal_is_usable(examined: NodeResources) -> AsyncIterator[CheckResult]:
+async def journal_is_usable(resources: NodeResources) -> AsyncIterator[CheckResult]:
     """Check that the journal is up to date, matches its high-water mark, and is writable.
 
     Yields nothing for an agent with a remote signer, because the signer keeps the journal.
     """
-    settings = examined.settings
+    settings = resources.settings
     if isinstance(settings, AggregatorConfig) or settings.journal is None:
         return
     path = settings.journal
     folder = path.resolve().parent
-    closed = [one for one in (folder, path) if one.exists() and not os.access(one, os.W_OK)]
+    unwritable = [
+        candidate for candidate in (folder, path) if candidate.exists() and not os.access(candidate, os.W_OK)
+    ]
     if not folder.is_dir():
         yield stops(f"The folder {folder} does not exist.", advice="Create it on a durable disk.")
-    elif closed:
-        seen_closed = f"This user may not write to {closed[0]}."
-        yield stops(seen_closed, advice="Make the node's user its owner.")
+    elif unwritable:
+        message = f"This user may not write to {unwritable[0]}."
+        yield stops(message, advice="Make the node's user its owner.")
     else:
         try:
-            seen = look_at_journal(path)
+            journal_state = look_at_journal(path)
         except SignerError as error:
             yield CheckResult.from_error(error, CheckStatus.STOPS)
         else:
-            if seen is None:
-                yield _missing(examined.keys, settings.key_locks)
+            if journal_state is None:
+                yield _missing(resources.keys, settings.key_locks)
             else:
-                yield journal_result(seen, settings.journal_trusted_s, time.time(), path.stat().st_ctime)
+                yield journal_result(
+                    journal_state, settings.journal_trusted_s, time.time(), path.stat().st_ctime
+                )
         yield room(os.statvfs(folder))
 
 
 def room(disk: os.statvfs_result) -> CheckResult:
     """Check that the journal's disk has free space and inodes. A node cannot sign while its disk is full."""
     free = disk.f_bavail * disk.f_frsize
-    told = f"{free // MEBIBYTE:,} MiB are free."
+    message = f"{free // MEBIBYTE:,} MiB are free."
     # Some file systems do not count inodes, and report 0 of 0.
     if disk.f_files and not disk.f_favail:
         full = "The disk has no inodes left for more files."
         return stops(full, Reason.JOURNAL_UNAVAILABLE, "Remove files.", about="disk")
     if free < FULL_BYTES:
-        full = f"The disk is full: {told}"
+        full = f"The disk is full: {message}"
         return stops(full, Reason.JOURNAL_UNAVAILABLE, "Free some space.", about="disk")
     if free < LITTLE_BYTES:
-        return warns(told, Reason.JOURNAL_UNAVAILABLE, "Free some space.", about="disk")
-    return passes(told, about="disk")
+        return warns(message, Reason.JOURNAL_UNAVAILABLE, "Free some space.", about="disk")
+    return passes(message, about="disk")
 
 
 def _missing(keys: OpenedResource[Keys], key_locks: Path | None) -> CheckResult:
@@ -80,43 +84,43 @@ def _missing(keys: OpenedResource[Keys], key_locks: Path | None) -> CheckResult:
         and held_since(keys.outcome.address, key_locks) is not None
     )
     if is_running:
-        told = (
+        message = (
             "The running node's journal was deleted. Once the node stops, the record of what it has signed is "
             "lost."
         )
-        return fails(told, Reason.JOURNAL_UNAVAILABLE, BRING_BACK)
-    told = (
+        return fails(message, Reason.JOURNAL_UNAVAILABLE, BRING_BACK)
+    message = (
         "The journal does not exist yet, which is expected only before the node's first start. The node will not "
         "sign what began before that start."
     )
-    return warns(told, advice=f"If the node has run before: {BRING_BACK}")
+    return warns(message, advice=f"If the node has run before: {BRING_BACK}")
 
 
 def journal_result(seen: JournalSeen, trusted_s: int, now: float, written_at: float) -> CheckResult:
     """Predict how the node will treat the journal at its next start. `now` and `written_at` are Unix times."""
-    unsigned = "the node will not sign what began before its next start"
+    consequence = "the node will not sign what began before its next start"
     match seen:
         case JournalSeen(in_use=True):
             return passes("The node is running and uses the journal.")
         case JournalSeen(cut_short=True):
             return passes("The node stopped during a write. The write is rolled back at the next start.")
         case JournalSeen(is_doubtful=True):
-            told = (
+            message = (
                 "The journal has no high-water mark, or was copied while in use, so it may lack signatures: "
-                f"{unsigned}."
+                f"{consequence}."
             )
-            return fails(told, Reason.BELOW_WATERMARK, BRING_BACK)
+            return fails(message, Reason.BELOW_WATERMARK, BRING_BACK)
         case JournalSeen(alive=None):
-            return passes(f"The journal is new: {unsigned}.")
+            return passes(f"The journal is new: {consequence}.")
         case JournalSeen(alive=int(alive)) if written_at - alive > max(trusted_s, APART_S):
-            told = (
+            message = (
                 f"The journal was last used at {clock(alive)}, and copied here at {clock(int(written_at))}: it may "
-                f"lack later signatures, and {unsigned}."
+                f"lack later signatures, and {consequence}."
             )
-            return fails(told, Reason.BELOW_WATERMARK, BRING_BACK)
+            return fails(message, Reason.BELOW_WATERMARK, BRING_BACK)
         case JournalSeen(alive=int(alive)) if now - alive > trusted_s:
             return passes(
-                f"The journal was last used at {clock(alive)}: {unsigned}, except for what is already in the "
+                f"The journal was last used at {clock(alive)}: {consequence}, except for what is already in the "
                 "journal."
             )
         case _:

@@ -26,16 +26,16 @@ ENDS_SOON_S = 14 * DAY_S
 """The remaining validity below which the check warns. Automatic renewal normally happens earlier."""
 
 
-async def keys_open(examined: NodeResources) -> AsyncIterator[CheckResult]:
+async def keys_open(resources: NodeResources) -> AsyncIterator[CheckResult]:
     """Check that each key can be decrypted and is on the right curve. A remote key must sign a test message."""
-    keys = examined.keys.own()
-    of_sets = "".join(f", {curve.name} key for {which}" for which, curve in keys.of_sets or ())
-    yield passes(f"{keys.address}{of_sets}")
+    keys = resources.keys.own()
+    set_keys = "".join(f", {curve.name} key for {operator_set}" for operator_set, curve in keys.of_sets or ())
+    yield passes(f"{keys.address}{set_keys}")
 
 
-async def key_locks_have_a_folder(examined: NodeResources) -> AsyncIterator[CheckResult]:
+async def key_locks_have_a_folder(resources: NodeResources) -> AsyncIterator[CheckResult]:
     """Check that the folder for key locks exists and is writable."""
-    settings = examined.settings
+    settings = resources.settings
     if isinstance(settings, AggregatorConfig) or settings.key_locks is None:
         return
     if isinstance(settings, AgentConfig) and settings.signer is not None:
@@ -50,41 +50,43 @@ async def key_locks_have_a_folder(examined: NodeResources) -> AsyncIterator[Chec
         yield passes(f"Locks are in {folder}.")
 
 
-async def secrets_closed(examined: NodeResources) -> AsyncIterator[CheckResult]:
+async def secrets_closed(resources: NodeResources) -> AsyncIterator[CheckResult]:
     """Warn about each secret file that other users of this machine can read."""
-    exposed = list(exposed_secrets(examined.settings))
+    exposed = list(exposed_secrets(resources.settings))
     for path in exposed:
-        seen = "Every user of this machine can read this secret."
-        yield warns(seen, advice=closing(path), about=str(path))
+        message = "Every user of this machine can read this secret."
+        yield warns(message, advice=closing(path), about=str(path))
     if not exposed:
         yield passes("Only their owner can read files with secrets.")
 
 
-async def certificates_last(examined: NodeResources) -> AsyncIterator[CheckResult]:
+async def certificates_last(resources: NodeResources) -> AsyncIterator[CheckResult]:
     """Check that this node's TLS certificates are readable and not about to expire."""
-    for path in files_named(examined.settings, CERTIFICATES):
+    for path in files_named(resources.settings, CERTIFICATES):
         try:
             certificate = x509.load_pem_x509_certificate(path.read_bytes())
         except (OSError, ValueError) as error:
-            why = getattr(error, "strerror", None) or "The file has no PEM certificate"
-            yield stops(f"{why}.", Reason.KEY_UNUSABLE, about=str(path))
+            problem = getattr(error, "strerror", None) or "The file has no PEM certificate"
+            yield stops(f"{problem}.", Reason.KEY_UNUSABLE, about=str(path))
         else:
             yield lasting(certificate.not_valid_after_utc.timestamp(), str(path))
 
 
-def lasting(ends: float, about: str) -> CheckResult:
+def lasting(expires_at: float, about: str) -> CheckResult:
     """Evaluate a TLS certificate that expires at the Unix time `expires_at`."""
-    left_s = ends - time.time()
-    if left_s <= 0:
+    remaining_s = expires_at - time.time()
+    if remaining_s <= 0:
         return stops("It has expired.", advice="Renew it.", about=about)
-    verdict = CheckStatus.WARNS if left_s < ENDS_SOON_S else CheckStatus.PASSES
-    seen = f"It expires in {left_s / DAY_S:.0f} days."
-    return CheckResult(verdict, seen, advice="Renew it." if verdict is CheckStatus.WARNS else "", about=about)
+    verdict = CheckStatus.WARNS if remaining_s < ENDS_SOON_S else CheckStatus.PASSES
+    message = f"It expires in {remaining_s / DAY_S:.0f} days."
+    return CheckResult(
+        verdict, message, advice="Renew it." if verdict is CheckStatus.WARNS else "", about=about
+    )
 
 
-async def tokens_are_usable(examined: NodeResources) -> AsyncIterator[CheckResult]:
+async def tokens_are_usable(resources: NodeResources) -> AsyncIterator[CheckResult]:
     """Check that each token file is valid. A node reads these files at startup and exits if one is invalid."""
-    for setting, read in _tokens(examined.on_network):
+    for setting, read in _tokens(resources.on_network):
         try:
             read()
         except ConfigError as error:

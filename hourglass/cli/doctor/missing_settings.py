@@ -24,13 +24,13 @@ OWN_VIEWS = {"Deliveries": ("startsFor", ZERO_ADDRESS, ZERO_ADDRESS), "Schedules
 """For each contract, a view call that no other extension contract supports. Used to detect the contract's type."""
 
 
-async def network_contracts_are_named(examined: NodeResources) -> AsyncIterator[CheckResult]:
+async def network_contracts_are_named(resources: NodeResources) -> AsyncIterator[CheckResult]:
     """Warn about each `Deliveries` or `Schedules` contract that is deployed but missing from the `chain` settings."""
-    config = examined.on_network.chain
+    config = resources.on_network.chain
     missing = [name for name in OWN_VIEWS if getattr(config, name.lower()) is None]
     if not missing:
         return
-    chain = examined.chain.get()
+    chain = resources.chain.get()
     candidates = [
         address_of_creation(load_contract(name).creation(str(chain.state_machine))) for name in missing
     ]
@@ -43,11 +43,11 @@ async def network_contracts_are_named(examined: NodeResources) -> AsyncIterator[
             serves_machine = await optional_view(chain, name, address, "machine") == (chain.state_machine,)
             if serves_machine and await optional_view(chain, name, address, *OWN_VIEWS[name]) is not None:
                 setting = config.setting(name.lower())
-                seen = f"{setting} is not set, but {address} is a `{name}` contract of this state machine."
+                message = f"{setting} is not set, but {address} is a `{name}` contract of this state machine."
                 advice = (
                     f"Copy {setting} from the network file, or the agent may reject authorized executions."
                 )
-                yield warns(seen, advice=advice)
+                yield warns(message, advice=advice)
                 break
 
 

@@ -29,40 +29,42 @@ LEAVE = "Remove the operator set from the settings once the operator is in a set
 TRANSPORT = "Request a new stake table for the operator set before then."
 
 
-async def sets_at_work(examined: NodeResources) -> tuple[OperatorSetId, ...]:
+async def sets_at_work(resources: NodeResources) -> tuple[OperatorSetId, ...]:
     """Return an operator's configured operator sets, or, for an aggregator, the sets of recent phases.
 
     Raises ChainError.
     """
-    if examined.operator_sets:
-        return examined.operator_sets
-    chain = examined.chain.get()
+    if resources.operator_sets:
+        return resources.operator_sets
+    chain = resources.chain.get()
     head = await chain.head()
     pages = in_ranges(chain.events, await span_start(chain, head, LATELY), head.number)
     started = [logged.event async for _, page in pages for logged in page]
-    return tuple(dict.fromkeys(one.operator_set for one in started if isinstance(one, PhaseStarted)))
+    return tuple(dict.fromkeys(event.operator_set for event in started if isinstance(event, PhaseStarted)))
 
 
-async def operator_sets_are_fit(examined: NodeResources) -> AsyncIterator[CheckResult]:
+async def operator_sets_are_fit(resources: NodeResources) -> AsyncIterator[CheckResult]:
     """Check each operator set. If every set fails, the node has no work and the status is `STOPS`."""
-    chain, sets = examined.chain.get(), await sets_at_work(examined)
+    chain, sets = resources.chain.get(), await sets_at_work(resources)
     head = await chain.head()
-    found = []
-    for which in sets:
+    findings = []
+    for operator_set in sets:
         try:
-            state = await operator_set_state(chain, which)
+            state = await operator_set_state(chain, operator_set)
             if state.reference_timestamp is not None and state.table is None:
                 # Request the table again to get the error: the endpoint may lack the state needed to rebuild it.
-                await chain.operator_table(which, state.reference_timestamp)
-            found.append(_judged(state, head, examined))
+                await chain.operator_table(operator_set, state.reference_timestamp)
+            findings.append(_judged(state, head, resources))
         except ChainError as error:
-            found.append(CheckResult.from_error(error, CheckStatus.FAILS))
-    useless = all(one.verdict is CheckStatus.FAILS for one in found)
-    for which, finding in zip(sets, found, strict=True):
-        yield replace(finding, about=str(which), verdict=CheckStatus.STOPS if useless else finding.verdict)
+            findings.append(CheckResult.from_error(error, CheckStatus.FAILS))
+    all_failed = all(finding.verdict is CheckStatus.FAILS for finding in findings)
+    for operator_set, finding in zip(sets, findings, strict=True):
+        yield replace(
+            finding, about=str(operator_set), verdict=CheckStatus.STOPS if all_failed else finding.verdict
+        )
 
 
-def _judged(state: OperatorSetState, head: Block, examined: NodeResources) -> CheckResult:
+def _judged(state: OperatorSetState, head: Block, resources: NodeResources) -> CheckResult:
     if state.table is None:
         return fails("The operator set has no stake table yet.", Reason.TABLE_UNAVAILABLE)
     if state.is_disabled:
@@ -70,22 +72,22 @@ def _judged(state: OperatorSetState, head: Block, examined: NodeResources) -> Ch
     problem = freshness(state, head)
     if problem is not None and problem.verdict is CheckStatus.FAILS:
         return problem
-    if not examined.operator_sets:
+    if not resources.operator_sets:
         return problem or passes("Its table is fresh.")
-    keys = examined.keys.get()
+    keys = resources.keys.get()
     index = state.table.index_of(keys.address)
     if index is None:
         return fails(f"{keys.address} is not in its table.", Reason.NOT_A_MEMBER)
     if (
         keys.of_sets is not None
-        and (wrong := _wrong_key(state.table, keys.address, keys.of_sets)) is not None
+        and (key_failure := _wrong_key(state.table, keys.address, keys.of_sets)) is not None
     ):
-        return wrong
+        return key_failure
     weights = state.table.operators[index].weights
-    column = next((number for number, weight in enumerate(weights) if weight), None)
-    if column is None:
+    weight_index = next((number for number, weight in enumerate(weights) if weight), None)
+    if weight_index is None:
         return fails(f"{keys.address} has no stake in it.", advice=ALLOCATE)
-    share = 100 * weights[column] / state.table.total_weights[column]
+    share = 100 * weights[weight_index] / state.table.total_weights[weight_index]
     problem = problem or keys_end(state, head)
     return problem or passes(f"This operator has {share:.2f} % of its stake.")
 
@@ -94,11 +96,11 @@ def freshness(state: OperatorSetState, head: Block) -> CheckResult | None:
     """Return a failure if the latest operator table is stale, a warning if it will be soon, or otherwise None."""
     if state.fresh_until is None:
         return None
-    left_s = state.fresh_until - head.timestamp
-    if left_s < 0:
-        return fails(f"Its table went stale {-left_s / 3_600:.1f} h ago.", Reason.TABLE_STALE)
-    if left_s < min(STALE_SOON_S, state.lifetime_s / 4):
-        return warns(f"Its table goes stale in {left_s / 3_600:.1f} h.", Reason.TABLE_STALE, TRANSPORT)
+    remaining_s = state.fresh_until - head.timestamp
+    if remaining_s < 0:
+        return fails(f"Its table went stale {-remaining_s / 3_600:.1f} h ago.", Reason.TABLE_STALE)
+    if remaining_s < min(STALE_SOON_S, state.lifetime_s / 4):
+        return warns(f"Its table goes stale in {remaining_s / 3_600:.1f} h.", Reason.TABLE_STALE, TRANSPORT)
     return None
 
 
@@ -106,11 +108,11 @@ def keys_end(state: OperatorSetState, head: Block) -> CheckResult | None:
     """Return a warning if the state machine's admin has set a cutoff time for the set's BN254 keys."""
     if state.keys_end is None:
         return None
-    left_s = state.keys_end - head.timestamp
-    if left_s < 0:
+    remaining_s = state.keys_end - head.timestamp
+    if remaining_s < 0:
         return warns("The operator set's BN254 keys are no longer accepted.", Reason.BN254_ENDED, LEAVE)
     return warns(
-        f"The operator set's BN254 keys are accepted for another {left_s / 3_600:.1f} h.", advice=JOIN
+        f"The operator set's BN254 keys are accepted for another {remaining_s / 3_600:.1f} h.", advice=JOIN
     )
 
 

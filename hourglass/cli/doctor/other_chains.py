@@ -20,16 +20,18 @@ from hourglass.extensions.delivery.contracts.reports import open_reports
 from hourglass.reasons import Reason
 
 
-async def other_chains_take_results(examined: NodeResources) -> AsyncIterator[CheckResult]:
+async def other_chains_take_results(resources: NodeResources) -> AsyncIterator[CheckResult]:
     """Check each destination chain in `chains`.
 
     A fault on a destination chain affects only part of the node's work, so `STOPS` is downgraded to `FAILS`.
     """
-    destinations = examined.on_network.chains
+    destinations = resources.on_network.chains
     if not destinations:
         return
-    home = examined.chain.get()
-    checked = await asyncio.gather(*(_check_chain(examined, home, config) for config in destinations))
+    source_chain = resources.chain.get()
+    checked = await asyncio.gather(
+        *(_check_chain(resources, source_chain, config) for config in destinations)
+    )
     for config, results in zip(destinations, checked, strict=True):
         for result in results:
             verdict = CheckStatus.FAILS if result.verdict is CheckStatus.STOPS else result.verdict
@@ -38,15 +40,15 @@ async def other_chains_take_results(examined: NodeResources) -> AsyncIterator[Ch
 
 
 async def _check_chain(
-    examined: NodeResources, home: EvmChain, config: WatchedChainConfig
+    resources: NodeResources, source_chain: EvmChain, config: WatchedChainConfig
 ) -> list[CheckResult]:
-    node, settings = examined.on_network, config.settings()
-    results = await check_endpoints(examined, settings)
+    node, settings = resources.on_network, config.settings()
+    results = await check_endpoints(resources, settings)
     if any(result.verdict is CheckStatus.STOPS for result in results):
         return results
     try:
         async with open_remote(settings) as remote:
-            results.append(await check_remote_deliveries(home, remote, node.chain))
+            results.append(await check_remote_deliveries(source_chain, remote, node.chain))
             if isinstance(node, AggregatorConfig) and isinstance(config, OtherChainConfig):
                 account = (await open_account(config.key or node.key)).address
                 balance, (quote, gas) = (
@@ -61,14 +63,14 @@ async def _check_chain(
 
 
 async def check_remote_deliveries(
-    home: EvmChain, remote: EvmRemoteDeliveries, config: ChainConfig
+    source_chain: EvmChain, remote: EvmRemoteDeliveries, config: ChainConfig
 ) -> CheckResult:
     """Check that `RemoteDeliveries` accepts this network's reports and has a valid operator table. Raises ChainError."""
-    terms, reports = await remote.terms(), await open_reports(home, config)
-    if reports is None or (terms.home_chain, terms.reports) != (home.chain_id, reports.address):
-        seen = f"{remote.address} accepts reports of {terms.reports} on chain {terms.home_chain}."
+    terms, reports = await remote.terms(), await open_reports(source_chain, config)
+    if reports is None or (terms.home_chain, terms.reports) != (source_chain.chain_id, reports.address):
+        message = f"{remote.address} accepts reports of {terms.reports} on chain {terms.home_chain}."
         advice = "Compare `chain.reports`, and this chain's `deliveries` in `chains`, with the network file."
-        return fails(seen, Reason.CONTRACT_MISSING, advice)
+        return fails(message, Reason.CONTRACT_MISSING, advice)
     return await check_trusted_set(
-        home, TrustedSet(remote.chain, terms.verifier, terms.operator_set, terms.limits)
+        source_chain, TrustedSet(remote.chain, terms.verifier, terms.operator_set, terms.limits)
     )

@@ -11,26 +11,26 @@ from hourglass.cli.doctor.results import CheckResult, fails, passes
 from hourglass.reasons import Reason
 
 
-async def performer_serves(examined: NodeResources) -> AsyncIterator[CheckResult]:
+async def performer_serves(resources: NodeResources) -> AsyncIterator[CheckResult]:
     """Run the performer's health check. A performer that the agent starts itself does not have to be running yet."""
-    settings = examined.settings
+    settings = resources.settings
     if not isinstance(settings, AgentConfig) or settings.performer is None:
         return
     performer = settings.performer
     if performer.container is not None:
         yield await _image(performer.container.image)
         return
-    where = str(performer.address)
+    address = str(performer.address)
     problem = await _problem(performer)
     if problem is None:
-        yield passes("It serves.", about=where)
+        yield passes("It serves.", about=address)
     elif not performer.command:
-        yield fails(problem, Reason.PERFORMER_UNREACHABLE, about=where)
+        yield fails(problem, Reason.PERFORMER_UNREACHABLE, about=address)
     elif shutil.which(performer.command[0]) is None:
-        seen = f"The command {performer.command[0]} does not exist."
-        yield fails(seen, Reason.PERFORMER_UNREACHABLE, about=where)
+        message = f"The command {performer.command[0]} does not exist."
+        yield fails(message, Reason.PERFORMER_UNREACHABLE, about=address)
     else:
-        yield passes("It is not running yet: the agent starts it.", about=where)
+        yield passes("It is not running yet: the agent starts it.", about=address)
 
 
 async def _problem(config: PerformerConfig) -> str | None:
@@ -46,7 +46,7 @@ async def _problem(config: PerformerConfig) -> str | None:
 async def _image(image: str) -> CheckResult:
     from agent.performers.container import has_image
 
-    seen = (
+    message = (
         "The image exists." if await has_image(image) else "The image will be pulled when the agent starts."
     )
-    return passes(seen, about=image)
+    return passes(message, about=image)

@@ -85,7 +85,9 @@ class NodeResources:
         """The operator sets in an agent's or signer's settings. Empty for an aggregator."""
         if isinstance(self.settings, AggregatorConfig):
             return ()
-        return tuple(OperatorSetId(Address.parse(one.avs), one.number) for one in self.settings.operator_sets)
+        return tuple(
+            OperatorSetId(Address.parse(entry.avs), entry.number) for entry in self.settings.operator_sets
+        )
 
 
 @asynccontextmanager
@@ -94,23 +96,29 @@ async def opened(settings: Settings) -> AsyncIterator[NodeResources]:
     async with AsyncExitStack() as stack:
 
         async def enter(
-            what: str, context: AbstractAsyncContextManager[T], silence: Reason, limit_s: float = OPENING_S
+            label: str,
+            context: AbstractAsyncContextManager[T],
+            timeout_reason: Reason,
+            timeout_s: float = OPENING_S,
         ) -> OpenedResource[T]:
             try:
-                async with asyncio.timeout(limit_s):
-                    return OpenedResource(what, await stack.enter_async_context(context))
+                async with asyncio.timeout(timeout_s):
+                    return OpenedResource(label, await stack.enter_async_context(context))
             except HourglassError as error:
-                return OpenedResource(what, error)
+                return OpenedResource(label, error)
             except TimeoutError:
                 return OpenedResource(
-                    what, HourglassError(silence, f"There was no response within {limit_s:g} s.")
+                    label, HourglassError(timeout_reason, f"There was no response within {timeout_s:g} s.")
                 )
 
         keys = await enter("its keys", _keys(settings), Reason.SIGNER_UNREACHABLE, KEYS_S)
         if isinstance(settings, SignerConfig):
-            nothing = HourglassError(Reason.INVALID_CONFIG, "A signer uses neither chain nor bus.")
+            not_applicable = HourglassError(Reason.INVALID_CONFIG, "A signer uses neither chain nor bus.")
             yield NodeResources(
-                settings, keys, OpenedResource("a chain", nothing), OpenedResource("a bus", nothing)
+                settings,
+                keys,
+                OpenedResource("a chain", not_applicable),
+                OpenedResource("a bus", not_applicable),
             )
             return
         yield NodeResources(

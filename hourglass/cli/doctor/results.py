@@ -79,7 +79,7 @@ unclear = partial(CheckResult, CheckStatus.UNKNOWN)
 
 def grade(findings: Sequence[CheckResult]) -> Grade:
     """Grade a node by its worst result. The number of warnings and unknown results decides between A, B and C."""
-    verdicts = [one.verdict for one in findings]
+    verdicts = [finding.verdict for finding in findings]
     if CheckStatus.STOPS in verdicts:
         return Grade.F
     if CheckStatus.FAILS in verdicts:

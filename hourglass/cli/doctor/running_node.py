@@ -14,25 +14,25 @@ from hourglass.monitoring.status_client import ask_readiness, ask_status
 from hourglass.reasons import Fault, reason_by_code
 
 
-async def running_node_is_ready(examined: NodeResources) -> AsyncIterator[CheckResult]:
+async def running_node_is_ready(resources: NodeResources) -> AsyncIterator[CheckResult]:
     """Yield each failing readiness check of the running node, as `hourglass health` reports them.
 
     Yields nothing if the node is not running or has no `api` setting.
     """
-    settings = examined.settings
+    settings = resources.settings
     if isinstance(settings, SignerConfig) or settings.api is None or not settings.api.port:
         return
     url = f"http://{settings.api.host}:{settings.api.port}"
-    told = await asyncio.to_thread(ask_status, url, _token(settings)) or {}
-    if str(examined.keys.get().address) not in (told.get("agent"), told.get("aggregator")):
+    status = await asyncio.to_thread(ask_status, url, _token(settings)) or {}
+    if str(resources.keys.get().address) not in (status.get("agent"), status.get("aggregator")):
         return
     checks = await asyncio.to_thread(ask_readiness, url)
-    failing = [one for one in checks.values() if not one["passes"]]
-    for one in failing:
-        reason = reason_by_code(str(one["reason"]))
-        passes_by_itself = reason is not None and reason.fault is Fault.NOBODY
-        said = str(one["says"]).partition(" → ")[0]
-        yield CheckResult(CheckStatus.WARNS if passes_by_itself else CheckStatus.FAILS, said, reason)
+    failing = [check for check in checks.values() if not check["passes"]]
+    for check in failing:
+        reason = reason_by_code(str(check["reason"]))
+        is_transient = reason is not None and reason.fault is Fault.NOBODY
+        message = str(check["says"]).partition(" → ")[0]
+        yield CheckResult(CheckStatus.WARNS if is_transient else CheckStatus.FAILS, message, reason)
     if checks and not failing:
         yield passes("The running node is ready.")
 

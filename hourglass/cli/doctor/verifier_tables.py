@@ -39,12 +39,12 @@ async def check_trusted_set(source: EvmChain, trusted: TrustedSet) -> CheckResul
             f"Set {operator_set} has no stake table on that chain yet.", Reason.TABLE_UNAVAILABLE, TRANSPORT
         )
     if await root_is_disabled(chain, verifier, timestamp):
-        seen = f"EigenLayer has disabled the root of the latest table of set {operator_set} on that chain."
-        return fails(seen, Reason.TABLE_DISABLED, TRANSPORT)
+        message = f"EigenLayer has disabled the root of the latest table of set {operator_set} on that chain."
+        return fails(message, Reason.TABLE_DISABLED, TRANSPORT)
     table = await source.operator_table(operator_set, timestamp)
     if (total := table.total_weights[0]) < limits.min_stake:
-        seen = f"Set {operator_set} holds {total:,} stake, but the contract requires {limits.min_stake:,}."
-        return fails(seen, Reason.REQUIRED_STAKE_NOT_MET, "Allocate more stake to the operator set.")
+        message = f"Set {operator_set} holds {total:,} stake, but the contract requires {limits.min_stake:,}."
+        return fails(message, Reason.REQUIRED_STAKE_NOT_MET, "Allocate more stake to the operator set.")
     (staleness_s,) = await chain.view(abi, verifier, "maxOperatorTableStaleness", operator_set)
     state = OperatorSetState(
         operator_set,

@@ -53,15 +53,15 @@ async def show_(
     output: Output = Format.table,
 ) -> None:
     """Show the fee vault's prices, and an account's credit."""
-    who = context.address(address)
+    account = context.address(address)
     with working("Querying the fee vault"):
         chain = await context.chain()
-        found = await _find_vault(chain, vault)
-        fields = await _prices(found) | {"account": str(who)}
-        for token in await found.tokens():
+        fee_vault = await _find_vault(chain, vault)
+        fields = await _prices(fee_vault) | {"account": str(account)}
+        for token in await fee_vault.tokens():
             currency = await currency_of(chain, token)
-            fields[f"credit in {token or NO_TOKEN}"] = currency.shown(await found.credit(token, who))
-        fields |= await _allowance(found, who, context.network.chain.deliveries)
+            fields[f"credit in {token or NO_TOKEN}"] = currency.shown(await fee_vault.credit(token, account))
+        fields |= await _allowance(fee_vault, account, context.network.chain.deliveries)
     show_one(output, fields)
 
 
@@ -82,16 +82,16 @@ async def claim(
 
     Anyone may claim on behalf of any operator. Exits with 1 if there was nothing to claim.
     """
-    who, execution_id = context.address(operator), execution_of(execution)
+    operator_address, execution_id = context.address(operator), execution_of(execution)
     payer = await context.payer()
-    claims = Claims(payer, await _find_vault(payer.chain, vault), execution_id, who)
+    claims = Claims(payer, await _find_vault(payer.chain, vault), execution_id, operator_address)
     definition = (await executed_workflow(payer.chain, execution_id)).definition
-    every = map(PhaseIndex, range(len(definition.phases)))
+    all_phases = map(PhaseIndex, range(len(definition.phases)))
     rows = []
-    for index in every if phase is None else [phase_of(definition, phase)]:
+    for index in all_phases if phase is None else [phase_of(definition, phase)]:
         claim = await during("Claiming", claims.claim(index))
         rows.append({"phase": index, "name": definition.phases[index].name, **asdict(claim)})
-    show(output, f"Shares of {who}", rows)
+    show(output, f"Shares of {operator_address}", rows)
     raise typer.Exit(Exit.FINE if any(row["claimed"] for row in rows) else Exit.FAILED)
 
 
@@ -113,17 +113,17 @@ async def withdraw(
     Exits with 1 if the account has no credit.
     """
     receiver = address_of(to) if to else None
-    named = None if token is None else (None if token == NO_TOKEN else address_of(token),)
+    selected_tokens = None if token is None else (None if token == NO_TOKEN else address_of(token),)
     payer, rows = await context.payer(), []
-    found = await _find_vault(payer.chain, vault)
-    for one in named or await found.tokens():
-        amount = await found.credit(one, payer.address)
+    fee_vault = await _find_vault(payer.chain, vault)
+    for token_address in selected_tokens or await fee_vault.tokens():
+        amount = await fee_vault.credit(token_address, payer.address)
         if amount:
-            await payer.send(found.withdraw(one, receiver), "Paying out")
-            currency = await currency_of(payer.chain, one)
+            await payer.send(fee_vault.withdraw(token_address, receiver), "Paying out")
+            currency = await currency_of(payer.chain, token_address)
             rows.append({"withdrawn": currency.shown(amount), "to": str(receiver or payer.address)})
     if not rows:
-        note(f"{payer.address} has no credit in {found.address}.")
+        note(f"{payer.address} has no credit in {fee_vault.address}.")
     show(output, "Paid out", rows)
     raise typer.Exit(Exit.FINE if rows else Exit.FAILED)
 
@@ -142,13 +142,13 @@ async def deposit(
 
     The account can withdraw the credit at any time, or allow contracts to spend it.
     """
-    whose, amount_wei = context.address(to), wei_of(amount)
+    account, amount_wei = context.address(to), wei_of(amount)
     payer = await context.payer()
-    found = await _find_paying_vault(payer.chain, vault)
-    await payer.send(found.deposit(amount_wei, whose), "Depositing")
-    credit = await found.credit(None, whose)
-    shown = {"deposited": ETHER.shown(amount_wei), "account": str(whose)}
-    show_one(output, shown | {"credit in ether": ETHER.shown(credit)})
+    fee_vault = await _find_paying_vault(payer.chain, vault)
+    await payer.send(fee_vault.deposit(amount_wei, account), "Depositing")
+    credit = await fee_vault.credit(None, account)
+    fields = {"deposited": ETHER.shown(amount_wei), "account": str(account)}
+    show_one(output, fields | {"credit in ether": ETHER.shown(credit)})
 
 
 @app.command()
@@ -171,20 +171,24 @@ async def allow(
     Whoever delivers a result of the account's workflows is then reimbursed for gas, as far as the credit and the limit
     allow.
     """
-    wei_per_day, named = wei_of(per_day), spender or context.network.chain.deliveries
-    if named is None:
+    wei_per_day, spender_text = wei_of(per_day), spender or context.network.chain.deliveries
+    if spender_text is None:
         raise invalid_config("The network file has no `chain.deliveries`: set it, or pass --spender.")
-    who, payer = address_of(named), await context.payer()
-    found = await _find_paying_vault(payer.chain, vault)
-    await payer.send(found.allow(who, wei_per_day), "Setting the allowance")
-    allowance = await found.allowance(payer.address, who)
-    left = 0 if allowance is None else allowance.available
-    if wei_per_day and not (await found.schedule()).max_gas_price_wei:
+    spender_address, payer = address_of(spender_text), await context.payer()
+    fee_vault = await _find_paying_vault(payer.chain, vault)
+    await payer.send(fee_vault.allow(spender_address, wei_per_day), "Setting the allowance")
+    allowance = await fee_vault.allowance(payer.address, spender_address)
+    remaining_wei = 0 if allowance is None else allowance.available
+    if wei_per_day and not (await fee_vault.schedule()).max_gas_price_wei:
         note("The vault refunds no gas until its fee manager sets a `maxGasPrice`.")
-    elif wei_per_day and not left:
+    elif wei_per_day and not remaining_wei:
         note(f"{payer.address} has no credit to spend: add some with `hourglass fees deposit`.")
-    shown = {"account": str(payer.address), "spender": str(who), "a day": ETHER.shown(wei_per_day)}
-    show_one(output, shown | {"left now": ETHER.shown(left)})
+    fields = {
+        "account": str(payer.address),
+        "spender": str(spender_address),
+        "a day": ETHER.shown(wei_per_day),
+    }
+    show_one(output, fields | {"left now": ETHER.shown(remaining_wei)})
 
 
 def wei_of(text: str) -> int:
@@ -210,12 +214,12 @@ async def _prices(vault: FeeVault) -> dict[str, Any]:
     }
 
 
-async def _allowance(vault: FeeVault, who: Address, deliveries: str | None) -> dict[str, str]:
+async def _allowance(vault: FeeVault, account: Address, deliveries: str | None) -> dict[str, str]:
     """Return the account's daily delivery allowance and the amount left today, as display fields.
 
     Returns an empty dict if no Deliveries contract is configured or the vault does not support allowances.
     """
-    allowance = None if deliveries is None else await vault.allowance(who, address_of(deliveries))
+    allowance = None if deliveries is None else await vault.allowance(account, address_of(deliveries))
     if allowance is None:
         return {}
     return {
@@ -224,19 +228,19 @@ async def _allowance(vault: FeeVault, who: Address, deliveries: str | None) -> d
     }
 
 
-async def _find_vault(chain: EvmChain, named: str | None) -> FeeVault:
+async def _find_vault(chain: EvmChain, address: str | None) -> FeeVault:
     """Return the vault at the given address, or else the state machine's. Raises ConfigError(NO_FEE_VAULT) if it has
     none.
     """
-    return await FeeVault.require(chain) if named is None else FeeVault(chain, address_of(named))
+    return await FeeVault.require(chain) if address is None else FeeVault(chain, address_of(address))
 
 
-async def _find_paying_vault(chain: EvmChain, named: str | None) -> FeeVault:
+async def _find_paying_vault(chain: EvmChain, address: str | None) -> FeeVault:
     """Find the fee vault as `_find_vault` does. Raises ConfigError(CONTRACT_OUTDATED) if it does not support
     allowances.
     """
-    found = await _find_vault(chain, named)
-    if await found.allowance(found.address, found.address) is None:
-        detail = f"The fee vault {found.address} can't pay for deliveries. Use a vault of this release."
+    vault = await _find_vault(chain, address)
+    if await vault.allowance(vault.address, vault.address) is None:
+        detail = f"The fee vault {vault.address} can't pay for deliveries. Use a vault of this release."
         raise ConfigError(Reason.CONTRACT_OUTDATED, detail)
-    return found
+    return vault

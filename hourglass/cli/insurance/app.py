@@ -55,8 +55,8 @@ async def list_(
     payer = await context.payer()
     cover = await _find_cover(payer, contract)
     await _warn_of_released_offers(payer)
-    which = None if workflow is None else (await context.workflow(workflow, creator)).workflow_id
-    rows = [await _row(cover, one) for one in await cover.offers(which)]
+    workflow_id = None if workflow is None else (await context.workflow(workflow, creator)).workflow_id
+    rows = [await _row(cover, cover_offer) for cover_offer in await cover.offers(workflow_id)]
     show(output, "" if rows else "There is no offer yet: create one with `hourglass cover offer`.", rows)
 
 
@@ -93,15 +93,19 @@ async def offer(
     workflows whose definitions you have reviewed and whose operators you trust.
     """
     deposit_wei, payload_hash = wei_of(deposit), keccak(payload_of(input))
-    most_wei = deposit_wei // 10 if most is None else wei_of(most)
+    max_insured_wei = deposit_wei // 10 if most is None else wei_of(most)
     payer = await context.payer()
     cover = await _find_cover(payer, contract)
     await _warn_of_released_offers(payer)
-    which = (await context.workflow(workflow, creator)).workflow_id
-    terms = which, payload_hash, most_wei, round(premium * BPS_PER_PERCENT)
+    workflow_id = (await context.workflow(workflow, creator)).workflow_id
+    terms = workflow_id, payload_hash, max_insured_wei, round(premium * BPS_PER_PERCENT)
     await payer.send(cover.call("offerFor", *terms, value_wei=deposit_wei))
-    mine = [one for one in await cover.offers(which) if one.underwriter == payer.address]
-    show_one(output, await _row(cover, max(mine, key=lambda one: one.number)))
+    own_offers = [
+        cover_offer
+        for cover_offer in await cover.offers(workflow_id)
+        if cover_offer.underwriter == payer.address
+    ]
+    show_one(output, await _row(cover, max(own_offers, key=lambda cover_offer: cover_offer.number)))
 
 
 @app.command()
@@ -151,10 +155,10 @@ async def claim(
     Anyone may settle an execution's insurance. Exits with 1 if nothing is due to the account.
     """
     payer = await context.payer()
-    covers, which = await _find_all_covers(payer, contract), execution_of(execution)
+    covers, execution_id = await _find_all_covers(payer, contract), execution_of(execution)
     for cover in covers:
-        if await cover.covered_wei(which):
-            await payer.send(cover.call("settle", which))
+        if await cover.covered_wei(execution_id):
+            await payer.send(cover.call("settle", execution_id))
     await _withdraw(payer, covers, None, output)
 
 
@@ -177,9 +181,9 @@ async def withdraw(
     payer = await context.payer()
     covers = await _find_all_covers(payer, contract)
     for cover in covers:
-        for one in await cover.offers():
-            if one.underwriter == payer.address and one.free_wei:
-                await payer.send(cover.call("reduce", one.number, one.free_wei))
+        for cover_offer in await cover.offers():
+            if cover_offer.underwriter == payer.address and cover_offer.free_wei:
+                await payer.send(cover.call("reduce", cover_offer.number, cover_offer.free_wei))
     await _withdraw(payer, covers, vault, output)
 
 
@@ -190,36 +194,36 @@ async def _find_cover(payer: Payer, contract: str | None) -> EvmCover:
 
 async def _find_all_covers(payer: Payer, contract: str | None) -> list[EvmCover]:
     """Return the insurance contract at the given address, or by default both the current and the first version."""
-    released = None if contract else await EvmCover.find_released(payer.chain)
-    covers = [] if released is None else [released]
+    legacy_contract = None if contract else await EvmCover.find_released(payer.chain)
+    covers = [] if legacy_contract is None else [legacy_contract]
     try:
         covers.insert(0, await _find_cover(payer, contract))
     except ConfigError:
-        if released is None:
+        if legacy_contract is None:
             raise
     return covers
 
 
-async def _row(cover: EvmCover, one: CoverOffer) -> dict[str, Any]:
-    covered = await cover.chain.workflow(one.workflow_id)
+async def _row(cover: EvmCover, cover_offer: CoverOffer) -> dict[str, Any]:
+    covered = await cover.chain.workflow(cover_offer.workflow_id)
     return {
-        "offer": one.number,
+        "offer": cover_offer.number,
         "workflow": "" if covered is None else covered.definition.name,
         "version": None if covered is None else covered.version,
-        "premium": f"{one.premium_bps / BPS_PER_PERCENT:g} %",
-        "for one execution": ETHER.shown(one.available_wei),
-        "free": ETHER.shown(one.free_wei),
-        "underwriter": str(one.underwriter),
-        "payload hash": "0x" + one.payload_hash.hex(),
-        "to be renewed": one.rests,
+        "premium": f"{cover_offer.premium_bps / BPS_PER_PERCENT:g} %",
+        "for one execution": ETHER.shown(cover_offer.available_wei),
+        "free": ETHER.shown(cover_offer.free_wei),
+        "underwriter": str(cover_offer.underwriter),
+        "payload hash": "0x" + cover_offer.payload_hash.hex(),
+        "to be renewed": cover_offer.rests,
     }
 
 
 async def _warn_of_released_offers(payer: Payer) -> None:
     """Warn an underwriter who still has open offers in the first version of the insurance contract."""
-    released = await EvmCover.find_released(payer.chain)
-    offers = () if released is None else await released.offers()
-    free = sum(one.free_wei for one in offers if one.underwriter == payer.address)
+    legacy_contract = await EvmCover.find_released(payer.chain)
+    offers = () if legacy_contract is None else await legacy_contract.offers()
+    free = sum(cover_offer.free_wei for cover_offer in offers if cover_offer.underwriter == payer.address)
     if free:
         note(
             f"{ETHER.shown(free)} of your deposit still backs offers in an earlier contract, which buyers can "
@@ -228,24 +232,24 @@ async def _warn_of_released_offers(payer: Payer) -> None:
 
 
 async def _withdraw(payer: Payer, covers: list[EvmCover], vault: str | None, output: Format) -> None:
-    owed = 0
+    total_wei = 0
     for cover in covers:
         amount = await cover.owed_wei(payer.address)
         if amount:
             await payer.send(cover.call("withdraw"))
-        owed += amount
+        total_wei += amount
     fees = await _collect_fees(payer, vault)
-    shown = {"account": str(payer.address), "paid out": ETHER.shown(owed)}
-    show_one(output, shown | ({"fees paid back": ", ".join(fees)} if fees else {}))
-    if not owed and not fees:
+    fields = {"account": str(payer.address), "paid out": ETHER.shown(total_wei)}
+    show_one(output, fields | ({"fees paid back": ", ".join(fees)} if fees else {}))
+    if not total_wei and not fees:
         note("The account is owed nothing.")
         raise typer.Exit(Exit.FAILED)
 
 
-async def _collect_fees(payer: Payer, named: str | None) -> list[str]:
+async def _collect_fees(payer: Payer, vault_address: str | None) -> list[str]:
     """Withdraw the fee vault's refunds for the payer's insured executions, and return the formatted amounts."""
     chain = payer.chain
-    vault = FeeVault(chain, address_of(named)) if named else await FeeVault.find(chain)
+    vault = FeeVault(chain, address_of(vault_address)) if vault_address else await FeeVault.find(chain)
     if vault is None:
         return []
     try:

@@ -194,29 +194,31 @@ def registration(
     output: Output = Format.table,
 ) -> None:
     """Print the key data, proof of possession and complete calldata for `KeyRegistrar.registerKey`."""
-    which = OperatorSetId(address_of(avs), operator_set)
-    where = (address_of(registrar), ChainId(chain_id), address_of(operator), which)
+    set_id = OperatorSetId(address_of(avs), operator_set)
+    registration_args = (address_of(registrar), ChainId(chain_id), address_of(operator), set_id)
     match keystore, agent_config:
         case Path(), None:
             _, key = read_key(keystore, lambda: _password(password_file, no_password, keystore))
             if isinstance(key, SecretKey):
-                made = bn254_registration(*where, LocalBlsSigner(key, default_backend()))
+                key_registration = bn254_registration(
+                    *registration_args, LocalBlsSigner(key, default_backend())
+                )
             else:
-                made = ecdsa_registration(*where, key)
+                key_registration = ecdsa_registration(*registration_args, key)
         case None, Path():
-            made = asyncio.run(_with_key_of_agent(agent_config, kind, *where))
+            key_registration = asyncio.run(_with_key_of_agent(agent_config, kind, *registration_args))
         case _:
             raise typer.BadParameter("use either a keystore or --agent-config")
     show_one(
         output,
         {
-            "operator": str(made.operator),
-            "operator set": f"{made.operator_set.avs} {made.operator_set.number}",
-            "digest": "0x" + made.digest.hex(),
-            "key data": "0x" + made.key_data.hex(),
-            "proof of possession": "0x" + made.proof.hex(),
+            "operator": str(key_registration.operator),
+            "operator set": f"{key_registration.operator_set.avs} {key_registration.operator_set.number}",
+            "digest": "0x" + key_registration.digest.hex(),
+            "key data": "0x" + key_registration.key_data.hex(),
+            "proof of possession": "0x" + key_registration.proof.hex(),
             "registrar": registrar,
-            "call": "0x" + made.calldata.hex(),
+            "call": "0x" + key_registration.calldata.hex(),
         },
     )
 
@@ -265,43 +267,45 @@ async def change(
 
 
 async def _with_key_of_agent(
-    path: Path, kind: KeyType, registrar: Address, chain_id: ChainId, operator: Address, which: OperatorSetId
+    path: Path, kind: KeyType, registrar: Address, chain_id: ChainId, operator: Address, set_id: OperatorSetId
 ) -> KeyRegistration:
     from agent.config import AgentConfig
     from agent.signer.keys import open_keys
 
     async with open_keys(load_node_settings(path, AgentConfig), default_backend()) as keys:
-        if kind is KeyType.bn254 and which in keys.bls:
-            register = partial(bn254_registration, key=keys.bls[which])
-        elif kind is KeyType.ecdsa and which in keys.ecdsa:
-            register = partial(ecdsa_registration, key=keys.ecdsa[which])
+        if kind is KeyType.bn254 and set_id in keys.bls:
+            register = partial(bn254_registration, key=keys.bls[set_id])
+        elif kind is KeyType.ecdsa and set_id in keys.ecdsa:
+            register = partial(ecdsa_registration, key=keys.ecdsa[set_id])
         else:
-            raise ConfigError(Reason.KEY_MISSING, f"{path} has no {kind.value} key for operator set {which}.")
-        return await asyncio.to_thread(register, registrar, chain_id, operator, which)
+            raise ConfigError(
+                Reason.KEY_MISSING, f"{path} has no {kind.value} key for operator set {set_id}."
+            )
+        return await asyncio.to_thread(register, registrar, chain_id, operator, set_id)
 
 
-def _password(file: Path | None, none: bool, of: Path, confirm: bool = False) -> str:
+def _password(file: Path | None, no_password: bool, keystore: Path, confirm: bool = False) -> str:
     """Read a password from a file, or prompt for it. The prompt names the keystore, as a command may need two
     passwords.
     """
     if file is not None:
-        if found := read_open(file):
-            return found
+        if password := read_open(file):
+            return password
         raise unusable_key(f"{file} is empty. For a keystore without a password use --no-password instead.")
-    if none:
+    if no_password:
         return ""
     with warnings.catch_warnings():
         warnings.simplefilter("error", GetPassWarning)
         try:
             # Prompt on stderr, because stdout may be piped to another program.
-            answer: str = typer.prompt(
-                f"Password of {of.name}", hide_input=True, confirmation_prompt=confirm, err=True
+            entered: str = typer.prompt(
+                f"Password of {keystore.name}", hide_input=True, confirmation_prompt=confirm, err=True
             )
         except GetPassWarning as error:
             raise invalid_config(
                 "Without a terminal the command cannot prompt for the password: use --password-file."
             ) from error
-    return answer
+    return entered
 
 
 def _listed(path: Path) -> dict[str, Any] | None:
@@ -310,7 +314,7 @@ def _listed(path: Path) -> dict[str, Any] | None:
         form, keystore = form_of(data), parse(data)
     except ConfigError:
         return None
-    named = {
+    key_field = {
         KeystoreFormat.eip2335: "pubkey",
         KeystoreFormat.legacy: "publicKey",
         KeystoreFormat.ethereum: "address",
@@ -318,7 +322,7 @@ def _listed(path: Path) -> dict[str, Any] | None:
     return {
         "file": path.name,
         "form": form.value,
-        "public key, as the file says": str(keystore.get(named) or keystore.get("pubKey", "–")),
+        "public key, as the file says": str(keystore.get(key_field) or keystore.get("pubKey", "–")),
     }
 
 

@@ -44,13 +44,13 @@ class KeyChange:
         if step is not KeyChangeStep.EXCHANGE:
             return []
         keys, signer = self.keys, LocalBlsSigner(self.new, default_backend())
-        where = keys.registrar, keys.chain.chain_id, keys.operator, keys.operator_set
-        return await keys.exchanging(state, bn254_registration(*where, signer), self.point)
+        registration_args = keys.registrar, keys.chain.chain_id, keys.operator, keys.operator_set
+        return await keys.exchanging(state, bn254_registration(*registration_args, signer), self.point)
 
     async def explained(self, step: KeyChangeStep) -> str:
         """Describe a rotation step for the user, including which key the node should use."""
-        newest = await self.keys.chain.head()
-        block_s = await measure_block_s(self.keys.chain, newest)
+        head = await self.keys.chain.head()
+        block_s = await measure_block_s(self.keys.chain, head)
         match step:
             case KeyChangeStep.LEAVE:
                 days = await self.keys.delay_blocks() * block_s / DAY_S
@@ -60,10 +60,10 @@ class KeyChange:
                     "already started, which last a week at most, still use it."
                 )
             case KeyChangeStep.WAIT:
-                last = await self.keys.free_after(newest)
-                then = clock(int(newest.timestamp + (last - newest.number) * block_s))
+                last = await self.keys.free_after(head)
+                estimated_time = clock(int(head.timestamp + (last - head.number) * block_s))
                 return (
-                    f"Wait until block {last + 1}, about {then}, and run the command again. Keep the node running "
+                    f"Wait until block {last + 1}, about {estimated_time}, and run the command again. Keep the node running "
                     "with the old key."
                 )
             case KeyChangeStep.EXCHANGE:
@@ -86,10 +86,10 @@ async def change_key(
     context: Context, new: SecretKey, operator_set: str, operator: str | None, yes: bool, output: Format
 ) -> None:
     """Show the state of the key rotation, perform the next step, and describe the step that follows."""
-    config, who, machine = context.network, context.address(operator), await context.chain()
-    (home,) = await machine.view(machine.machine, machine.state_machine, "avs")
-    which = operator_set_of(operator_set, str(home))
-    async with open_operator_keys(config.chain, who, which) as keys:
+    config, operator_address, machine = context.network, context.address(operator), await context.chain()
+    (default_avs,) = await machine.view(machine.machine, machine.state_machine, "avs")
+    set_id = operator_set_of(operator_set, str(default_avs))
+    async with open_operator_keys(config.chain, operator_address, set_id) as keys:
         change = KeyChange(keys, machine, new)
         state = await keys.read()
         step = state.next_step(change.point)
@@ -98,25 +98,25 @@ async def change_key(
                 "The new key was registered before, and EigenLayer does not accept a key twice: generate another "
                 "key."
             )
-        shown: dict[str, Any] = {
-            "operator": str(who),
-            "operator set": str(which),
+        fields: dict[str, Any] = {
+            "operator": str(operator_address),
+            "operator set": str(set_id),
             "registered key": "none" if state.key is None else "0x" + state.key.to_bytes().hex(),
             "new key": "0x" + change.point.to_bytes().hex(),
             "next": await change.explained(step),
         }
         calls = await change.calls(state, step)
-        if calls and who != context.account.address:
-            told = [{"to": str(one.to), "data": "0x" + one.data.hex()} for one in calls]
-            shown |= {f"call {number}": one for number, one in enumerate(told, 1)}
+        if calls and operator_address != context.account.address:
+            printed_calls = [{"to": str(call.to), "data": "0x" + call.data.hex()} for call in calls]
+            fields |= {f"call {number}": call_fields for number, call_fields in enumerate(printed_calls, 1)}
         elif calls:
             if output is Format.table:
-                show_one(output, shown)
-                shown = {}
+                show_one(output, fields)
+                fields = {}
             require_consent("Do this now?", yes)
             sender = sender_of(keys.chain, config, context.account)
             for number, call in enumerate(calls, 1):
                 await during(f"Sending transaction {number} of {len(calls)}", sender.send(call))
             step = (await keys.read()).next_step(change.point)
-            shown |= {"done": True, "next": await change.explained(step)}
-        show_one(output, shown)
+            fields |= {"done": True, "next": await change.explained(step)}
+        show_one(output, fields)

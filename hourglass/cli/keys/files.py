@@ -73,8 +73,8 @@ def form_of(data: bytes, kind: KeyType | None = None) -> KeystoreFormat:
     Raises ConfigError(KEY_UNUSABLE) if the data is not a keystore or holds another type of key.
     """
     keystore = parse(data)
-    is_of_account = is_ethereum_keystore(keystore) and "pubKey" not in keystore
-    if is_of_account and (kind is not KeyType.bn254 or keystore.get("address")):
+    is_account_keystore = is_ethereum_keystore(keystore) and "pubKey" not in keystore
+    if is_account_keystore and (kind is not KeyType.bn254 or keystore.get("address")):
         form = KeystoreFormat.ethereum
     else:
         form = KeystoreFormat.eip2335 if kind_of(keystore) is Bn254Keystore.EIP2335 else KeystoreFormat.legacy
@@ -125,10 +125,10 @@ def read_bare(path: Path, text: str, kind: KeyType) -> KeyPair:
             return SecretKey(scalar)
     except (ValueError, OverflowError):
         pass
-    most = "r - 1" if kind is KeyType.bn254 else "n - 1"
+    upper_bound = "r - 1" if kind is KeyType.bn254 else "n - 1"
     raise unusable_key(
         f"{path} has neither a keystore nor a {kind.value} key: {2 * WORD_BYTES} hexadecimal digits, or a number "
-        f"from 1 to {most}."
+        f"from 1 to {upper_bound}."
     )
 
 
@@ -143,8 +143,8 @@ def sealed(key: KeyPair, form: KeystoreFormat, password: str) -> bytes:
             with working("Encrypting the key"):
                 return write_ethereum_keystore(secret, password, salt, iv)
         case _:
-            wanted = KIND_OF[form].value
-            raise unusable_key(f"Format {form.value} is only for {wanted} keys.")
+            expected_type = KIND_OF[form].value
+            raise unusable_key(f"Format {form.value} is only for {expected_type} keys.")
 
 
 def write_new(path: Path, data: bytes | Iterable[bytes]) -> None:
