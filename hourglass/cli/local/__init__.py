@@ -1,1 +1,1 @@
-"""`hourglass dev` and `hourglass demo`: a local network and its display."""
+"""`hourglass dev` and `hourglass demo`: run a local network and display its activity."""

@@ -1,4 +1,4 @@
-"""Reports what happens to an edit under `hourglass dev`, from the operators' logs."""
+"""Follows the agents' logs under `hourglass dev`, and reports and applies the effects of edits to workflow code."""
 
 import asyncio
 import json
@@ -22,30 +22,31 @@ if TYPE_CHECKING:
 
 LOOK_S = 0.25
 NO_SET = "TableMissing"
-"""The rule by which `workflow validate` reports an operator set that does not exist."""
+"""The rule name under which `workflow validate` reports a missing operator set."""
 NO_SCHEDULE = "has no schedule"
 
 
 @dataclass(slots=True)
 class CodeChanges:
-    """Changes of the workflows that a local network serves."""
+    """Watches for hot reloads of the workflows that a local network serves."""
 
     network: "LocalNetwork"
     served: Collection[str]
     schedules: Mapping[str, set[str]]
-    """The schedules that `hourglass dev` created, by workflow. After a change it registers such a workflow again, and
-    replaces what has changed."""
+    """The addresses of the schedules that `hourglass dev` created, by workflow. After an edit, these workflows are
+    registered again and their changed schedules are replaced.
+    """
     deposit: str
     """The deposit of each schedule, in ether."""
     _consumers: dict[str, list[str | None]] = field(default_factory=dict)
-    """Each other workflow's consumers, by phase, when they were looked at last."""
+    """The consumer address of each phase at the last check, by workflow."""
     _running_versions: dict[str, set[str]] = field(default_factory=dict)
-    """The operators that run each version of the code."""
+    """The names of the operators that have loaded each version of the code."""
     _refused: set[str] = field(default_factory=set)
-    """Versions whose errors were reported: every operator finds the same ones."""
+    """Code versions whose load errors were already printed. Every operator logs the same errors."""
 
     async def tell(self) -> None:
-        """Report changes until cancelled."""
+        """Follow the agents' logs and report reloads until cancelled."""
         for spec in self.served:
             phases = load_workflow(spec).compile().phases
             accounts = (None if one.consumer is None else one.consumer.account for one in phases)
@@ -74,7 +75,7 @@ class CodeChanges:
                 have.add(node.name)
                 running = {one.name for one in self.network.agents if one.process.running}
                 if have >= running:
-                    # An earlier version may return.
+                    # Forget this version, because a later edit may restore it.
                     del self._running_versions[code]
                     self._refused.clear()
                     await self._announce(files, redefined, len(have))
@@ -84,7 +85,10 @@ class CodeChanges:
         _say(f"[green]{escape(names)} has changed: all {operators} operators run the new code.[/green]")
         for spec in redefined:
             if spec not in self.schedules:
-                _say("Its definition has changed, too, and operators work only the new one. Register it:")
+                _say(
+                    "The workflow's definition has changed, too, and operators serve only the new definition. "
+                    "Register it:"
+                )
                 _tell_to_register(spec)
         for spec in self.served:
             is_complete, is_delivered_elsewhere = await self._review(spec)
@@ -94,11 +98,14 @@ class CodeChanges:
                 await self._register(spec, spec in redefined)
                 await self._schedule(spec)
             elif is_delivered_elsewhere and spec not in redefined:
-                _say("Its results are to go to another contract. Register that:")
+                _say("The workflow now delivers its results to another contract. Register the change:")
                 _tell_to_register(spec)
 
     async def _review(self, spec: str) -> tuple[bool, bool]:
-        """Report findings about the new code. Has this network all that it needs, and does it name other consumers?"""
+        """Validate the edited workflow and print the findings.
+
+        Returns two flags: whether the network has all the required operator sets, and whether the consumers changed.
+        """
         from hourglass.workflow.code_review.rules import NAMES
 
         _, told, _ = await self._ask("workflow", "validate", spec)
@@ -115,7 +122,7 @@ class CodeChanges:
             )
         if report["starts"] and spec not in self.schedules:
             _say(
-                "It has schedules now. Restart `hourglass dev`, which creates them, or create them yourself:"
+                "The workflow has schedules now. Restart `hourglass dev` to create them, or create them yourself:"
             )
             out.print(f"  hourglass schedule create {quote(_near(spec))} --deposit 1", soft_wrap=True)
         before, now = self._consumers[spec], [one["consumer"] for one in phases]
@@ -135,11 +142,11 @@ class CodeChanges:
             _say(f"The results of {name} now go to the contracts that the new code names.")
 
     async def _schedule(self, spec: str) -> None:
-        """Replace the schedules that the new code no longer has."""
+        """Create the schedules that the edited workflow defines, and delete those that it no longer defines."""
         mine = self.schedules[spec]
         failed, told, complaints = await self._ask("schedule", "create", spec, "--deposit", self.deposit)
         if failed and NO_SCHEDULE not in complaints:
-            _say(f"Its schedules could not be changed: {escape(complaints)}")
+            _say(f"The workflow's schedules could not be changed: {escape(complaints)}")
             return
         made = {} if failed else {one["schedule"]: one for one in json.loads(told)}
         for one in mine - made.keys():
@@ -151,7 +158,10 @@ class CodeChanges:
         mine.update(made)
 
     async def _ask(self, *arguments: str, as_json: bool = True) -> tuple[bool, str, str]:
-        """Run a command in a new process, which reads the changed files: whether it failed, its output, its errors."""
+        """Run a `hourglass` command in a subprocess, so that the edited files are loaded afresh.
+
+        Returns a tuple of a failure flag, stdout and stderr.
+        """
         options = "-n", str(self.network.network_file), *(("-o", "json") if as_json else ())
         command = await asyncio.create_subprocess_exec(
             *(sys.executable, "-P", "-m", "hourglass.cli", *arguments, *options),
@@ -168,7 +178,7 @@ class CodeChanges:
 
 
 def _new_lines(log: BinaryIO) -> Iterator[object]:
-    """What nodes have written since the last call, without a line that is not complete yet."""
+    """Yield the JSON log records written since the last call. An incomplete last line is left for the next call."""
     while (line := log.readline()).endswith(b"\n"):
         with suppress(ValueError):
             yield json.loads(line)
@@ -180,7 +190,7 @@ def _tell_to_register(spec: str) -> None:
 
 
 def _near(text: str) -> str:
-    """Shorten paths to this folder's."""
+    """Make the paths in the text relative to the current folder."""
     return text.replace(f"{Path.cwd()}/", "")
 
 

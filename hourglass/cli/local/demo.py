@@ -1,4 +1,4 @@
-"""`hourglass demo`: runs a template's service on a local network with one faulty operator of five."""
+"""`hourglass demo`: runs a project template on a local network of five operators, one of them faulty."""
 
 import ast
 import asyncio
@@ -42,7 +42,7 @@ if TYPE_CHECKING:
     from hourglass.workflow.authoring import Workflow
 
 PRICES_CENTS = tuple(499_500 + 120 * step for step in range(13))
-"""The replayed prices rise above 5,000 dollars."""
+"""The replayed price series, which rises past 5,000 dollars."""
 BROKEN = """\
 import workflow
 from hourglass import Workflow
@@ -53,7 +53,7 @@ broken = faulty(next(one for one in vars(workflow).values() if isinstance(one, W
 PACE = {"gather_any_s": 0.25}
 REFRESH_S = 0.2
 LINGER_S = 4.0
-"""How long unfinished executions may continue after the story ends."""
+"""How long to wait for unfinished executions after the project's `story.py` script ends."""
 
 
 def demo(
@@ -63,7 +63,7 @@ def demo(
 ) -> None:
     """Run an example service on a local network of five operators, one of them faulty.
 
-    The service is the one that `hourglass new --template` creates.
+    The example is the same project that `hourglass new --template` creates.
     """
     refuse_a_second_network()
     preload()
@@ -71,14 +71,14 @@ def demo(
 
 
 async def _demo(template: str) -> None:
-    """Start the network, run the service, show it, and stop everything."""
+    """Create the project in a temporary folder, run it on a local network, and shut everything down."""
     with TemporaryDirectory(prefix="hourglass-") as name:
         folder = Path(name)
         write_project(folder / template, template)
         project = LocalProject(folder / template, _say)
         code = ast.parse((folder / template / "workflow.py").read_text("utf-8"))
         out.print(f"{ast.get_docstring(code)}\n", style="bold")
-        # After the first output, since the import takes most of a second.
+        # Import after the first output, because the import takes almost a second.
         from hourglass.testing.local_network import start_local
 
         async with (
@@ -93,13 +93,13 @@ async def _demo(template: str) -> None:
                 await _run(project, network)
     out.print(
         marked(
-            f"\n[bold]Next:[/bold] hourglass new my-service --template {template}    makes this service yours"
+            f"\n[bold]Next:[/bold] hourglass new my-service --template {template}    creates your own copy"
         )
     )
 
 
 def _plan(feed_url: str, folder: Path, specs: tuple[str, ...]) -> "NetworkPlan":
-    """The operators of `hourglass dev`, the last one faulty."""
+    """Build the network plan of `hourglass dev`, with faulty handlers for the last operator."""
     (folder / "broken.py").write_text(BROKEN, "utf-8")
     plan = network_plan(feed_url, specs, len(WEIGHTS), {})
     broken = replace(plan.operators[-1], workflows=(f"{folder / 'broken.py'}:broken",))
@@ -135,7 +135,7 @@ async def _run(project: LocalProject, network: "LocalNetwork") -> None:
 
 @dataclass(slots=True)
 class ExecutionDisplay:
-    """The executions on display."""
+    """A live terminal display of the demo's executions."""
 
     log: EventLog
     network: "NetworkConfig"
@@ -155,7 +155,7 @@ class ExecutionDisplay:
             await asyncio.sleep(REFRESH_S)
 
     async def settled(self) -> None:
-        """Wait for all executions to end, with a short limit: some wait for events that never come here."""
+        """Wait up to `LINGER_S` for all executions to end. Some wait for events that never occur in the demo."""
         loop = asyncio.get_running_loop()
         until = loop.time() + LINGER_S
         while loop.time() < until and self._ended != set(self.executions):

@@ -19,7 +19,7 @@ BAR_WIDTH = 20
 LEVELS = "▁▂▃▄▅▆▇█"
 MISSED = "·"
 SHOWN_TICKS = 20
-"""The latest ticks; a phase may have more than fit on a line."""
+"""The number of most recent ticks to display. A phase may have more ticks than fit on one line."""
 MARKS = {
     "COMPLETED": ("✓", "green"),
     "ACTIVE": ("●", "cyan"),
@@ -33,7 +33,7 @@ StatusRow = Mapping[str, Any]
 
 @dataclass(frozen=True, slots=True)
 class ExecutionProgress:
-    """An execution's state on the chain and in an aggregator."""
+    """An execution's phase states, as read from the chain and from an aggregator."""
 
     name: str
     id: str
@@ -44,12 +44,12 @@ class ExecutionProgress:
 
     @property
     def outvoted(self) -> set[str]:
-        """Addresses of operators who signed another value than the quorum."""
+        """The addresses of operators that signed a different value than the quorum."""
         return {one for phase in self.known for one in _outvoted(phase)}
 
 
 def progress_lines(seen: ExecutionProgress, name_of: Callable[[str], str]) -> RenderableType:
-    """One line per phase of the execution."""
+    """Render an execution as a panel with one line per phase."""
     known = by_phase(seen.known)
     table = Table.grid(padding=(0, 1))
     for row in seen.rows:
@@ -92,7 +92,7 @@ def _result(row: StatusRow, phase: StatusRow, written: Phase[Any]) -> Text:
 
 
 def _value(raw: str, written: Phase[Any]) -> str:
-    """Empty until there is a value."""
+    """Decode a hex-encoded result for display. Returns an empty string if there is no result yet."""
     value = written.result_type.decode(bytes.fromhex(raw[2:])) if raw else ""
     return f"0x{value.hex()}" if isinstance(value, bytes) else str(value)
 

@@ -1,4 +1,4 @@
-"""`hourglass dev`: runs a whole network on this machine."""
+"""`hourglass dev`: runs a complete local network for development."""
 
 import asyncio
 import socket
@@ -28,12 +28,13 @@ if TYPE_CHECKING:
     from hourglass.testing.local_network import LocalNetwork, NetworkPlan
 
 WEIGHTS = (400, 250, 150, 120, 80)
-"""Unequal stakes: the first three hold 80 %, the last one, faulty in the demo, 8 %."""
+"""The operators' stake weights. The first three hold 80 %. The last operator, which is faulty in the demo, holds 8 %.
+"""
 GRACE_S = 10.0
-"""How long a local network's nodes may take to stop."""
+"""The time that a local network's nodes are given to shut down."""
 FEED_SEED = 7
 SCHEDULES_ETHER = "10"
-"""The deposit of each schedule on a local network: enough for more than a day."""
+"""The deposit of each schedule on a local network, in ether. Lasts for more than a day."""
 EXAMPLES = Path(__file__).parents[2] / "examples"
 
 
@@ -43,22 +44,26 @@ def dev(
         typer.Option(
             "--workflow",
             "-w",
-            help="The workflow to serve, as FILE.py:NAME; repeat it for more. Default: the project's workflows, or "
-            "else the example.",
+            help="The workflow to serve, as FILE.py:NAME. Repeatable. Default: the project's workflows, or "
+            "an example workflow outside a project.",
         ),
     ] = None,
     operators: Annotated[int, typer.Option(min=1, max=len(WEIGHTS), help="The number of operators.")] = len(
         WEIGHTS
     ),
-    chain_port: Annotated[int | None, typer.Option(help="anvil's port. Default: a free one.")] = None,
-    bus_port: Annotated[int | None, typer.Option(help="NATS's port. Default: a free one.")] = None,
+    chain_port: Annotated[
+        int | None, typer.Option(help="The port of the local chain (anvil). Default: a free port.")
+    ] = None,
+    bus_port: Annotated[
+        int | None, typer.Option(help="The port of the message bus (NATS). Default: a free port.")
+    ] = None,
     block_time: Annotated[
         float | None,
         duration_option(
             min=0.1,
             max=60,
-            help="Seconds between two blocks, such as 12 on Ethereum or 0.2 on Base. Default: a block for each "
-            "transaction, at once.",
+            help="The block time in seconds, such as 12 for Ethereum or 0.2 for Base. Default: mine a "
+            "block immediately for each transaction.",
         ),
     ] = None,
     environment: Annotated[
@@ -66,48 +71,52 @@ def dev(
         typer.Option(
             "--environment",
             "-e",
-            help="A NAME=VALUE for the handlers' environment; {name} becomes the operator's name. Repeat it for more.",
+            help="An environment variable for the handlers, as NAME=VALUE. {name} is replaced by the "
+            "operator's name. Repeatable.",
         ),
     ] = None,
     chains: Annotated[
         int,
         typer.Option(
-            min=1, max=2, help="2 adds a chain with the same operator tables, where results take effect too."
+            min=1,
+            max=2,
+            help="The number of chains. 2 adds a destination chain with the same operator tables, for "
+            "cross-chain delivery.",
         ),
     ] = 1,
     ecdsa_sets: Annotated[
         list[int] | None,
         typer.Option(
             "--ecdsa-set",
-            help="The number of an operator set that signs with ECDSA instead of BN254 keys. Repeat it for more.",
+            help="The ID of an operator set that signs with ECDSA instead of BN254 keys. Repeatable.",
         ),
     ] = None,
     stake: Annotated[
         list[str] | None,
         typer.Option(
             metavar="SET=STAKES",
-            help="The operators' stakes in one operator set, in their order: 2=0,100,100 leaves operator-1 out. "
-            "Repeat it for more.",
+            help="The stakes in one operator set, in operator order. For example, 2=0,100,100 excludes "
+            "operator-1 from set 2. Repeatable.",
         ),
     ] = None,
     collector: Annotated[
         str | None,
         typer.Option(
             metavar="URL",
-            help="A collector for traces by OTLP over HTTP, such as a local Jaeger at http://127.0.0.1:4318.",
+            help="The URL of an OTLP/HTTP trace collector, such as a local Jaeger at http://127.0.0.1:4318.",
         ),
     ] = None,
 ) -> None:
     """Run a local network until Ctrl-C: chain, message bus, contracts, operators and aggregator.
 
-    Other commands in this folder find it automatically. In a project made by `hourglass new`, it first deploys the
-    project's contracts, and starts scheduled workflows at once.
+    Other commands run in this folder connect to the network automatically. In a project created by `hourglass new`, the
+    command first deploys the project's contracts, and starts scheduled workflows immediately.
     """
     refuse_a_second_network()
     for option, port in (("--chain-port", chain_port), ("--bus-port", bus_port)):
         _refuse_a_taken_port(option, port)
     preload()
-    # Imported after the check, while the network starts.
+    # Import late, so that the checks above fail fast and the import overlaps with the network's startup.
     from hourglass.cli.project.settings import find_project
 
     served = tuple(
@@ -155,8 +164,7 @@ async def _dev(
 
 
 async def _run_schedules(network: "LocalNetwork", served: tuple[str, ...]) -> dict[str, set[str]]:
-    """Create the schedules in the workflows' files, so that a service also runs by itself here. Returns them by
-    workflow."""
+    """Create the schedules that the workflow files define, and return their addresses by workflow."""
     from hourglass.cli.schedule.written import run_written
 
     schedules: dict[str, set[str]] = {}
@@ -173,7 +181,7 @@ async def _run_schedules(network: "LocalNetwork", served: tuple[str, ...]) -> di
 
 
 def _moments(every: str) -> str:
-    """When a schedule starts executions, for a sentence. `every`: as `hourglass schedule list` has it."""
+    """Describe a schedule's timing as a phrase. `every` is the column of that name in `hourglass schedule list`."""
     from hourglass.records.verdict_text import span
     from hourglass.workflow.schedules import seconds_in
 
@@ -185,7 +193,7 @@ def _moments(every: str) -> str:
 async def _tell_effects(
     network: "LocalNetwork", served: tuple[str, ...], project: LocalProject | None
 ) -> None:
-    """Print the effects of results while the network runs."""
+    """Print deliveries and failures of executions while the network runs."""
     from hourglass.cli.local.event_messages import print_events
 
     contracts = {} if project is None else project.contracts(network)
@@ -235,9 +243,9 @@ def network_plan(
     environment: Mapping[str, str],
     stakes: "Mapping[SetName, Sequence[int]] | None" = None,
 ) -> "NetworkPlan":
-    """Operators with unequal stakes, each with its own price feed.
+    """Build a network plan in which the operators have unequal stakes and each reads its own price feed.
 
-    Each has the same stake in every operator set of the workflows that is not in `stakes`.
+    An operator has the same stake in every operator set, unless `stakes` overrides the stakes of that set.
     """
     from hourglass.testing.local_network import NetworkPlan, OperatorPlan
 
@@ -254,31 +262,32 @@ def network_plan(
 def require_known_sets(
     plan: "NetworkPlan", ecdsa_sets: "Iterable[SetName]", stakes: "Iterable[SetName]"
 ) -> None:
-    """Raises ConfigError(UNKNOWN_NAME) if an option names an operator set that no workflow uses."""
+    """Raise ConfigError(UNKNOWN_NAME) if an option refers to an operator set that no workflow uses."""
     for option, named in (("--ecdsa-set", ecdsa_sets), ("--stake", stakes)):
         if unknown := [one for one in named if one not in plan.operator_sets]:
             raise unknown_name(f"{option} {unknown[0]}: no phase of these workflows uses that set.")
 
 
 def stakes_in(options: Iterable[str], operators: int) -> "dict[SetName, tuple[int, ...]]":
-    """The values of --stake, by operator set. Raises ConfigError."""
+    """Parse the `--stake` options into stakes by operator set. Raises ConfigError."""
     found: dict[SetName, tuple[int, ...]] = {}
     for one in options:
         which, _, listed = one.partition("=")
         numbers = listed.split(",")
         if not all(text.isascii() and text.isdecimal() for text in (which, *numbers)):
-            raise invalid_config(f"--stake {one}: write SET=STAKES, such as 2=0,100,100.")
+            raise invalid_config(f"--stake {one}: expected SET=STAKES, such as 2=0,100,100.")
         stakes = tuple(map(int, numbers))
         if len(stakes) != operators or not any(stakes):
             raise invalid_config(
-                f"--stake {one}: name a stake for each of the {operators} operators, and not only zeros."
+                f"--stake {one}: name a stake for each of the {operators} operators, at least one of them above "
+                "zero."
             )
         found[int(which)] = stakes
     return found
 
 
 def operator_sets_of(workflows: Iterable[str]) -> "tuple[SetName, ...]":
-    """All operator sets that these workflows use."""
+    """Return all operator sets that these workflows use."""
     from hourglass.workflow.identifiers import OperatorSetId
 
     named = {
@@ -293,7 +302,7 @@ def operator_sets_of(workflows: Iterable[str]) -> "tuple[SetName, ...]":
 
 @asynccontextmanager
 async def feeds(series: Sequence[int] | None = None) -> AsyncIterator[str]:
-    """The replayed prices for the examples, in cents."""
+    """Serve a replayed price series, in cents, for the example workflows. Yields the server's URL."""
     from hourglass.testing.price_feed import SERIES_CENTS, serve_prices
 
     async with serve_prices(FEED_SEED, series or SERIES_CENTS) as url:
@@ -301,7 +310,7 @@ async def feeds(series: Sequence[int] | None = None) -> AsyncIterator[str]:
 
 
 def refuse_a_second_network() -> None:
-    """Raises ConfigError(INVALID_CONFIG) if a network already runs from this folder."""
+    """Raise ConfigError(INVALID_CONFIG) if a local network is already running from this folder."""
     pointer = Path.cwd() / NEAR_BY
     if pointer.exists():
         raise invalid_config(
@@ -326,7 +335,7 @@ def _refuse_a_taken_port(option: str, port: int | None) -> None:
 
 @contextmanager
 def pointer_to(network_file: Path) -> Iterator[None]:
-    """Let commands in this folder find the network while it runs."""
+    """Symlink the network file into the current folder while the network runs, so that other commands find it."""
     pointer = Path.cwd() / NEAR_BY
     pointer.parent.mkdir(exist_ok=True)
     if pointer.is_symlink() and not pointer.exists():

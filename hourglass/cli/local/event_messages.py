@@ -1,4 +1,4 @@
-"""Prints what workflows cause on a local chain, as it happens."""
+"""Prints deliveries and execution failures on a local chain as they happen."""
 
 import asyncio
 from collections.abc import Callable, Collection, Mapping
@@ -23,32 +23,33 @@ from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex, Wor
 
 @dataclass(slots=True)
 class EventMessages:
-    """Describes events in sentences."""
+    """Turns chain events into messages for the user."""
 
     workflows: Collection[str]
     """The names of the workflows to report."""
     contracts: Mapping[Address, str]
-    """The project's names of its contracts."""
+    """The project's contract names, by address."""
     _running: dict[ExecutionId, tuple[WorkflowId, WorkflowDefinition]] = field(default_factory=dict)
-    """The workflow of each execution, as registered: the author's file may have changed."""
+    """The registered workflow of each execution. Read from the chain, because the workflow file may have changed since.
+    """
     _consumers: dict[tuple[WorkflowId, PhaseIndex], Consumer | None] = field(default_factory=dict)
     _results: dict[tuple[ExecutionId, PhaseIndex], bytes] = field(default_factory=dict)
-    """Results that are not delivered yet."""
+    """Phase results that have not been delivered yet."""
     _refused: set[tuple[ExecutionId, PhaseIndex, str]] = field(default_factory=set)
-    """Failures that were reported."""
+    """Delivery failures that were already reported."""
 
     def start(self, execution: ExecutionId, workflow_id: WorkflowId, workflow: WorkflowDefinition) -> None:
-        """Report this execution of the workflow."""
+        """Start tracking an execution, if its workflow is one of those to report."""
         if workflow.name in self.workflows:
             self._running[execution] = workflow_id, workflow
 
     @property
     def undelivered(self) -> frozenset[ExecutionId]:
-        """Executions with a result that is not delivered yet."""
+        """The executions that have an undelivered result."""
         return frozenset(execution for execution, _ in self._results)
 
     def told(self, event: Any) -> str | None:
-        """The message for an event, if it deserves one."""
+        """Process a chain event, and return a message for the user, or None if there is nothing to report."""
         if isinstance(event, ConsumerSet):
             self._consumers[event.workflow_id, event.phase_index] = event.consumer
         found = self._running.get(getattr(event, "execution_id", ExecutionId(b"")))
@@ -69,7 +70,7 @@ class EventMessages:
         return None
 
     def refusal(self, execution: ExecutionId, phase: PhaseIndex, error: str) -> str | None:
-        """The message for a failed delivery; each error is reported once."""
+        """Return a message for a failed delivery, or None if the same error was already reported."""
         if not error or (execution, phase, error) in self._refused or (execution, phase) not in self._results:
             return None
         self._refused.add((execution, phase, error))
@@ -90,7 +91,7 @@ async def print_events(
     tell: Callable[[str], None],
     started: Callable[[ExecutionId], None] = lambda _: None,
 ) -> None:
-    """Print the events of the workflows with these names, until cancelled. `started` is called for each execution."""
+    """Print the events of the named workflows until cancelled. Calls `on_started` for each new execution."""
     effects = EventMessages(workflows, contracts)
     async with EvmChain.connect(network.chain) as chain:
         deliveries = await open_deliveries(chain, network.chain)
@@ -115,7 +116,7 @@ async def print_events(
 
 
 async def _tell_refusals(effects: EventMessages, network: NetworkConfig, tell: Callable[[str], None]) -> None:
-    """Print failed deliveries that aggregators report."""
+    """Query the aggregators for failed deliveries, and print each new failure."""
     for execution in effects.undelivered:
         for one in await asyncio.to_thread(ask_of_deliveries, network, execution):
             if said := effects.refusal(execution, PhaseIndex(one["phase"]), one["error"]):

@@ -1,4 +1,4 @@
-"""Deploys a project's contracts on a local network, and runs its story."""
+"""Deploys a project's contracts on a local network, and runs its scenario script, `story.py`."""
 
 import asyncio
 from collections.abc import Callable
@@ -20,26 +20,28 @@ if TYPE_CHECKING:
 
 STORY = "story.py"
 SOURCES = ("contracts", "src", "out")
-"""Where Foundry's projects have their contracts, and what it makes of them."""
+"""The folders that hold a Foundry project's Solidity sources and build output."""
 LOOK_S = 1.0
 
 
 @dataclass(frozen=True, slots=True)
 class LocalProject:
-    """The project in this folder. `say` prints a message for the user."""
+    """A project on a local network. `say` is the callback that prints a message for the user."""
 
     folder: Path
     say: Callable[[str], None]
 
     @property
     def specs(self) -> tuple[str, ...]:
-        """The project's workflows."""
+        """The specs (FILE.py or FILE.py:NAME) of the project's workflows."""
         from hourglass.cli.project.settings import load_project
 
         return load_project(self.folder).specs(self.folder)
 
     async def prepare(self, network: "LocalNetwork") -> None:
-        """Deploy the contracts, before nodes read their addresses, and prepare the story."""
+        """Deploy the project's contracts and run `prepare` from `story.py`. Must run before the nodes read the
+        addresses.
+        """
         from hourglass.cli.project.contracts import deploy_locally
 
         for one in await deploy_locally(self.folder, network):
@@ -47,18 +49,18 @@ class LocalProject:
         await self._tell("prepare", network)
 
     async def play(self, network: "LocalNetwork") -> None:
-        """Run the story once the service is ready. Raises ConfigError if it fails."""
+        """Run `play` from `story.py` once the network is ready. Raises ConfigError if the script fails."""
         await self._tell("play", network)
 
     async def try_to_play(self, network: "LocalNetwork") -> None:
-        """The same, but only reports a failure, so that the network continues."""
+        """Run `play` from `story.py`, but print a failure instead of raising, so that the network keeps running."""
         try:
             await self.play(network)
         except HourglassError as error:
             self.say(f"[red]✗[/red] {escape(str(error))}")
 
     async def tell_changes(self, network: "LocalNetwork") -> None:
-        """Report until cancelled which contracts are no longer what was deployed."""
+        """Watch the project's files until cancelled, and report contracts that differ from their deployment."""
         from hourglass.cli.project.changes import changed_contracts
 
         chain_id, deployment = network.anvil.chain_id, network.deployment
@@ -71,7 +73,7 @@ class LocalProject:
             for path in dict(self._modified("*.sol") - sources):
                 self.say(f"{escape(path)} has changed: run `forge build`, and restart `hourglass dev`.")
             sources = self._modified("*.sol")
-            with suppress(HourglassError, OSError, ValueError):  # half written
+            with suppress(HourglassError, OSError, ValueError):  # a file may be only partly written
                 changed = changed_contracts(
                     self.folder, chain_id, deployment.admin.address, deployment.deliveries
                 )
@@ -80,13 +82,13 @@ class LocalProject:
                     self.say(f"{escape(name)} has changed since it was deployed: restart `hourglass dev`.")
 
     def _modified(self, pattern: str = "*") -> set[tuple[str, int]]:
-        """The project's settings, sources and compiled contracts, and when each was written."""
+        """Return the path and modification time of the project's settings, Solidity sources and build artifacts."""
         files = [path for folder in SOURCES for path in (self.folder / folder).rglob(pattern)]
         found = [self.folder / PROJECT, *files] if pattern == "*" else files
         return {(str(one.relative_to(self.folder)), one.stat().st_mtime_ns) for one in found if one.is_file()}
 
     def contracts(self, network: "LocalNetwork") -> "dict[Address, str]":
-        """The contracts' names by address."""
+        """Return the names of the project's deployed contracts, by address."""
         known = read_addresses(self.folder, network.anvil.chain_id)
         return {address: name for name, address in known.items()}
 

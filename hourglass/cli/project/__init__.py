@@ -1,1 +1,1 @@
-"""Settings and contracts of a project made by `hourglass new`."""
+"""Creates projects with `hourglass new`, loads their settings, and deploys their contracts."""

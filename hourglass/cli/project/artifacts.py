@@ -1,4 +1,4 @@
-"""Reads a project's contracts as Foundry has compiled them, and links them to their libraries."""
+"""Reads a project's Foundry build artifacts, and links contracts to their libraries."""
 
 import json
 from collections.abc import Mapping, Sequence
@@ -14,17 +14,17 @@ from hourglass.project.foundry_output import foundry_output
 
 @dataclass(frozen=True, slots=True)
 class Compiled:
-    """A contract that can be deployed."""
+    """A compiled and linked contract, ready to deploy."""
 
     contract: Contract
     libraries: tuple[bytes, ...] = ()
-    """The creation code of each library that it calls, in the order of deployment."""
+    """The creation code of each linked library, in deployment order."""
 
 
 @dataclass(frozen=True, slots=True)
 class _Artifact:
     source: str
-    """Its Solidity file: "src/Till.sol"."""
+    """The path of the Solidity source file, such as "src/Till.sol"."""
     name: str
     output: Mapping[str, Any]
 
@@ -33,12 +33,17 @@ class _Artifact:
 
     @property
     def code(self) -> str:
-        """Hexadecimal, with a placeholder for each library's address. Empty for interfaces and abstract contracts."""
+        """The creation bytecode in hex, with placeholders for library addresses. Empty for interfaces and abstract
+        contracts.
+        """
         return str(self.output["bytecode"]["object"]).removeprefix("0x")
 
 
 def compiled_contract(folder: Path, name: str) -> Compiled:
-    """The project's contract `Till` or `src/Till.sol:Till`, or a ready-made one. Raises ConfigError."""
+    """Load and link a contract by name, such as `Till` or `src/Till.sol:Till`.
+
+    Falls back to the contracts bundled with Hourglass Workflow. Raises ConfigError if the name is unknown or ambiguous.
+    """
     out, sources = foundry_output(folder)
     found = _named(out, name)
     if not found:
@@ -49,19 +54,19 @@ def compiled_contract(folder: Path, name: str) -> Compiled:
     usable = [one for one in found if one.code]
     if not usable:
         raise invalid_config(f"{found[0]} has no bytecode: it is an interface or an abstract contract.")
-    # Tests and dependencies may have a contract of the same name.
+    # Prefer the project's sources, because tests and dependencies may define a contract with the same name.
     chosen = [one for one in usable if PurePosixPath(one.source).is_relative_to(sources)] or usable
     if len(chosen) > 1:
         choice = " or ".join(map(str, chosen))
-        raise invalid_config(f"{out} has several contracts {name}: write {choice}.")
+        raise invalid_config(f"{out} has several contracts named {name}: write {choice}.")
     return _linked(out, chosen[0])
 
 
 def _named(out: Path, name: str) -> Sequence[_Artifact]:
-    """All contracts of this name, and from this file if it is given."""
+    """Find all artifacts with this contract name, restricted to one source file if `name` is FILE:NAME."""
     file, _, plain = name.rpartition(":")
     found: dict[str, _Artifact] = {}
-    # Other profiles may have their output in folders of this one.
+    # Prefer shallow paths, because other Foundry profiles may write their output to subfolders.
     for path in sorted(out.glob(f"**/{plain}.json"), key=lambda path: (len(path.parts), path)):
         output = json.loads(path.read_text("utf-8"))
         target = output.get("metadata", {}).get("settings", {}).get("compilationTarget", {})
@@ -72,7 +77,7 @@ def _named(out: Path, name: str) -> Sequence[_Artifact]:
 
 
 def _is_same_file(source: str, written: str) -> bool:
-    """Either may lack the folders that the other begins with."""
+    """Return True if one path is a suffix of the other. An empty path matches every file."""
     parts = PurePosixPath(source).parts, PurePosixPath(written).parts
     shared = min(map(len, parts))
     return not shared or parts[0][-shared:] == parts[1][-shared:]

@@ -1,4 +1,4 @@
-"""Finds contracts of a project that are not what its code and settings say now."""
+"""Finds deployed contracts that no longer match the project's code and settings."""
 
 from collections.abc import Mapping
 from contextlib import suppress
@@ -24,16 +24,16 @@ from hourglass.workflow.identifiers import Address
 def changed_contracts(
     folder: Path, chain_id: int, creator: Address | None, deliveries: Address | None
 ) -> dict[str, Address]:
-    """The deployed contracts whose compiled code or arguments have changed since, by name.
+    """Return the contracts whose bytecode or constructor arguments have changed since deployment, by name.
 
-    Those that can't be judged are left out, such as one that was never compiled here.
+    Contracts that cannot be compared, for example because they were never compiled here, are skipped.
     """
     if not (folder / PROJECT).is_file():
         return {}
     known = read_addresses(folder, chain_id)
     named: Mapping[str, Address | None] = {"creator": creator, "deliveries": deliveries, **known}
     project, changed = load_project(folder), {}
-    # Elsewhere the real ones stand in the place of stand-ins.
+    # Mock contracts (`stand_ins`) exist only on a local chain. Other chains use the real contracts.
     contracts = project.all_contracts if chain_id == LOCAL_CHAIN else project.contracts
     for name, (contract, *arguments) in contracts.items():
         with suppress(ConfigError):
@@ -44,17 +44,18 @@ def changed_contracts(
 
 
 def in_words(name: str, address: Address) -> str:
-    """What to do about a contract that has changed."""
+    """Return a message that explains how to replace a changed contract."""
     return (
-        f"{name} at {address} was deployed from other code or arguments than the project has now. To replace it, "
-        f"delete its address from {ADDRESSES}, run `hourglass deploy contracts`, and register the workflow again."
+        f"{name} at {address} was deployed from different code or arguments than the project now has. To replace "
+        f"it, delete its address from {ADDRESSES}, run `hourglass deploy contracts`, and register the workflow "
+        "again."
     )
 
 
 async def review_contracts(
     chain: EvmChain, definition: WorkflowDefinition, creator: Address | None, deliveries: Address | None
 ) -> tuple[Finding, ...]:
-    """Warnings about the contracts that a workflow has asked for: consumers, events' sources, what handlers call."""
+    """Return a warning for each project contract that the workflow refers to and that has changed or is missing."""
     found = []
     phases = {one.account: index for index, one in definition.consumers.items()}
     for folder, contracts in contracts_asked_for(chain.chain_id).items():

@@ -35,15 +35,15 @@ class Placed:
     name: str
     address: Address
     gas_used: int
-    """0: it existed already."""
+    """The gas used by the deployment, or 0 if the contract already existed."""
 
 
 async def deploy_contracts(
     folder: Path, chain: EvmChain, sender: TransactionSender, deliveries: Address | None
 ) -> list[Placed]:
-    """Deploy the contracts without an address on this chain; on a local chain, also those that changed.
+    """Deploy the project's contracts that have no address on this chain. On a local chain, also redeploy changed ones.
 
-    Raises ConfigError or ChainError. Addresses of contracts deployed before the error are saved.
+    Raises ConfigError or ChainError. The addresses of contracts deployed before the error are still saved.
     """
     project = load_project(folder)
     is_local = chain.chain_id == LOCAL_CHAIN
@@ -73,7 +73,7 @@ async def deploy_contracts(
 
 
 async def deploy_locally(folder: Path, network: "LocalNetwork") -> list[Placed]:
-    """The same on a local network, whose nodes need not run yet."""
+    """Deploy the project's contracts on a local network. The network's nodes do not have to be running yet."""
     deployment = network.deployment
     config = ChainConfig(
         rpc_url=network.anvil.rpc_url,
@@ -87,12 +87,15 @@ async def deploy_locally(folder: Path, network: "LocalNetwork") -> list[Placed]:
 
 
 def salt_of(name: str) -> bytes:
-    """Tells apart a project's contracts that have equal code and arguments."""
+    """Derive a CREATE2 salt from a contract's name, so that identical contracts get different addresses."""
     return bytes(keccak(name.encode()))
 
 
 def creation_of(folder: Path, name: str, arguments: Sequence[Any], named: Mapping[str, Address]) -> bytes:
-    """The creation code with arguments. `named`: the addresses for $names. Raises ConfigError."""
+    """Return a contract's creation code with its encoded constructor arguments.
+
+    `addresses` resolves `$name` references in the arguments. Raises ConfigError.
+    """
     contract = compiled_contract(folder, name).contract
     kinds = contract.constructor
     try:
@@ -105,7 +108,7 @@ def creation_of(folder: Path, name: str, arguments: Sequence[Any], named: Mappin
 
 
 def _value(kind: AbiType, given: Any, named: Mapping[str, Address]) -> Any:
-    """An argument in the encoder's form. Settings have texts."""
+    """Convert a constructor argument from the settings, where scalars are strings, to a value for the ABI encoder."""
     if isinstance(given, list):
         kinds = kind.parts or (kind.item,) * len(given)
         if len(kinds) != len(given) or None in kinds:
@@ -121,6 +124,6 @@ def _value(kind: AbiType, given: Any, named: Mapping[str, Address]) -> Any:
         return SafeLoader.bool_values[given.lower()]
     if kind.name.startswith(("uint", "int")):
         if OCTAL.fullmatch(given):
-            raise ValueError(f"{given} is an octal number in YAML: write it without the first 0")
+            raise ValueError(f"{given} is an octal number in YAML: write it without the leading 0")
         given = given.replace("_", "")
     return given if kind.name == "string" else value_in(kind, given)

@@ -23,22 +23,26 @@ class ProjectConfig(StrictModel):
     """The settings of a project."""
 
     workflows: tuple[str, ...] = ("workflow.py",)
-    """FILE.py, FILE.py:NAME or MODULE:NAME, relative to the project's folder. `hourglass dev` serves them."""
+    """The workflows that `hourglass dev` serves, as FILE.py, FILE.py:NAME or MODULE:NAME, relative to the project
+    folder.
+    """
     contracts: dict[str, Code] = Field(default={})
-    """The project's contracts by the names that its code uses, in order of deployment, each with its constructor's
-    arguments. $NAME is the address of an earlier one, $deliveries that of the network's Deliveries, $creator the
-    account that deploys and registers."""
+    """The project's contracts in deployment order. Each key is the name that workflow code uses, and each value lists
+    the Solidity contract and its constructor arguments. In arguments, $NAME is the address of an earlier contract,
+    $deliveries is the network's Deliveries contract, and $creator is the account that deploys and registers.
+    """
     stand_ins: dict[str, Code] = Field(default={})
-    """Contracts only for local networks, in the same form, deployed first. On other chains they exist already, and
-    addresses.json has their addresses."""
+    """Mock contracts for local networks, in the same format as `contracts` and deployed first. On other chains,
+    addresses.json must give the addresses of the real contracts.
+    """
 
     @property
     def all_contracts(self) -> dict[str, tuple[Any, ...]]:
-        """All contracts of a local network."""
+        """All contracts to deploy on a local network, mocks first."""
         return self.stand_ins | self.contracts
 
     def specs(self, folder: Path) -> tuple[str, ...]:
-        """The workflows, with the project's folder."""
+        """Return the workflow specs with paths resolved against the project folder."""
         return tuple(_placed(folder.resolve(), one) for one in self.workflows)
 
 
@@ -51,9 +55,10 @@ def _placed(folder: Path, workflow: str) -> str:
 
 
 def load_project(folder: Path) -> ProjectConfig:
-    """Load the settings in this folder. Raises ConfigError.
+    """Load the project settings from this folder. Raises ConfigError.
 
-    Contracts' arguments are texts, since YAML reads 0x… as a number: the constructor says what they are.
+    Constructor arguments are kept as strings, because YAML would parse 0x… as a number. The constructor's ABI
+    determines their types later.
     """
     given = given_by_file(folder / PROJECT)
     if isinstance(given.values, dict) and given.text is not None:
@@ -64,7 +69,10 @@ def load_project(folder: Path) -> ProjectConfig:
 
 
 def unknown_contracts() -> Iterator[str]:
-    """What is wrong with contracts' names in the workflow that was loaded last: on a local chain any has an address."""
+    """Yield a message for each contract name that the last loaded workflow uses but the project does not define.
+
+    Loading does not catch such typos, because on a local chain every name resolves to an address.
+    """
     for folder, name in sorted(asked):
         if not (folder / PROJECT).is_file():
             continue
@@ -79,9 +87,9 @@ def unknown_contracts() -> Iterator[str]:
 
 
 def find_project() -> Path | None:
-    """The project's folder, if this folder is in a project.
+    """Return the root of the project that contains the current folder, or None outside a project.
 
-    Raises ConfigError(UNTRUSTED_FILE) for another user's, whose code would run.
+    Raises ConfigError(UNTRUSTED_FILE) if another user owns the project, because its code would be run.
     """
     folder = project_folder(Path.cwd())
     if not (folder / PROJECT).is_file():
@@ -91,8 +99,10 @@ def find_project() -> Path | None:
 
 
 def require_project() -> Path:
-    """The same. Raises ConfigError(INVALID_CONFIG) outside a project."""
+    """Return the root of the current project. Raises ConfigError(INVALID_CONFIG) outside a project."""
     folder = find_project()
     if folder is None:
-        raise invalid_config(f"{PROJECT} is missing here and above: create a project with `hourglass new`.")
+        raise invalid_config(
+            f"{PROJECT} is missing in this folder and its parents: create a project with `hourglass new`."
+        )
     return folder

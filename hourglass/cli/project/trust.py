@@ -1,4 +1,4 @@
-"""`hourglass trust`: allows files that commands find by themselves."""
+"""`hourglass trust`: allows commands to use a file or folder that they discover automatically."""
 
 from pathlib import Path
 from typing import Annotated
@@ -9,11 +9,13 @@ from hourglass.cli.common.output import say
 from hourglass.project.trusted_files import trust as allow
 
 
-def trust(path: Annotated[Path, typer.Argument(help="The file or folder, as the refusal names it.")]) -> None:
+def trust(
+    path: Annotated[Path, typer.Argument(help="The file or folder to trust, as shown in the error message.")],
+) -> None:
     """Trust a discovered file or folder that belongs to another user or references external secrets.
 
-    A file is allowed as it is now: after a change, allow it again. A folder is allowed with all that will ever be in
-    it, and its code runs as you.
+    A file is trusted only with its current content, so trust it again after a change. A folder is trusted with all of
+    its current and future content, and its code runs with your privileges.
     """
     listed = allow(path)
-    say(f"Commands may use {path.resolve()}. To take that back, delete its line in {listed}.")
+    say(f"Commands may use {path.resolve()}. To revoke this, delete its line in {listed}.")

@@ -1,1 +1,1 @@
-"""`hourglass schedule`: starts executions at certain times, and for events."""
+"""`hourglass schedule`: starts executions at scheduled times or in response to events."""

@@ -1,4 +1,4 @@
-"""An account with its schedules on one network."""
+"""Combines a paying account with the network's `Schedules` contract."""
 
 from dataclasses import dataclass
 from typing import Any
@@ -18,13 +18,16 @@ class ScheduleAccount(Payer):
     schedules: EvmSchedules
 
     async def as_owner(self, which: str, function: str, *arguments: Any) -> Receipt:
-        """Make a call of a schedule that only its owner may make."""
+        """Send an owner-only call to the schedule contract at `schedule_address`."""
         return await self.send(self.schedules.owners_call(address_of(which), function, *arguments))
 
 
 async def with_schedules(payer: Payer) -> ScheduleAccount:
-    """Raises ConfigError(CONTRACT_MISSING) if the network's file has no `chain.schedules`."""
+    """Connect a payer to the network's `Schedules` contract.
+
+    Raises ConfigError(CONTRACT_MISSING) if the network file has no `chain.schedules`.
+    """
     schedules = await open_schedules(payer.chain, payer.network.chain)
     if schedules is None:
-        raise ConfigError(Reason.CONTRACT_MISSING, "The network's file has no `chain.schedules`.")
+        raise ConfigError(Reason.CONTRACT_MISSING, "The network file has no `chain.schedules`.")
     return ScheduleAccount(payer.network, payer.chain, payer.sender, schedules)

@@ -32,14 +32,20 @@ SHOWN_OCCURRENCES = 5
 EVERYTHING = 2**256 - 1
 
 ScheduleAddress = Annotated[
-    str, typer.Argument(metavar="SCHEDULE", help="The schedule's address, as `list` shows it.")
+    str,
+    typer.Argument(metavar="SCHEDULE", help="The schedule's address, as shown by `hourglass schedule list`."),
 ]
 PerDay = Annotated[
-    str | None, typer.Option(help="The most ether to spend per day (UTC). Default: a tenth of the deposit.")
+    str | None,
+    typer.Option(
+        help="The maximum ether to spend per day (UTC). Default for a new schedule: a tenth of the deposit."
+    ),
 ]
 MaxGasPrice = Annotated[
     float | None,
-    typer.Option(help="The highest gas price to pay, in gwei. Default: the network's `max_fee_gwei`."),
+    typer.Option(
+        help="The maximum gas price, in gwei. Default for a new schedule: the network's `max_fee_gwei`."
+    ),
 ]
 
 
@@ -50,45 +56,55 @@ async def create(
         str,
         typer.Argument(
             metavar="WORKFLOW",
-            help="FILE.py:NAME, for the schedules in that file; or a registered name, with --every.",
+            help="FILE.py:NAME, to create the schedules defined in that file; or a registered workflow's "
+            "name, with --every.",
         ),
     ],
     deposit: Annotated[
         str,
         typer.Option(
-            help="The ether to deposit for fees and gas, in each schedule. You can withdraw the rest."
+            help="The ether to deposit in each schedule for fees and gas. Any unspent amount can be "
+            "withdrawn."
         ),
     ],
     every: Annotated[
-        str | None, typer.Option(help='"5m", "1h30m", or a cron expression in UTC: "0 8 * * 1-5".')
+        str | None,
+        typer.Option(
+            help='An interval such as "5m" or "1h30m", or a cron expression in UTC such as "0 8 * * 1-5".'
+        ),
     ] = None,
     input: Annotated[
-        str, typer.Option("--input", "-i", help="Each execution's payload: text, 0x-hexadecimal, or @FILE.")
+        str, typer.Option("--input", "-i", help="Each execution's payload: text, 0x-prefixed hex, or @FILE.")
     ] = "",
     overlap: Annotated[
-        str, typer.Option(help="If the previous execution still runs: skip, wait, or start anyway.")
+        str, typer.Option(help="What to do if the previous execution is still running: skip, wait or start.")
     ] = "skip",
     catch_up: Annotated[
         str,
         typer.Option(
-            help="How late a missed occurrence may still start; 0s: only the latest one is made up for."
+            help="How late a missed occurrence may still start. With 0s, only the latest missed occurrence "
+            "is started."
         ),
     ] = "0s",
     runs: Annotated[int | None, typer.Option(min=1, help="The number of occurrences to start.")] = None,
-    ends: Annotated[datetime | None, typer.Option(help="The end of the schedule, in UTC.")] = None,
+    ends: Annotated[
+        datetime | None, typer.Option(help="The date and time at which the schedule ends, in UTC.")
+    ] = None,
     creator: CreatorOption = None,
     per_day: PerDay = None,
     max_gas_price: MaxGasPrice = None,
     again: Annotated[
-        bool, typer.Option("--again", help="Create a schedule even if the account has one with these terms.")
+        bool,
+        typer.Option("--again", help="Create a schedule even if the account already has an identical one."),
     ] = False,
     output: Output = Format.table,
 ) -> None:
-    """Run a workflow automatically, in its newest version, until the deposit is used up.
+    """Run the latest version of a workflow on a schedule, until the deposit is used up.
 
-    Aggregators start each occurrence once. Anybody else may do so, too, and gets the gas refunded.
+    Each occurrence is started once, normally by an aggregator. Starting is permissionless, and the caller is reimbursed
+    for gas.
     """
-    # Before the workflow, whose contracts are on this network's chain.
+    # Load the network first, so that the workflow's contract addresses resolve on the network's chain.
     network = context.network
     if every is None:
         written = load_workflow(workflow)
@@ -115,7 +131,7 @@ async def create(
 async def list_(
     context: Context,
     all: Annotated[
-        bool, typer.Option("--all", help="Include schedules of other accounts, and ended ones.")
+        bool, typer.Option("--all", help="Include ended schedules and other accounts' schedules.")
     ] = False,
     output: Output = Format.table,
 ) -> None:
@@ -132,10 +148,10 @@ async def list_(
 
 @app.command(name="show")
 async def show_(context: Context, which: ScheduleAddress, output: Output = Format.table) -> None:
-    """Show a schedule: its terms, next occurrence, executions, and missed occurrences with reasons."""
+    """Show a schedule's settings, next occurrence, recent executions, and missed occurrences with their reasons."""
     account = await with_schedules(await context.payer())
     schedules, deliveries = account.schedules, await open_deliveries(account.chain, account.network.chain)
-    found, timed = await during("Asking the chain", inquire(schedules, address_of(which), deliveries)), None
+    found, timed = await during("Querying the chain", inquire(schedules, address_of(which), deliveries)), None
     if not found.stands.is_for_events:
         timed = await schedules.view(found.stands.schedule, SHOWN_OCCURRENCES)
     show_one(output, details(found, timed))
@@ -146,12 +162,12 @@ async def pause(context: AccountContext, which: ScheduleAddress) -> None:
     """Pause a schedule until it is resumed."""
     account = await with_schedules(await context.payer())
     await account.as_owner(which, "setPaused", True)
-    note("It is paused.")
+    note("The schedule is paused.")
 
 
 @app.command()
 async def resume(context: AccountContext, which: ScheduleAddress) -> None:
-    """Resume a schedule with its next occurrence; those during the pause are skipped."""
+    """Resume a paused schedule at its next occurrence. Occurrences during the pause are skipped."""
     account = await with_schedules(await context.payer())
     await account.as_owner(which, "setPaused", False)
     note("The schedule is active again.")
@@ -159,7 +175,7 @@ async def resume(context: AccountContext, which: ScheduleAddress) -> None:
 
 @app.command(name="run-now")
 async def run_now(context: AccountContext, which: ScheduleAddress, output: Output = Format.table) -> None:
-    """Start an extra execution now. The account pays the gas, and the deposit the fee."""
+    """Start an extra execution now. The account pays for gas, and the fee is paid from the schedule's deposit."""
     account = await with_schedules(await context.payer())
     receipt = await account.as_owner(which, "startNow")
     (started,) = (one.event for one in receipt.events if isinstance(one.event, WorkflowExecutionStarted))
@@ -168,9 +184,11 @@ async def run_now(context: AccountContext, which: ScheduleAddress, output: Outpu
 
 @app.command()
 async def deposit(
-    context: AccountContext, which: ScheduleAddress, amount: Annotated[str, typer.Argument(help="In ether.")]
+    context: AccountContext,
+    which: ScheduleAddress,
+    amount: Annotated[str, typer.Argument(help="The amount in ether.")],
 ) -> None:
-    """Add to a schedule's deposit. Anybody may do so."""
+    """Add ether to a schedule's deposit. Any account may do this."""
     account = await with_schedules(await context.payer())
     await account.send(CallContract(address_of(which), b"", ETHER.parsed(amount, "AMOUNT")))
     note("The amount was added.")
@@ -183,7 +201,7 @@ async def limit(
     per_day: PerDay = None,
     max_gas_price: MaxGasPrice = None,
     runs: Annotated[
-        int | None, typer.Option(min=0, help="The number of further occurrences to start.")
+        int | None, typer.Option(min=0, help="The remaining number of occurrences to start.")
     ] = None,
 ) -> None:
     """Change a schedule's spending limits and its number of occurrences."""
@@ -196,12 +214,15 @@ async def limit(
     )
     await print_shortages_of(account, address_of(which), changed)
     await account.as_owner(which, "setLimits", changed.as_tuple())
-    note("It is changed.")
+    note("The schedule's limits were changed.")
 
 
 @app.command()
 async def trust(context: AccountContext, which: ScheduleAddress) -> None:
-    """Have your consumer contracts act on what another account's schedule starts. For the workflow's creator."""
+    """Let your consumer contracts accept executions started by another account's schedule.
+
+    Only the workflow's creator can run this command.
+    """
     account = await with_schedules(await context.payer())
     schedule = await account.schedules.one(address_of(which))
     if schedule.creator != account.address:
@@ -210,7 +231,7 @@ async def trust(context: AccountContext, which: ScheduleAddress) -> None:
         )
     deliveries = await require_deliveries(account.chain, account.network.chain)
     await account.send(deliveries.trusting(schedule.schedule))
-    note("Consumers accept its executions from now on.")
+    note("Consumers accept this schedule's executions from now on.")
 
 
 @app.command()

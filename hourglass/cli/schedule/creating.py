@@ -1,4 +1,4 @@
-"""Creates a workflow's schedules, each once, and has its consumers accept what they start."""
+"""Creates a workflow's schedules idempotently, and authorizes them to start executions for its consumers."""
 
 import asyncio
 from collections.abc import Sequence
@@ -32,12 +32,12 @@ from hourglass.workflow.trigger_conditions import ChainEvent
 
 POLL_S = 0.5
 DAYS_OF_DEPOSIT = 10
-"""Without a limit, a day may spend this share of the deposit."""
+"""The default daily spending limit is the deposit divided by this number."""
 
 
 @dataclass(frozen=True, slots=True)
 class Starts:
-    """What starts a workflow."""
+    """The timed schedules, chain events and other workflows' results that start a workflow."""
 
     times: tuple[Schedule, ...]
     events: tuple[ChainEvent, ...] = ()
@@ -45,7 +45,7 @@ class Starts:
 
     @classmethod
     def written_in(cls, workflow: Workflow) -> "Starts":
-        """The schedules and events in the workflow's file."""
+        """Collect the schedules, events and awaited results that a workflow's code declares."""
         return cls(tuple(workflow.schedules), tuple(workflow.awaited), tuple(workflow.awaited_results))
 
     def __len__(self) -> int:
@@ -54,14 +54,14 @@ class Starts:
 
 @dataclass(frozen=True, slots=True)
 class _Planned:
-    """A schedule to create, unless it exists."""
+    """A planned schedule: the call that creates it, and the address of an identical existing schedule, if any."""
 
     call: CallContract
     existing: Address | None
     schedule: Schedule | None = None
-    """None for events."""
+    """The timing of a timed schedule, or None for an event-driven schedule."""
     name: str = ""
-    """What starts it, where the chain may not know that."""
+    """A display name for the trigger, for cases in which it cannot be derived from the chain."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,7 +77,7 @@ class ScheduleCreator:
     """The deposit of each schedule."""
 
     async def _registered(self) -> RegisteredWorkflow:
-        """The workflow's newest version. Raises ConfigError(UNKNOWN_NAME)."""
+        """Return the workflow's latest version. Raises ConfigError(UNKNOWN_NAME) if it is not registered."""
         found = await self.account.chain.latest_workflow(self.creator, self.workflow)
         if found is None:
             raise unknown_name(
@@ -86,7 +86,9 @@ class ScheduleCreator:
         return found
 
     async def create(self, starts: Starts, again: bool = False) -> list[dict[str, Any]]:
-        """A row for each schedule. One that exists is not created `again`, unless that is wanted."""
+        """Create the schedules, and return a table row for each. Identical existing schedules are reused unless
+        `again`.
+        """
         workflow = await self._registered()
         await self._require_amounts(starts.events)
         planned = await self._planned(starts, () if again else await self._active_schedules())
@@ -102,7 +104,7 @@ class ScheduleCreator:
             found.append(_Planned(call, await self._find_equal(one, call, known), one))
         awaited: list[tuple[ChainEvent | ResultEvent, str]] = [(event, "") for event in starts.events]
         for result in starts.results:
-            # The other workflow may not be registered yet, so the chain may not know its name.
+            # Keep the name locally, because the other workflow may not be registered on-chain yet.
             completed = result.event(self.creator, self.account.chain.state_machine)
             awaited.append((completed, f"result of {result.workflow}: {result.phase}"))
         for event, name in awaited:
@@ -116,13 +118,16 @@ class ScheduleCreator:
         if made is None:
             made = await schedules.created_in((await self.account.send(planned.call)).tx_hash)
         else:
-            note(f"{made} has the same terms, so no other was created. --again creates one.")
+            note(f"{made} has the same terms, so no new schedule was created. Use --again to create another.")
         await self._trust(made)
         shown = row(await schedules.one(made))
         return shown | {"every": planned.name} if planned.name else shown
 
     async def _check_money(self, workflow: RegisteredWorkflow, new: Sequence[_Planned]) -> None:
-        """Say what is about to be paid, and what that money can't do. Raises ConfigError if the account has less."""
+        """Print the total deposit, and warn about limits that are too low.
+
+        Raises ConfigError if the account cannot pay the deposits.
+        """
         chain, payer = self.account.chain, self.account.address
         total, owned = len(new) * self.deposit_wei, await chain.balance(payer)
         if len(new) > 1:
@@ -134,7 +139,10 @@ class ScheduleCreator:
             await print_shortages(chain, workflow, payer, one.schedule, self.limits, self.deposit_wei)
 
     async def _trust(self, schedule: Address) -> None:
-        """Let consumers accept the executions that the schedule starts. Only the workflow's creator can."""
+        """Authorize the schedule as a starter, so that consumers accept its executions.
+
+        Only the workflow's creator can do this. For any other account, print a warning instead.
+        """
         deliveries = await open_deliveries(self.account.chain, self.account.network.chain)
         if deliveries is None or await deliveries.starts_for(self.creator, schedule):
             return
@@ -146,13 +154,13 @@ class ScheduleCreator:
             consumer = await deliveries.consumer_of(workflow.workflow_id, index)
             if consumer is not None:
                 note(
-                    f"! {consumer.account} refuses the results of what this schedule starts, until {self.creator} "
+                    f"! {consumer.account} rejects the results of this schedule's executions until {self.creator} "
                     f"runs `hourglass schedule trust {schedule}`."
                 )
                 return
 
     async def _require_amounts(self, events: Sequence[ChainEvent]) -> None:
-        """Raises ConfigError if the contract `Schedules` is too old for one of these."""
+        """Raise ConfigError if an event uses `at_least` and the deployed `Schedules` contract is too old to support it."""
         if not any(isinstance(one, LargeEvent) for one in events):
             return
         schedules = self.account.schedules
@@ -160,18 +168,18 @@ class ScheduleCreator:
             await self.account.chain.view(load_contract("Schedules"), schedules.address, "eventCount")
         except RevertedError as error:
             raise invalid_config(
-                f"The contract Schedules at {schedules.address} is of an older release and does not support "
-                "`at_least`: remove `schedules` from the network's file, run `hourglass deploy schedules`, and add "
+                f"The Schedules contract at {schedules.address} is from an older release and does not support "
+                "`at_least`: remove `schedules` from the network file, run `hourglass deploy schedules`, and add "
                 "the setting that it prints."
             ) from error
 
-    # ── What an earlier command has created ───────────────────────────────────────────────────────────
+    # ── Finding existing schedules ────────────────────────────────────────────────────────────────────
 
     async def _active_schedules(self) -> tuple[Overview, ...]:
-        """The account's schedules of this workflow that still start something."""
+        """Return the account's active, funded schedules for this workflow."""
         chain, address = self.account.chain, self.account.address
         with suppress(TimeoutError):
-            # An interrupted command may have left its transaction to the pool.
+            # Wait for pending transactions: an interrupted command may have left one in the mempool.
             async with asyncio.timeout(self.account.network.chain.transaction_patience_s):
                 while await chain.next_nonce(address) > await chain.mined_nonce(address):
                     await asyncio.sleep(POLL_S)
@@ -187,7 +195,7 @@ class ScheduleCreator:
     async def _find_equal(
         self, wanted: Schedule, call: CallContract, known: Sequence[Overview]
     ) -> Address | None:
-        """A schedule with the same times and payload."""
+        """Return the address of an existing schedule with the same timing and payload, or None."""
         _, (terms, _) = load_contract("Schedules").called(call.data)
         _, _, asked = schedule_of(terms, wanted.runs)
         for one in known:
@@ -202,7 +210,7 @@ class ScheduleCreator:
     async def _find_for_event(
         self, wanted: ChainEvent | ResultEvent, known: Sequence[Overview]
     ) -> Address | None:
-        """A schedule for the same event."""
+        """Return the address of an existing schedule for the same event, or None."""
         topics = tuple(topic if any(topic) else None for topic in wanted.topics)
         at_least = wanted.at_least if isinstance(wanted, LargeEvent) else 0
         for one in known:
@@ -216,7 +224,7 @@ class ScheduleCreator:
 def limits_of(
     network: NetworkConfig, deposit: str, per_day: str | None, max_gas_price_gwei: float | None
 ) -> tuple[Limits, int]:
-    """Limits and deposit in wei, from the options and the network's own limit. Raises ConfigError(INVALID_CONFIG)."""
+    """Parse the options into spending limits and a deposit in wei. Raises ConfigError(INVALID_CONFIG)."""
     whole = ETHER.parsed(deposit, "--deposit")
     price = network.chain.max_fee_gwei if max_gas_price_gwei is None else max_gas_price_gwei
     most = whole // DAYS_OF_DEPOSIT if per_day is None else ETHER.parsed(per_day, "--per-day")

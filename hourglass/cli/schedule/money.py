@@ -1,4 +1,4 @@
-"""Says what keeps a schedule's money from doing its work, before it is paid."""
+"""Warns if a schedule's deposit or spending limits are too low, before the user pays."""
 
 from collections.abc import Iterator
 from contextlib import suppress
@@ -24,12 +24,12 @@ async def print_shortages(
     limits: Limits,
     deposit_wei: int,
 ) -> None:
-    """Print what limits and deposit are too low for. `schedule`: None for events, which come at any time."""
+    """Print a warning for each limit or deposit that is too low. `schedule` is None for an event-driven schedule."""
     fees, vault, fee_wei = await chain.fees(), await FeeVault.find(chain), 0
     gas_price_wei = fees.base_fee_wei + fees.priority_fee_wei
     if vault is not None:
         payload = b"" if schedule is None else schedule.payload
-        with suppress(RevertedError):  # a pricer may refuse this account, and not the schedule
+        with suppress(RevertedError):  # a pricer may reject this account but accept the schedule
             price = await vault.quote(workflow.workflow_id, payer, payload, len(workflow.definition.phases))
             fee_wei = price.amount if price.token is None else 0
     start_wei = START_GAS * min(gas_price_wei, limits.max_gas_price_wei) + fee_wei
@@ -39,7 +39,7 @@ async def print_shortages(
 
 
 async def print_shortages_of(account: ScheduleAccount, which: Address, limits: Limits) -> None:
-    """The same for a schedule that exists, with these new limits."""
+    """Print funding warnings for an existing schedule, assuming the given new limits."""
     one = await account.schedules.one(which)
     workflow = await account.chain.latest_workflow(one.creator, one.workflow)
     if workflow is not None and limits.runs:
@@ -50,17 +50,20 @@ async def print_shortages_of(account: ScheduleAccount, which: Address, limits: L
 def shortages(
     starts_per_day: float, start_wei: int, gas_price_wei: int, limits: Limits, deposit_wei: int
 ) -> Iterator[str]:
-    """A sentence for each amount that is too low for such starts. Pure."""
+    """Yield a warning for each limit or deposit that is too low for the expected starts. Does no I/O."""
     most, start = limits.per_day_wei, ether(start_wei)
     if gas_price_wei > limits.max_gas_price_wei:
         now, highest = gas_price_wei / WEI_PER_GWEI, limits.max_gas_price_wei / WEI_PER_GWEI
-        yield f"It starts nothing while gas costs {now:.3g} gwei: it pays {highest:g} (--max-gas-price)."
+        yield (
+            f"The schedule starts nothing while gas costs {now:.3g} gwei: it pays at most {highest:g} "
+            "(--max-gas-price)."
+        )
     if deposit_wei < start_wei:
-        yield f"Its deposit of {ether(deposit_wei)} may not pay for a start, which costs about {start}."
+        yield f"The deposit of {ether(deposit_wei)} may not pay for a start, which costs about {start}."
     if most < start_wei:
-        yield f"It may spend {ether(most)} a day (--per-day), and a start costs about {start}."
+        yield f"The schedule may spend {ether(most)} a day (--per-day), but a start costs about {start}."
     elif most < starts_per_day * start_wei:
         yield (
-            f"It may spend {ether(most)} a day (--per-day), which pays for about {most // start_wei:,} of "
+            f"The schedule may spend {ether(most)} a day (--per-day), which pays for about {most // start_wei:,} of "
             f"{starts_per_day:,.0f} starts. The others wait for the next day (UTC)."
         )

@@ -1,4 +1,4 @@
-"""Shows schedules, and warns of deposits that are nearly used up."""
+"""Formats schedules for display, and warns about deposits that are nearly used up."""
 
 from collections.abc import Iterable
 from datetime import UTC, datetime
@@ -16,7 +16,7 @@ DATE = len("2026-12-31")
 
 
 def row(one: Overview) -> dict[str, Any]:
-    """A schedule in a list."""
+    """Format a schedule as a row of `hourglass schedule list`."""
     return {
         "schedule": str(one.schedule),
         "workflow": one.workflow,
@@ -29,7 +29,7 @@ def row(one: Overview) -> dict[str, Any]:
 
 
 def state(one: Overview) -> str:
-    """One word for whether it starts anything."""
+    """Return a schedule's state: "running", "paused", "ended" or "out of money"."""
     if one.is_paused:
         return "paused"
     if not is_active(one):
@@ -38,7 +38,7 @@ def state(one: Overview) -> str:
 
 
 def warn(schedules: Iterable[Overview], now: int) -> None:
-    """Warn of deposits that last only a few days."""
+    """Warn about each schedule whose deposit will run out within a few days."""
     for one in schedules:
         if runs_dry(one, now):
             note(
@@ -48,7 +48,7 @@ def warn(schedules: Iterable[Overview], now: int) -> None:
 
 
 def details(found: Found, timed: ScheduleView | None) -> dict[str, Any]:
-    """One schedule with all its terms. `timed`: for one with fixed times."""
+    """Format a schedule's details for `hourglass schedule show`. `timed` is None for an event-driven schedule."""
     one, shown = found.stands, row(found.stands) | {"owner": str(found.stands.owner)}
     if one.limits is not None:
         per_day = ETHER.shown(one.limits.per_day_wei)

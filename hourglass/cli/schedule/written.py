@@ -1,4 +1,4 @@
-"""Runs a workflow's written schedules on a local network."""
+"""Creates and starts the schedules that a workflow's code declares, on a local network."""
 
 from typing import Any
 
@@ -13,9 +13,9 @@ from hourglass.workflow.authoring import Workflow
 
 
 async def run_written(network: NetworkConfig, workflow: Workflow, ether: str) -> list[dict[str, Any]]:
-    """Register a workflow with the network's own account, and create the schedules in its file.
+    """Register a workflow with the network file's account, and create the schedules that its code declares.
 
-    Each schedule starts an execution at once.
+    Each timed schedule also starts one execution immediately.
     """
     async with quiet_payer(network) as payer:
         account, definition = await with_schedules(payer), workflow.compile()
@@ -26,6 +26,6 @@ async def run_written(network: NetworkConfig, workflow: Workflow, ether: str) ->
         creator = ScheduleCreator(account, account.address, workflow.name, *terms)
         made = await creator.create(Starts.written_in(workflow), again=True)
         for one in made[: len(workflow.schedules)]:
-            # Users who try a service should not have to wait for its first hour.
+            # Start now, so that someone trying the project does not have to wait for the first occurrence.
             await account.as_owner(one["schedule"], "startNow")
         return made

@@ -1,6 +1,6 @@
 """The commands of `hourglass workflow`.
 
-What a command does is imported when it runs: all of it takes as long to load as `--help` otherwise takes.
+Each command imports its implementation lazily. Importing all of them up front would double the time of `--help`.
 """
 
 import json
@@ -34,7 +34,8 @@ from hourglass.errors import HourglassError
 app = typer.Typer()
 
 MaxFee = Annotated[
-    str | None, typer.Option(help="The highest fee to pay, in ether or in the vault's whole tokens.")
+    str | None,
+    typer.Option(help="The maximum fee to pay, in ether or in whole units of the fee vault's token."),
 ]
 
 
@@ -44,27 +45,32 @@ async def validate(
     trigger_source: Annotated[
         list[str] | None,
         typer.Option(
-            help="An address that may trigger conditional phases, as for `workflow register`. Repeat it for more."
+            help="An address that may trigger conditional phases, as for `workflow register`. Repeatable."
         ),
     ] = None,
     creator: Annotated[
         str | None,
-        typer.Option(help="The account that would register the workflow. Default: the network's own."),
+        typer.Option(
+            help="The account that would register the workflow. Default: the account in the network file."
+        ),
     ] = None,
     network: NetworkOrNone = None,
     output: Output = Format.table,
 ) -> None:
-    """Check a workflow before you pay for it: contract errors and likely mistakes.
+    """Check a workflow for errors and likely mistakes before you pay to register it.
 
-    Also checks the handlers' code for what keeps operators from agreeing: clocks, random numbers, network and files in
-    phases that must give equal results, and a missing `await`. `# hourglass: ignore` silences a line.
+    Also scans the handlers' code for a missing `await`, and for nondeterminism that would keep operators from agreeing:
+    clocks, random numbers, and network or file access in phases that require identical results. Add `# hourglass:
+    ignore` to a line to suppress its warning.
 
-    For each phase with a reducer it prints the share of all stake that can move the result, and warns if any stake can.
+    For each phase with a reducer, prints the share of total stake that can shift the result, and warns if any amount of
+    stake can.
 
-    With a network it also checks operator sets, who serves the workflow, who may register it, and the costs. It sends
-    nothing. ✓ is fine, ! runs but may be a mistake, ✗ would be refused. Exits with 1 if there is any ✗.
+    With a network, also checks the operator sets, which operators serve the workflow, whether the account may register
+    it, and the costs. No transactions are sent. ✓ means OK, ! marks a likely mistake, and ✗ marks an error that would
+    be rejected. Exits with 1 if there is any ✗.
     """
-    # Only this command and `workflow register` review code, and load what that takes.
+    # Import lazily: only this command and `workflow register` need the code review modules.
     from hourglass.cli.workflow.review import as_json, print_review, review_workflow
 
     triggers, found = tuple(map(address_of, trigger_source or ())), load_network_if_any(network)
@@ -85,7 +91,7 @@ async def register(
     spec: Spec,
     trigger_source: Annotated[
         list[str] | None,
-        typer.Option(help="An address that may trigger conditional phases. Repeat it for more."),
+        typer.Option(help="An address that may trigger conditional phases. Repeatable."),
     ] = None,
     again: Annotated[
         bool, typer.Option("--again", help="Register a new version even if nothing has changed.")
@@ -93,10 +99,11 @@ async def register(
     max_fee: MaxFee = None,
     output: Output = Format.table,
 ) -> None:
-    """Register a workflow on-chain. A changed definition becomes the name's next version.
+    """Register a workflow on-chain. A changed definition is registered as the workflow's next version.
 
-    First warns of likely mistakes; `workflow validate` does so without registering, and also checks operator sets.
-    Afterwards warns if too few operators serve it. Pays the fee vault's price, if there is a vault.
+    Before registering, warns about likely mistakes. Afterwards, warns if too few operators serve the workflow. Pays the
+    registration fee if the network has a fee vault. To run these checks and also check operator sets without
+    registering, use `workflow validate`.
     """
     from hourglass.cli.insurance.executions import print_fee
     from hourglass.cli.project.changes import review_contracts
@@ -107,7 +114,7 @@ async def register(
     from hourglass.extensions.delivery.contracts.remote_consumers import reports_for
     from hourglass.project.workflow_files import load_workflow
 
-    # Before the workflow, whose contracts are on this network's chain.
+    # Load the network first, so that the workflow's contract addresses resolve on the network's chain.
     network = context.network
     workflow = load_workflow(spec)
     definition = workflow.compile()
@@ -122,13 +129,13 @@ async def register(
     given = triggers, max_fee, again, print_fee, deliveries, reports, others
     sent = register(payer.chain, payer.sender, definition, *given)
     made = await during(f"Registering {definition.name}", sent)
-    with suppress(HourglassError):  # it is registered, whether or not this check works
+    with suppress(HourglassError):  # the workflow is already registered, so a failed check is not an error
         tell(await served(payer.chain, network, definition, without=""), definition)
     if not made.is_new:
         note(
-            "Only the delivery of its results has changed, so no new version was needed."
+            "Only the workflow's consumers have changed, so no new version was needed."
             if made.gas_used
-            else "It is already registered and has not changed. Nothing was sent."
+            else "The workflow is already registered and has not changed. Nothing was sent."
         )
     shown = {
         "workflow": definition.name,
@@ -146,23 +153,27 @@ async def execute(
     context: Context,
     name: Annotated[str, typer.Argument(help="The name under which the workflow was registered.")],
     input: Annotated[
-        str, typer.Option("--input", "-i", help="The payload: text, 0x-hexadecimal, or @FILE.")
+        str, typer.Option("--input", "-i", help="The payload: text, 0x-prefixed hex, or @FILE.")
     ] = "",
     creator: CreatorOption = None,
     max_fee: MaxFee = None,
     cover: Annotated[
-        str | None, typer.Option(help="The ether to receive if the execution fails, see `hourglass cover`.")
+        str | None,
+        typer.Option(help="Insure the execution: the ether to receive if it fails. See `hourglass cover`."),
     ] = None,
     wait: Annotated[bool, typer.Option(help="Wait until the execution ends.")] = True,
     patience_s: Annotated[
-        float, duration_option("--timeout", help="The longest time to wait, in seconds or as 10m.")
+        float,
+        duration_option(
+            "--timeout", help="The maximum time to wait, in seconds or with a unit, such as 10m."
+        ),
     ] = 600.0,
     output: Output = Format.table,
 ) -> None:
-    """Execute the newest version of a workflow, and wait for its end.
+    """Execute the latest version of a workflow, and wait for the execution to end.
 
-    Shows and pays the fee vault's price, if there is a vault. Exits with 1 if the execution fails or is cancelled, and
-    with 4 if it does not end in time.
+    Shows and pays the execution fee if the network has a fee vault. Exits with 1 if the execution fails or is
+    cancelled, and with 4 if the wait times out.
     """
     from hourglass.cli.fees.app import wei_of
     from hourglass.cli.insurance.executions import start_covered
@@ -190,22 +201,24 @@ async def trigger(
     phase: PhaseName,
     data: Annotated[
         str | None,
-        typer.Option(help="The condition's complete data in hexadecimal, see docs/reference/triggers.md."),
+        typer.Option(help="The complete trigger data in hex. See docs/reference/triggers.md."),
     ] = None,
     price: Annotated[
-        int | None, typer.Option(help="The price or value to compare, in the feed's own units.")
+        int | None, typer.Option(help="The price or value that the condition compares, in the feed's units.")
     ] = None,
     approvals: Annotated[
         Path | None,
-        typer.Option(help="A file with approvals, as `workflow approve` prints them, or one 0x… per line."),
+        typer.Option(
+            help="A file of approvals: the output of `workflow approve`, or one 0x… value per line."
+        ),
     ] = None,
     output: Output = Format.table,
 ) -> None:
-    """Trigger a phase that waits for a trigger source.
+    """Trigger a phase that is waiting for a trigger source.
 
-    Without --data the command builds the condition's data: prices and values from --price, approvals from --approvals
-    or from the network's aggregators, events from the chain's logs since the phase started waiting. The contract checks
-    the condition.
+    Without --data, the command builds the trigger data itself: prices and values come from --price, approvals from
+    --approvals or the network's aggregators, and events from the chain's logs since the phase started waiting. The
+    contract then evaluates the condition.
     """
     from hourglass.cli.workflow.triggers import GivenData, trigger_phase
 
@@ -221,7 +234,7 @@ async def approve(
     send: Annotated[
         bool,
         typer.Option(
-            "--send", help="Also hand it in to the network's aggregators, for others to see and use."
+            "--send", help="Also submit the approval to an aggregator, so that others can see and use it."
         ),
     ] = False,
     typed_data: Annotated[
@@ -229,20 +242,22 @@ async def approve(
         typer.Option("--typed-data", help="Only print the EIP-712 typed data for a wallet to sign, as JSON."),
     ] = False,
     signature: Annotated[
-        str | None, typer.Option(help="A wallet's signature of the typed data, 0x…, instead of --key.")
+        str | None,
+        typer.Option(help="A wallet's signature of the typed data (0x…), to use instead of --key."),
     ] = None,
     signer: Annotated[
         str | None,
         typer.Option(
-            help="The contract account (ERC-1271) that approves. Without --signature it must have approved on-chain."
+            help="The approving contract account (ERC-1271). Without --signature, the contract must "
+            "already have approved on-chain."
         ),
     ] = None,
     output: Output = Format.table,
 ) -> None:
-    """Approve an attempt of a phase, and print the signature, which a MULTI_SIG condition counts.
+    """Sign an approval of a phase's current attempt for a MULTI_SIG condition, and print the signature.
 
-    Sends nothing without --send. With it, `hourglass status` and the console show who has approved, and
-    `workflow trigger` finds the approvals. A new attempt needs a new approval.
+    Nothing is sent unless you pass --send. With --send, `hourglass status` and the web console show the approval, and
+    `workflow trigger` finds it automatically. Each new attempt needs a new approval.
     """
     from hourglass.cli.workflow.triggers import WalletSignature, approve_phase, typed_data_of
 
@@ -262,10 +277,10 @@ async def approve(
 async def cancel(
     context: AccountContext, execution: ExecutionArgument, output: Output = Format.table
 ) -> None:
-    """Cancel a running execution. Only its initiator can do so.
+    """Cancel a running execution. Only the account that started the execution can cancel it.
 
-    Fees for phases that have not completed become the payer's credit: see `hourglass fees withdraw`. If the execution
-    has cover, nothing is paid out for it, and `hourglass cover withdraw` pays back the fees.
+    Fees for phases that have not completed are credited to the payer; see `hourglass fees withdraw`. A cancelled
+    insured execution gets no payout, and its fees are refunded by `hourglass cover withdraw`.
     """
     from hourglass.cli.workflow.triggers import cancel_execution
 
@@ -282,16 +297,17 @@ async def deliver(
         typer.Option(
             "--chain",
             metavar="ID",
-            help="Deliver it to the consumer on this chain of the network file's `chains`. An aggregator has operators "
-            "sign it, and you pay there.",
+            help="Deliver to the consumer on this destination chain, from `chains` in the network file. An "
+            "aggregator collects the operators' signatures, and you pay for gas on that chain.",
         ),
     ] = None,
     output: Output = Format.table,
 ) -> None:
-    """Deliver a phase's certified result to its consumer contract. Anybody may do so; the consumer acts on it once.
+    """Deliver a phase's certified result to its consumer contract.
 
-    Aggregators do this automatically. Use the command for deliveries that they have given up, or without aggregators.
-    It simulates the call first, so a refusal costs nothing. Exits with 1 if the consumer refuses.
+    Aggregators deliver results automatically. Use this command if they have given up on a delivery or none is running.
+    Delivery is permissionless, and the consumer acts on each result only once. The call is simulated first, so a revert
+    costs nothing. Exits with 1 if the consumer rejects the result.
     """
     from hourglass.cli.workflow.deliver import deliver_elsewhere, deliver_result
 

@@ -1,4 +1,4 @@
-"""Checks whether approvers that are contracts can approve on this network."""
+"""Checks whether contract accounts (ERC-1271) that a workflow lists as approvers can approve on this network."""
 
 from hourglass.chain.client import EvmChain
 from hourglass.chain.codec import load_contract
@@ -13,7 +13,7 @@ from hourglass.workflow.identifiers import WORD_BYTES, Address, PhaseIndex
 
 RULE = "contract_approver"
 DELEGATION = bytes.fromhex("ef0100")
-"""The prefix of an account's code under EIP-7702. Such an account still has its key."""
+"""The code prefix of an EIP-7702 delegated account. Such an account can still sign with its key."""
 KEYS_ONLY = (
     "this network's TriggerConditions accepts approvals from keys only. Upgrade the state machine to 0.6.0 "
     "(`hourglass deploy upgrade`), or list a key."
@@ -48,7 +48,8 @@ async def check_approvers(chain: EvmChain, definition: WorkflowDefinition) -> li
 async def _judge(chain: EvmChain, approver: Address) -> tuple[Severity, str]:
     if not await supports_contract_approvals(chain):
         return Severity.WARNING, f"but {KEYS_ONLY}"
-    # ERC-1271 has no feature test. An account that implements it rejects a blank signature with a value or a reason.
+    # ERC-1271 has no feature detection. An implementation responds to a blank signature with a value or a revert
+    # reason.
     probe = ERC1271_SELECTOR + abi.encode(("bytes32", "bytes"), (bytes(WORD_BYTES), bytes(SIGNATURE_BYTES)))
     try:
         response = await chain.call_latest(approver, probe)

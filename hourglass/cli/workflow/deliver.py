@@ -1,4 +1,4 @@
-"""Delivers a result to its consumer contract by hand."""
+"""Implements `hourglass workflow deliver`: manual delivery of a result to its consumer contract."""
 
 import asyncio
 from typing import Any
@@ -24,15 +24,18 @@ from hourglass.workflow.identifiers import Address, ExecutionId, WorkflowId
 
 
 async def deliver_result(context: Context, execution_id: ExecutionId, phase: str) -> dict[str, Any]:
-    """Deliver it unless it was delivered before. Exits with 1 if the consumer refuses."""
+    """Deliver a phase's result on the source chain, unless it was already delivered.
+
+    Exits with 1 if the consumer rejects the result.
+    """
     payer, gas_used = await context.payer(), 0
     deliveries, workflow_id, arguments = await _delivery(context, execution_id, phase)
     consumer = await deliveries.consumer_of(workflow_id, arguments.phase_index)
     if consumer is None:
         raise ConfigError(
             Reason.CALL_REFUSED,
-            f"Phase {arguments.phase_index} has no consumer: the workflow's creator names one with `setConsumer` of "
-            f"{deliveries.address}.",
+            f"Phase {arguments.phase_index} has no consumer: the workflow's creator can set one by calling "
+            f"`setConsumer` on {deliveries.address}.",
         )
     ready = await deliveries.prepare(arguments, payer.address)
     if not isinstance(ready, DeliveryRefusal):
@@ -47,13 +50,13 @@ async def deliver_result(context: Context, execution_id: ExecutionId, phase: str
 async def deliver_elsewhere(
     context: Context, execution_id: ExecutionId, phase: str, chain_id: int
 ) -> dict[str, Any]:
-    """The same on another chain, with a certificate that an aggregator has operators sign."""
+    """Deliver a phase's result on a destination chain, using a signed cross-chain report from an aggregator."""
     home, network = await context.chain(), context.network
     payer, gas_used = await context.payer(chain_id), 0
     remote = EvmRemoteDeliveries(payer.chain, payer.chain.state_machine)
     _, workflow_id, arguments = await _delivery(context, execution_id, phase)
     reports = await open_reports(home, network.chain)
-    assert reports is not None, "settings with other chains name it"
+    assert reports is not None, "settings with `chains` must include `chain.reports`"
     consumer = await reports.consumer_of(workflow_id, arguments.phase_index, remote.chain_id)
     if consumer is None:
         detail = f"Phase {arguments.phase_index} has no consumer on chain {chain_id}: see `deliver_to`."
@@ -62,7 +65,7 @@ async def deliver_elsewhere(
         note("The result was already delivered. Nothing was sent.")
     else:
         asking = asyncio.to_thread(signed_report, network.aggregators, token_of(network), chain_id, arguments)
-        report, certificate = await during("Having operators sign", asking)
+        report, certificate = await during("Collecting operators' signatures", asking)
         ready = await remote.prepare(execution_id, report, certificate, payer.address)
         if isinstance(ready, DeliveryRefusal):
             raise _refused(consumer.account, ready)
@@ -71,7 +74,7 @@ async def deliver_elsewhere(
 
 
 def _refused(consumer: Address, refusal: DeliveryRefusal) -> typer.Exit:
-    note(f"{consumer} refuses the result: {refusal.error}. Nothing was sent.")
+    note(f"{consumer} rejects the result: {refusal.error}. Nothing was sent.")
     note(f"→ {Reason.CONSUMER_FAILED.advice}")
     return typer.Exit(Exit.FAILED)
 
@@ -89,10 +92,13 @@ def _delivered(arguments: DeliveryArguments, consumer: Address, gas_used: int) -
 async def _delivery(
     context: Context, execution_id: ExecutionId, phase: str
 ) -> tuple[EvmDeliveries, WorkflowId, DeliveryArguments]:
-    """The delivery's data. Raises ConfigError for an unknown execution or phase, or a phase without a result."""
+    """Read the data needed to deliver a phase's result.
+
+    Raises ConfigError for an unknown execution or phase, or for a phase that has no result.
+    """
     chain = await context.chain()
     deliveries = await require_deliveries(chain, context.network.chain)
-    with working("Asking the chain"):
+    with working("Querying the chain"):
         workflow = await executed_workflow(chain, execution_id)
         index = phase_of(workflow.definition, phase)
         result = await deliveries.result_of(execution_id, index)

@@ -1,4 +1,4 @@
-"""Starts executions, and waits for their end."""
+"""Starts executions and waits for them to end."""
 
 import asyncio
 from contextlib import suppress
@@ -22,19 +22,22 @@ from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex
 
 POLL_S = 0.1
 EVENT_S = 10.0
-"""How long an endpoint may lack the event with a result. Some discard old ones."""
+"""How long to wait for the event that carries a result. The endpoint may lag or may have pruned the log."""
 
 
 async def start_execution(
     payer: Payer, name: str, payload: bytes, creator: Address | None = None, max_fee: str | None = None
 ) -> ExecutionId:
-    """Start an execution of the name's newest version, with its fee. Raises ConfigError(UNKNOWN_NAME | FEE_NOT_MET)."""
+    """Pay the fee and start an execution of the workflow's latest version.
+
+    Raises ConfigError(UNKNOWN_NAME) or ConfigError(FEE_NOT_MET).
+    """
     found = await newest(payer.chain, creator or payer.address, name)
     return await start(payer.chain, payer.sender, found, payload, max_fee, print_fee)
 
 
 async def newest(chain: EvmChain, creator: Address, name: str) -> RegisteredWorkflow:
-    """The name's newest version. Raises ConfigError(UNKNOWN_NAME)."""
+    """Return the latest version of a workflow. Raises ConfigError(UNKNOWN_NAME) if it is not registered."""
     found = await chain.latest_workflow(creator, name)
     if found is None:
         raise unknown_name(
@@ -44,7 +47,7 @@ async def newest(chain: EvmChain, creator: Address, name: str) -> RegisteredWork
 
 
 async def wait_for_end(chain: EvmChain, execution_id: ExecutionId, patience_s: float, output: Format) -> Exit:
-    """Show how the execution ends, and return what the command's exit code says of it."""
+    """Wait for an execution to end, print its status and result, and return the command's exit code."""
     named = f"0x{execution_id.hex()}"
     try:
         async with asyncio.timeout(patience_s):
@@ -68,13 +71,13 @@ async def wait_for_end(chain: EvmChain, execution_id: ExecutionId, patience_s: f
 
 
 async def last_result(chain: EvmChain, view: ExecutionView) -> dict[str, str]:
-    """The result of the last phase that has one: later phases may be skipped or unused fallbacks."""
+    """Return the result of the last phase that has one. Later phases may be skipped or be unused fallbacks."""
     for index in map(PhaseIndex, reversed(range(view.phase_count))):
         phase = await chain.phase(view.execution_id, index)
         if phase is None or not any(phase.result_hash):
             continue
         with suppress(TimeoutError):
-            # Only an event has a long result, and a node that lags knows nothing of it yet.
+            # A long result is available only from its event, which a lagging endpoint may not have yet.
             async with asyncio.timeout(EVENT_S):
                 look = partial(result_of, chain, view.execution_id, index, phase)
                 found = await Connection(chain, None, POLL_S).until(look)

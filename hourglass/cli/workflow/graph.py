@@ -1,4 +1,4 @@
-"""`hourglass workflow graph`: draws a definition."""
+"""`hourglass workflow graph`: renders a workflow's phase graph as Mermaid or SVG."""
 
 from enum import Enum
 from pathlib import Path
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 
 class GraphFormat(Enum):
-    """The output formats."""
+    """The output formats of `hourglass workflow graph`."""
 
     mermaid = "mermaid"
     svg = "svg"
@@ -34,7 +34,8 @@ async def graph(
         ),
     ],
     format: Annotated[
-        GraphFormat, typer.Option("--format", "-f", help="Mermaid for Markdown, or an SVG image.")
+        GraphFormat,
+        typer.Option("--format", "-f", help="The output format: Mermaid for Markdown, or an SVG image."),
     ] = GraphFormat.mermaid,
     out: Annotated[Path | None, typer.Option(help="The file to write. Default: standard output.")] = None,
     creator: CreatorOption = None,
@@ -46,11 +47,11 @@ async def graph(
 
     if ":" in workflow or workflow.endswith(".py"):
         if context.named is not None:
-            # The workflow's contracts are on its chain.
+            # Load the network first, so that the workflow's contract addresses resolve on the network's chain.
             load_network(context.named)
         definition = load_workflow(workflow).compile()
     else:
-        with working("Asking the chain"):
+        with working("Querying the chain"):
             definition = await _registered(context, workflow, creator)
     text = mermaid(definition) if format is GraphFormat.mermaid else svg(definition)
     if out is None:

@@ -30,7 +30,7 @@ NO_PAYLOAD = b""
 
 @dataclass(frozen=True, slots=True)
 class Prices:
-    """The fee vault's prices."""
+    """The fee vault's prices for registering and executing a workflow."""
 
     currency: Currency
     register: int
@@ -39,45 +39,45 @@ class Prices:
 
 @dataclass(frozen=True, slots=True)
 class Costs:
-    """The costs to register and execute, where known."""
+    """The estimated gas and fees for registering and executing a workflow. None means unknown."""
 
     register_gas: int | None = None
     consumers_gas: int | None = None
-    """Gas to name consumers after registering; 0: none."""
+    """The gas to set the consumers after registration, or 0 if there are no consumers."""
     hashes_gas: int | None = None
-    """Gas to store results by their hash; 0: none are."""
+    """The gas to enable hash-only result storage, or 0 if no phase uses it."""
     execute_gas: int | None = None
     prices: Prices | None = None
-    """None without a fee vault."""
+    """The fee vault's prices, or None if there is no fee vault."""
 
 
 @dataclass(frozen=True, slots=True)
 class RegistrationReview:
-    """What the network's state means for a definition."""
+    """The findings and cost estimates from checking a workflow definition against a network."""
 
     findings: tuple[Finding, ...]
     operator_sets: tuple[OperatorSetId, ...]
-    """The set of each phase."""
+    """The operator set of each phase."""
     submission_gas: tuple[int, ...]
     """The measured gas to submit each phase's result."""
     delivery_gas: int
-    """The measured gas to deliver a result, without the consumer's own."""
+    """The measured gas to deliver a result, excluding the gas that the consumer uses."""
     costs: Costs
 
 
 @dataclass(frozen=True, slots=True)
 class PlannedRegistration:
-    """A definition to register, and by whom and where."""
+    """A workflow definition, with the account and the chain for its planned registration."""
 
     chain: EvmChain
     definition: WorkflowDefinition
     triggers: tuple[Address, ...]
     creator: Address | None
     deliveries: Address | None = None
-    """The contract that delivers results."""
+    """The address of the Deliveries contract, if one is needed."""
 
     async def review(self) -> RegistrationReview:
-        """Check it against the network. Raises ChainError."""
+        """Check operator sets, approvers and roles, and simulate the registration. Raises ChainError."""
         sets, phases = await operator_sets_of(self.chain, self.definition), self.definition.phases
         known = {one: await operator_set_state(self.chain, one) for one in dict.fromkeys(sets)}
         head = await self.chain.head()
@@ -86,7 +86,7 @@ class PlannedRegistration:
         prices = await guess_storage_prices(self.chain.rpc)
         vault, costs = await FeeVault.find(self.chain), Costs()
         if self.creator is None:
-            text = "The registering account is unknown: set `key` in the network's file, or use --creator."
+            text = "The registering account is unknown: set `key` in the network file, or use --creator."
             findings.append(Finding(Severity.WARNING, "no_creator", text))
         else:
             findings += [await self._role(self.creator), *await self._paused()]
@@ -106,20 +106,20 @@ class PlannedRegistration:
         (held,) = await self.chain.view(machine, address, "hasRole", role, str(creator))
         if held:
             return Finding(Severity.FINE, "creator", f"{creator} may register workflows.")
-        text = f"{creator} lacks WORKFLOW_CREATOR_ROLE: ask the state machine's admin for `authorizeWorkflowCreator`."
+        text = (
+            f"{creator} lacks WORKFLOW_CREATOR_ROLE: ask the state machine's admin to call "
+            "`authorizeWorkflowCreator`."
+        )
         return Finding(Severity.ERROR, "AccessControlUnauthorizedAccount", text)
 
     async def _paused(self) -> tuple[Finding, ...]:
         (paused,) = await self.chain.view(self.chain.machine, self.chain.state_machine, "paused")
-        text = (
-            "The state machine is paused: registering and starting workflows is impossible until its pausers resume "
-            "it."
-        )
+        text = "The state machine is paused: workflows cannot be registered or started until it is unpaused."
         return (Finding(Severity.ERROR, "EnforcedPause", text),) if paused else ()
 
 
 async def operator_sets_of(chain: EvmChain, definition: WorkflowDefinition) -> tuple[OperatorSetId, ...]:
-    """Each phase's operator set; without an AVS of its own, it is in the state machine's."""
+    """Return each phase's operator set. A phase without an explicit AVS uses the state machine's AVS."""
     (home,) = await chain.view(chain.machine, chain.state_machine, "avs")
     return tuple(
         OperatorSetId(phase.options.avs or Address.parse(home), phase.operator_set_id)
@@ -127,12 +127,12 @@ async def operator_sets_of(chain: EvmChain, definition: WorkflowDefinition) -> t
     )
 
 
-# ── Registering and executing, without sending anything ───────────────────────────────────────────────
+# ── Simulating registration and execution ─────────────────────────────────────────────────────────────
 
 
 @dataclass(frozen=True, slots=True)
 class _Simulation:
-    """A simulation of registering the definition and executing it, with fees."""
+    """Simulates registering and executing a workflow, including its fees, without sending transactions."""
 
     question: PlannedRegistration
     creator: Address
@@ -140,7 +140,7 @@ class _Simulation:
     storage: StoragePrices
 
     async def perform(self) -> tuple[tuple[Finding, ...], Costs]:
-        """Errors and costs. Raises ChainError."""
+        """Run the simulation, and return error findings and estimated costs. Raises ChainError."""
         chain, workflow = self.question.chain, await self._next_id()
         try:
             prices = await self._prices(workflow)
@@ -177,13 +177,13 @@ class _Simulation:
         )
         names = ("storeHashesOnly",) * len(hashes) + ("setConsumer",) * len(consumers)
         for name, outcome in zip((*names, "executeWorkflow"), (*others, executed), strict=True):
-            # Only the first refusal counts, since later calls may fail because of it.
+            # Report only the first revert, because it may cause the later calls to fail.
             if outcome.refusal is not None:
                 return (_refusal(name, outcome.refusal),), costs
         return self._too_much_gas(registered.gas_used), replace(costs, execute_gas=executed.gas_used)
 
     async def _hashes(self, workflow: WorkflowId) -> tuple[Call, ...]:
-        """The calls after registration that store results by their hash; none if that is not possible."""
+        """Return the calls that enable hash-only result storage. Empty if no phase uses it or the contract lacks it."""
         phases = self.question.definition.hash_only_phases
         if not phases or await self.question.chain.hash_only_phases(NO_WORKFLOW) is None:
             return ()
@@ -214,8 +214,10 @@ class _Simulation:
     async def _estimate(
         self, register: Call, hashes: int, consumers: int, prices: Prices | None
     ) -> tuple[tuple[Finding, ...], Costs]:
-        """For endpoints that can't simulate several calls in order: estimate the registration, and calculate the
-        rest."""
+        """Estimate the registration's gas and calculate the other costs.
+
+        This is the fallback for endpoints that cannot simulate a sequence of calls.
+        """
         try:
             used = await self.question.chain.estimate_gas(register, self.creator)
         except RevertedError as error:

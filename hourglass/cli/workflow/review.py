@@ -1,4 +1,4 @@
-"""Reviews a workflow before it is registered: its definition, its code, its contracts and what the network says."""
+"""Reviews a workflow before registration: its definition, handler code, contracts and the network's state."""
 
 import linecache
 from collections.abc import Mapping, Sequence
@@ -33,12 +33,14 @@ from hourglass.workflow.identifiers import Address, PhaseIndex
 from hourglass.workflow.stake_tolerance import MovedBy, StakeTolerance, stake_tolerance
 
 MARKS = {"error": "[red]✗[/red]", "warning": "[yellow]![/yellow]", "fine": "[green]✓[/green]"}
-NO_SOURCE = "Only the state machine's own trigger sources can trigger it: name yours with --trigger-source."
+NO_SOURCE = (
+    "Only the state machine's own trigger sources can trigger this phase: add yours with --trigger-source."
+)
 
 
 @dataclass(frozen=True, slots=True)
 class WorkflowReview:
-    """All findings. Without a valid definition there is only one."""
+    """All findings about a workflow. If the definition is invalid, the definition error is the only finding."""
 
     name: str
     definition: WorkflowDefinition | None
@@ -47,19 +49,19 @@ class WorkflowReview:
     creator: Address | None = None
     answers: RegistrationReview | None = None
     starts: int = 0
-    """How many schedules its file has."""
+    """The number of schedules that the workflow's code declares, including event-driven ones."""
     tolerances: Mapping[int, StakeTolerance] = field(default_factory=dict)
     """The tolerated Byzantine stake of each phase that has a reducer, by phase index."""
 
     def count(self, severity: str) -> int:
-        """The number of findings of this severity."""
+        """Return the number of findings with this severity."""
         return sum(one.severity.value == severity for one in self.findings)
 
 
 async def review_workflow(
     spec: str, triggers: tuple[Address, ...], creator: str | None, network: NetworkConfig | None
 ) -> WorkflowReview:
-    """The findings about the workflow in this file. Raises ConfigError, ChainError."""
+    """Load and review a workflow, with on-chain checks if a network is given. Raises ConfigError or ChainError."""
     name = spec
     try:
         workflow = load_workflow(spec)
@@ -103,7 +105,10 @@ async def _ask(
 async def _deliveries(
     chain: EvmChain, definition: WorkflowDefinition, network: NetworkConfig
 ) -> tuple[Address | None, tuple[Finding, ...]]:
-    """The contract that delivers results, or the error that it is missing, and consumers that strangers can use."""
+    """Return the Deliveries contract's address, and findings about the workflow's deliveries.
+
+    Reports an error if the contract is missing, and a warning for each consumer that third-party executions can drive.
+    """
     try:
         found = await deliveries_for(definition, chain, network.chain)
     except ConfigError as error:
@@ -114,7 +119,9 @@ async def _deliveries(
         phase for phase, one in definition.consumers.items() if await found.lets_strangers_act(one.account)
     ]
     return found.address, tuple(
-        Finding(Severity.WARNING, "strangers_act", f"Its consumer was written for CRE: {REMEDY}.", phase)
+        Finding(
+            Severity.WARNING, "strangers_act", f"The phase's consumer was written for CRE: {REMEDY}.", phase
+        )
         for phase in exposed
     )
 
@@ -122,7 +129,7 @@ async def _deliveries(
 async def _other_chains(
     chain: EvmChain, definition: WorkflowDefinition, network: NetworkConfig
 ) -> tuple[Finding, ...]:
-    """The error that results can't take effect on other chains, or warnings that nobody may bring them to one."""
+    """Check cross-chain delivery: report an error if `Reports` is missing, or a warning for each unlisted chain."""
     try:
         await reports_for(definition, chain, network.chain)
     except ConfigError as error:
@@ -132,7 +139,8 @@ async def _other_chains(
         Finding(
             Severity.WARNING,
             "unknown_chain",
-            f"The network's file does not name chain {one.chain_id}: ask whether its aggregators serve it.",
+            f"The network file does not name chain {one.chain_id}: check whether the network's aggregators serve "
+            "that chain.",
             phase,
         )
         for phase, consumers in definition.remote_consumers.items()
@@ -150,7 +158,7 @@ async def _storage(chain: EvmChain, definition: WorkflowDefinition) -> tuple[Fin
 
 
 def tell(findings: Sequence[Finding], definition: WorkflowDefinition) -> None:
-    """Print warnings on standard error."""
+    """Print the findings that are warnings to stderr."""
     for one in findings:
         if one.severity.value != "warning":
             continue
@@ -161,7 +169,7 @@ def tell(findings: Sequence[Finding], definition: WorkflowDefinition) -> None:
 def offline_findings(
     workflow: Workflow, definition: WorkflowDefinition, triggers: tuple[Address, ...]
 ) -> list[Finding]:
-    """Findings that need no network: in the definition, its trigger sources, its code and its contracts' names."""
+    """Run the checks that need no network: the definition, trigger sources, handler code and contract names."""
     unknown = [Finding(Severity.WARNING, "unknown_contract", text) for text in unknown_contracts()]
     found = list(review(workflow, definition))
     for index, phase in enumerate(definition.phases):
@@ -172,11 +180,11 @@ def offline_findings(
     return found + unknown
 
 
-# ── For programs ──────────────────────────────────────────────────────────────────────────────────────
+# ── JSON output ───────────────────────────────────────────────────────────────────────────────────────
 
 
 def as_json(report: WorkflowReview) -> dict[str, Any]:
-    """The review for programs."""
+    """Convert a review to the JSON output of `workflow validate`."""
     answers = report.answers
     return {
         "workflow": report.name,
@@ -248,11 +256,11 @@ def _costs_as_json(costs: Costs) -> dict[str, Any]:
     }
 
 
-# ── For people ────────────────────────────────────────────────────────────────────────────────────────
+# ── Table output ──────────────────────────────────────────────────────────────────────────────────────
 
 
 def print_review(report: WorkflowReview) -> None:
-    """Print the review for people."""
+    """Print a review as a table of findings by phase, followed by the costs and a summary."""
     table = Table(
         title=Text(f"Workflow {report.name}"), title_justify="left", header_style="bold", show_lines=True
     )
@@ -268,7 +276,7 @@ def print_review(report: WorkflowReview) -> None:
             lines.append(f"[dim]≈ {report.answers.submission_gas[index]:,} gas to submit its result[/dim]")
             if phase.is_stream and (phase.consumer or phase.remote_consumers):
                 lines.append(
-                    "[dim]Its feeds get values from aggregators whose `feeds_of` names its creator[/dim]"
+                    "[dim]Its feeds are updated by aggregators whose `feeds_of` lists the workflow's creator[/dim]"
                 )
             elif phase.consumer is not None:
                 its = f"up to {phase.consumer.gas_limit:,} for {phase.consumer.account}"
@@ -278,7 +286,8 @@ def print_review(report: WorkflowReview) -> None:
             name += f"\n[dim]{HASH_ONLY}[/dim]"
         told = "\n".join(lines) or f"{MARKS['fine']} The contract would accept it."
         tolerance = report.tolerances.get(index)
-        if tolerance is not None and tolerance.moved_by is not MovedBy.ANY_STAKE:  # that one is a warning
+        # ANY_STAKE is already reported as a warning
+        if tolerance is not None and tolerance.moved_by is not MovedBy.ANY_STAKE:
             told += f"\n{escape(tolerance.text)}"
         table.add_row(marked(name), marked(told))
     out.print(table)
@@ -305,7 +314,7 @@ def _print_costs(costs: Costs) -> None:
 
 
 def _lines(findings: Sequence[Finding], phase: int | None, names: Mapping[str, str]) -> list[str]:
-    """A phase's findings, the most severe first, with operators' names from the network's file."""
+    """Format a phase's findings, most severe first, replacing operator addresses with their names."""
     about = [one for one in findings if one.phase == phase]
     return [_line(one, names) for mark in MARKS for one in about if one.severity.value == mark]
 

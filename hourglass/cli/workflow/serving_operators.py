@@ -1,4 +1,4 @@
-"""Checks whether operators serve a workflow, from agents' reports on the bus and the stake tables."""
+"""Checks whether enough operators serve a workflow, using agents' reports on the bus and the operator tables."""
 
 import asyncio
 from collections.abc import Iterable, Mapping
@@ -18,11 +18,11 @@ from hourglass.workflow.identifiers import Address, OperatorSetId, PhaseIndex, S
 from messages.subjects import PHASES, agent_consumer, serves
 
 Serving = Mapping[Address, bool | None]
-"""Whether each operator's agent serves the definition; None: unknown."""
+"""Maps each operator to True if its agent serves the workflow definition, False if not, or None if unknown."""
 
 MOST_AT_ONCE = 16
 BETWEEN_PULLS_S = 0.5
-"""Between two requests for messages an agent seems to be offline for a moment."""
+"""The delay before checking an agent again. An agent briefly appears offline between two pull requests to the bus."""
 MOST_NAMED = 10
 UNKNOWN = "So it is unknown whether operators serve the workflow."
 
@@ -30,9 +30,9 @@ UNKNOWN = "So it is unknown whether operators serve the workflow."
 async def served(
     chain: EvmChain, network: NetworkConfig, definition: WorkflowDefinition, without: str = UNKNOWN
 ) -> tuple[Finding, ...]:
-    """Findings about who serves the definition; none if the bus does not tell. Raises ChainError.
+    """Return findings about how much stake serves the workflow. Empty if the bus cannot be read.
 
-    `without`: advice for users without access to the bus.
+    `without` is the advice shown to users who have no access to the bus. Raises ChainError.
     """
     sets = await operator_sets_of(chain, definition)
     tables = {one: (await operator_set_state(chain, one)).table for one in dict.fromkeys(sets)}
@@ -44,7 +44,7 @@ async def served(
 async def who_serves(
     bus: StreamReader, members: Iterable[Address], definition: WorkflowDefinition
 ) -> Serving:
-    """Which of these operators' agents serve the definition. Raises BusError."""
+    """Query the bus to find out which of these operators' agents serve the workflow. Raises BusError."""
     wanted, turns = definition_hash(definition), asyncio.Semaphore(MOST_AT_ONCE)
 
     async def ask(operator: Address) -> bool | None:
@@ -65,7 +65,10 @@ def judged(
     tables: Mapping[OperatorSetId, AnyTable | None],
     serving: Serving,
 ) -> tuple[Finding, ...]:
-    """`sets`: by phase. Agents that do not report what they serve count as serving."""
+    """Compare the stake that serves the workflow with each phase's threshold, and return the findings.
+
+    `sets` holds the operator set of each phase. Agents that do not report their workflows count as serving.
+    """
     found, by_phase = [], list(sets)
     for which, table in tables.items():
         if table is None or not any(table.total_weights):
@@ -79,8 +82,8 @@ def judged(
         ]
         if not any(able):
             text = (
-                f"No operator of set {which} serves this definition: its phases would time out. Have operators add "
-                "the workflow to `workflows` in their settings, or start their agents."
+                f"No operator of set {which} serves this definition: its phases would time out. Operators must add "
+                "the workflow to `workflows` in their settings, and their agents must be running."
             )
             found.append(Finding(Severity.WARNING, "nobody_serves", text))
             continue
@@ -107,7 +110,7 @@ def _share(weights: tuple[StakeWeight, ...], table: AnyTable) -> str:
 
 
 def _others(serving: Serving, table: AnyTable) -> str:
-    """The other operators, largest stake first."""
+    """List the operators that do not serve the workflow, largest stake first."""
     silent = [one for one in table.operators if serving.get(one.address) is False and any(one.weights)]
     silent.sort(key=lambda one: one.weights, reverse=True)
     named = ", ".join(str(one.address) for one in silent[:MOST_NAMED])

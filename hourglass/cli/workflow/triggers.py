@@ -1,4 +1,4 @@
-"""Triggers and approves phases of a running execution, and cancels it."""
+"""Implements `hourglass workflow trigger`, `approve` and `cancel` for running executions."""
 
 import asyncio
 import json
@@ -50,7 +50,7 @@ from hourglass.workflow.value_codecs import INT, in_int256
 
 @dataclass(frozen=True, slots=True)
 class GivenData:
-    """The caller's data for the condition."""
+    """The trigger data that the user passed with `--data`, `--price` or `--approvals`."""
 
     data: str | None
     price: int | None
@@ -63,16 +63,16 @@ class GivenData:
 
 @dataclass(frozen=True, slots=True)
 class WalletSignature:
-    """A signature made outside this program."""
+    """An approval signature created by an external wallet."""
 
     signature: bytes
     signer: Address | None
-    """Required for a contract account; a key's address is recovered."""
+    """The signer's address. Required for a contract account; otherwise recovered from the signature."""
 
 
 @dataclass(frozen=True, slots=True)
 class _Target:
-    """One phase of a running execution."""
+    """The phase of a running execution that a command acts on."""
 
     execution_id: ExecutionId
     phase_index: PhaseIndex
@@ -83,14 +83,14 @@ class _Target:
 async def trigger_phase(
     context: Context, execution_id: ExecutionId, phase: str, given: GivenData
 ) -> dict[str, Any]:
-    """Send the condition's data: the caller's, or what is built of it and found."""
+    """Send a trigger transaction, with the user's `--data` or with trigger data built from the other inputs."""
     payer = await context.payer()
-    target = await during("Asking the chain", _target(payer.chain, execution_id, phase))
+    target = await during("Querying the chain", _target(payer.chain, execution_id, phase))
     if given.data is not None:
         raw = data_of(given.data, "--data")
     else:
         handed_in = () if given.approvals is not None else await _handed_in(payer.network, target)
-        raw = await during("Looking for the condition's data", _data(payer, target, given, handed_in))
+        raw = await during("Building the trigger data", _data(payer, target, given, handed_in))
     receipt = await payer.send(Trigger(execution_id, target.phase_index, raw))
     return {
         "execution": "0x" + execution_id.hex(),
@@ -103,7 +103,10 @@ async def trigger_phase(
 async def approve_phase(
     context: Context, execution_id: ExecutionId, phase: str, send: bool, wallet: WalletSignature | None = None
 ) -> dict[str, Any]:
-    """Sign the phase's latest attempt, or verify a wallet's signature. `send`: also submit it to an aggregator."""
+    """Sign an approval of the phase's latest attempt, or verify a wallet's signature.
+
+    If `send` is true, also submit the approval to an aggregator.
+    """
     approver = wallet or context.account
     chain = await context.chain()
     target = await _target(chain, execution_id, phase)
@@ -131,18 +134,18 @@ async def typed_data_of(context: Context, execution_id: ExecutionId, phase: str)
 
 
 async def cancel_execution(context: Context, execution_id: ExecutionId) -> dict[str, Any]:
-    """Cancel it, through the account that started it if it has cover."""
+    """Cancel an execution. An insured execution is cancelled through the insurance account that started it."""
     payer = await context.payer()
     call = await cancelling_covered(payer, execution_id) or CancelExecution(execution_id)
     receipt = await payer.send(call)
     return {"execution": "0x" + execution_id.hex(), "status": "CANCELLED", "gas used": receipt.gas_used}
 
 
-# ── The condition's data ──────────────────────────────────────────────────────────────────────────────
+# ── Building trigger data ─────────────────────────────────────────────────────────────────────────────
 
 
 def _hand_in(network: NetworkConfig, target: _Target, approval: bytes) -> None:
-    """Raises ConfigError if no aggregator takes it."""
+    """Submit an approval to the first aggregator that accepts it. Raises ConfigError if none does."""
     token, errors = token_of(network), list[str]()
     for url in network.aggregators:
         error = send_approval(url, target.execution_id, target.phase_index, approval, token)
@@ -150,7 +153,7 @@ def _hand_in(network: NetworkConfig, target: _Target, approval: bytes) -> None:
             return
         errors.append(f"{url}: {error}")
     detail = "; ".join(errors) or "The network's file names no `aggregators`."
-    raise invalid_config(f"The approval was not handed in. {detail}")
+    raise invalid_config(f"The approval was not submitted. {detail}")
 
 
 async def _handed_in(network: NetworkConfig, target: _Target) -> tuple[bytes, ...]:
@@ -181,7 +184,7 @@ async def _data(payer: Payer, target: _Target, given: GivenData, handed_in: tupl
     ]
     if not contracts or await _would_trigger(payer, target, data):
         return data
-    # A contract can accept in a check and reject in the transaction, which spoils all other approvals.
+    # A contract approver can pass the check but fail in the transaction, which invalidates the whole trigger.
     for suspect in contracts:
         others = tuple(approval for approval in valid if approval != suspect)
         without = watched_data(condition, price, others, logs.get, valid.get)
@@ -206,7 +209,7 @@ def _word(price: int) -> bytes:
 
 
 async def _log(chain: EvmChain, target: _Target, event: ChainEvent) -> bytes | None:
-    """The first matching log since the attempt began, encoded as the condition's data."""
+    """Return the first matching log since the attempt started, encoded as trigger data, or None."""
     topics = tuple(topic if any(topic) else None for topic in event.topics)
     read = partial(chain.logs_matching, event.emitter, topics)
     async for _, found in in_ranges(read, target.view.started_block, target.view.block):
@@ -250,10 +253,10 @@ async def _wallet_approval(
 
 
 def _require_signer(target: _Target, signer: Address, advice: str = "") -> None:
-    """A signature by anybody else would make the others invalid."""
+    """Raise ConfigError unless the signer is a listed approver. An unlisted signature would invalidate the trigger."""
     conditions = tuple(conditions_of(target.definition))
     if any(isinstance(one, DecidedByCode) for one in conditions):
-        return  # its code lists the signers
+        return  # a condition defined in code checks its own signers
     listed = [one.signers for one in conditions if isinstance(one, MultiSig)]
     if not any(signer in signers for signers in listed):
         raise ConfigError(
@@ -266,11 +269,14 @@ def _slot(chain: EvmChain, target: _Target) -> Slot:
     return Slot(chain.chain_id, chain.state_machine, execution, phase, attempt, Tick(0), Round(0))
 
 
-# ── What they share ───────────────────────────────────────────────────────────────────────────────────
+# ── Shared helpers ────────────────────────────────────────────────────────────────────────────────────
 
 
 async def _target(chain: EvmChain, execution_id: ExecutionId, phase: str) -> _Target:
-    """The phase. Raises ConfigError if it or the execution is unknown, has no condition, or has not started."""
+    """Load a phase of an execution.
+
+    Raises ConfigError if the execution or phase is unknown, or if the phase has no condition or has not started.
+    """
     workflow = await executed_workflow(chain, execution_id)
     index = phase_of(workflow.definition, phase)
     definition, found = workflow.definition.phases[index], await chain.phase(execution_id, index)
@@ -289,7 +295,7 @@ TABLE_ROWS = re.compile(r"^(?:execution|phase|attempt|signer) .*\n(?: .*\n)*|^ap
 
 
 def read_approvals(path: Path) -> tuple[bytes, ...]:
-    """The approvals in a file: each is 0x and hexadecimal digits, or what `workflow approve` prints.
+    """Read approvals from a file that holds 0x-prefixed hex strings or the output of `workflow approve`.
 
     Raises ConfigError(INVALID_CONFIG).
     """
@@ -302,7 +308,7 @@ def read_approvals(path: Path) -> tuple[bytes, ...]:
 
 
 def _entries(text: str) -> Iterator[object]:
-    """The entries, separated by any white space."""
+    """Yield the hex strings and JSON values in the text, which are separated by whitespace."""
     decoder, rest = json.JSONDecoder(), TABLE_ROWS.sub("", text).strip()
     while rest:
         if rest.startswith("0x"):
