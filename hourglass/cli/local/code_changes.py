@@ -49,8 +49,8 @@ class CodeChanges:
         """Follow the agents' logs and report reloads until cancelled."""
         for spec in self.served:
             phases = load_workflow(spec).compile().phases
-            accounts = (None if one.consumer is None else one.consumer.account for one in phases)
-            self._consumers[spec] = [None if one is None else str(one) for one in accounts]
+            accounts = (None if phase.consumer is None else phase.consumer.account for phase in phases)
+            self._consumers[spec] = [None if account is None else str(account) for account in accounts]
         with ExitStack() as stack:
             logs = [(node, stack.enter_context(node.process.log.open("rb"))) for node in self.network.agents]
             for _, log in logs:
@@ -58,30 +58,30 @@ class CodeChanges:
             while True:
                 await asyncio.sleep(LOOK_S)
                 for node, log in logs:
-                    for said in _new_lines(log):
-                        await self._handle(node, said)
+                    for record in _new_lines(log):
+                        await self._handle(node, record)
 
-    async def _handle(self, node: "LocalNode", said: object) -> None:
+    async def _handle(self, node: "LocalNode", record: object) -> None:
         from agent.performers.code_files import NOT_RELOADED, RELOADED
 
-        match said:
+        match record:
             case {"event": event, "code": code, "detail": detail} if event == NOT_RELOADED:
                 if code not in self._refused:
                     self._refused.add(code)
                     _say(f"[red]{escape(_near(detail))}[/red]")
                     _say("Operators keep running the previous code until that is fixed.")
             case {"event": event, "code": code, "files": files, "redefined": redefined} if event == RELOADED:
-                have = self._running_versions.setdefault(code, set())
-                have.add(node.name)
-                running = {one.name for one in self.network.agents if one.process.running}
-                if have >= running:
+                reloaded_by = self._running_versions.setdefault(code, set())
+                reloaded_by.add(node.name)
+                running = {agent.name for agent in self.network.agents if agent.process.running}
+                if reloaded_by >= running:
                     # Forget this version, because a later edit may restore it.
                     del self._running_versions[code]
                     self._refused.clear()
-                    await self._announce(files, redefined, len(have))
+                    await self._announce(files, redefined, len(reloaded_by))
 
     async def _announce(self, files: Sequence[str], redefined: Sequence[str], operators: int) -> None:
-        names = ", ".join(_near(one) for one in files)
+        names = ", ".join(_near(path) for path in files)
         _say(f"[green]{escape(names)} has changed: all {operators} operators run the new code.[/green]")
         for spec in redefined:
             if spec not in self.schedules:
@@ -91,13 +91,13 @@ class CodeChanges:
                 )
                 _tell_to_register(spec)
         for spec in self.served:
-            is_complete, is_delivered_elsewhere = await self._review(spec)
+            is_complete, consumers_changed = await self._review(spec)
             if not is_complete:
                 continue
             if spec in self.schedules:
                 await self._register(spec, spec in redefined)
                 await self._schedule(spec)
-            elif is_delivered_elsewhere and spec not in redefined:
+            elif consumers_changed and spec not in redefined:
                 _say("The workflow now delivers its results to another contract. Register the change:")
                 _tell_to_register(spec)
 
@@ -108,16 +108,20 @@ class CodeChanges:
         """
         from hourglass.workflow.code_review.rules import NAMES
 
-        _, told, _ = await self._ask("workflow", "validate", spec)
-        report: dict[str, Any] = json.loads(told) if told else {"phases": [], "starts": 0}
+        _, stdout, _ = await self._ask("workflow", "validate", spec)
+        report: dict[str, Any] = json.loads(stdout) if stdout else {"phases": [], "starts": 0}
         phases = report["phases"]
-        found = [one for phase in phases for one in phase["findings"]]
-        for text in dict.fromkeys(one["text"] for one in found if one["rule"] in NAMES):
+        findings = [finding for phase in phases for finding in phase["findings"]]
+        for text in dict.fromkeys(finding["text"] for finding in findings if finding["rule"] in NAMES):
             _say(f"[yellow]![/yellow] {escape(text)}")
-        lacking = [one["name"] for one in phases if any(two["rule"] == NO_SET for two in one["findings"])]
-        if lacking:
+        phases_without_set = [
+            phase["name"]
+            for phase in phases
+            if any(finding["rule"] == NO_SET for finding in phase["findings"])
+        ]
+        if phases_without_set:
             _say(
-                f"[red]✗[/red] This network lacks the operator set of {escape(', '.join(lacking))}: restart "
+                f"[red]✗[/red] This network lacks the operator set of {escape(', '.join(phases_without_set))}: restart "
                 "`hourglass dev`."
             )
         if report["starts"] and spec not in self.schedules:
@@ -125,37 +129,37 @@ class CodeChanges:
                 "The workflow has schedules now. Restart `hourglass dev` to create them, or create them yourself:"
             )
             out.print(f"  hourglass schedule create {quote(_near(spec))} --deposit 1", soft_wrap=True)
-        before, now = self._consumers[spec], [one["consumer"] for one in phases]
+        before, now = self._consumers[spec], [phase["consumer"] for phase in phases]
         self._consumers[spec] = now
-        return not lacking, bool(now) and now != before
+        return not phases_without_set, bool(now) and now != before
 
     async def _register(self, spec: str, is_redefined: bool) -> None:
-        failed, told, complaints = await self._ask("workflow", "register", spec)
+        failed, stdout, stderr = await self._ask("workflow", "register", spec)
         if failed:
-            _say(f"The new definition could not be registered: {escape(complaints)}")
+            _say(f"The new definition could not be registered: {escape(stderr)}")
             return
-        made = json.loads(told)
-        name = escape(made["workflow"])
+        created = json.loads(stdout)
+        name = escape(created["workflow"])
         if is_redefined:
-            _say(f"{name} is now registered as version {made['version']}. New executions use it.")
-        elif made["gas used"]:
+            _say(f"{name} is now registered as version {created['version']}. New executions use it.")
+        elif created["gas used"]:
             _say(f"The results of {name} now go to the contracts that the new code names.")
 
     async def _schedule(self, spec: str) -> None:
         """Create the schedules that the edited workflow defines, and delete those that it no longer defines."""
-        mine = self.schedules[spec]
-        failed, told, complaints = await self._ask("schedule", "create", spec, "--deposit", self.deposit)
-        if failed and NO_SCHEDULE not in complaints:
-            _say(f"The workflow's schedules could not be changed: {escape(complaints)}")
+        own_schedules = self.schedules[spec]
+        failed, stdout, stderr = await self._ask("schedule", "create", spec, "--deposit", self.deposit)
+        if failed and NO_SCHEDULE not in stderr:
+            _say(f"The workflow's schedules could not be changed: {escape(stderr)}")
             return
-        made = {} if failed else {one["schedule"]: one for one in json.loads(told)}
-        for one in mine - made.keys():
+        created = {} if failed else {row["schedule"]: row for row in json.loads(stdout)}
+        for one in own_schedules - created.keys():
             await self._ask("schedule", "delete", one, as_json=False)
             _say(f"Schedule {one} has ended: the new code does not have it.")
-        for address in made.keys() - mine:
-            _say(f"Schedule {address} is new. Every: {escape(made[address]['every'])}")
-        mine.clear()
-        mine.update(made)
+        for address in created.keys() - own_schedules:
+            _say(f"Schedule {address} is new. Every: {escape(created[address]['every'])}")
+        own_schedules.clear()
+        own_schedules.update(created)
 
     async def _ask(self, *arguments: str, as_json: bool = True) -> tuple[bool, str, str]:
         """Run a `hourglass` command in a subprocess, so that the edited files are loaded afresh.
@@ -170,11 +174,11 @@ class CodeChanges:
             stderr=asyncio.subprocess.PIPE,
         )
         try:
-            told, complaints = await command.communicate()
+            stdout, stderr = await command.communicate()
         except asyncio.CancelledError:
             command.kill()
             raise
-        return bool(command.returncode), told.decode(), complaints.decode(errors="replace")
+        return bool(command.returncode), stdout.decode(), stderr.decode(errors="replace")
 
 
 def _new_lines(log: BinaryIO) -> Iterator[object]:
@@ -194,5 +198,5 @@ def _near(text: str) -> str:
     return text.replace(f"{Path.cwd()}/", "")
 
 
-def _say(what: str) -> None:
-    out.print(marked(f"[dim]{datetime.now():%H:%M:%S}[/dim] {what}"), soft_wrap=True)
+def _say(message: str) -> None:
+    out.print(marked(f"[dim]{datetime.now():%H:%M:%S}[/dim] {message}"), soft_wrap=True)

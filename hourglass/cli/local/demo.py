@@ -85,7 +85,7 @@ async def _demo(template: str) -> None:
             feeds(PRICES_CENTS) as feed_url,
             start_local(
                 _plan(feed_url, folder / template, project.specs),
-                lambda what: out.print(marked(f"  [green]✓[/green] {escape(what)}")),
+                lambda message: out.print(marked(f"  [green]✓[/green] {escape(message)}")),
                 project.prepare,
             ) as network,
         ):
@@ -116,21 +116,23 @@ async def _run(project: LocalProject, network: "LocalNetwork") -> None:
     await run_written(config, workflow, SCHEDULES_ETHER)
     out.print(marked("  [green]✓[/green] the service is registered, and runs by itself\n"))
     async with EvmChain.connect(config.chain) as chain:
-        stage = ExecutionDisplay(EventLog(chain), config, workflow)
+        display = ExecutionDisplay(EventLog(chain), config, workflow)
         with Live(console=out, auto_refresh=False, vertical_overflow="visible") as live:
             async with asyncio.TaskGroup() as group:
                 contracts = project.contracts(network)
-                telling = group.create_task(
-                    print_events(config, [workflow.name], contracts, _say, stage.executions.append)
+                events_task = group.create_task(
+                    print_events(config, [workflow.name], contracts, _say, display.executions.append)
                 )
-                drawing = group.create_task(stage.draw(live, network.name_of))
+                display_task = group.create_task(display.draw(live, network.name_of))
                 await project.play(network)
-                await stage.settled()
-                telling.cancel()
-                drawing.cancel()
-        for name in sorted({network.name_of(one) for seen in stage.seen.values() for one in seen.outvoted}):
-            what = "signed another value than the quorum; the phases completed without it."
-            out.print(marked(f"\n[red]{escape(name)}[/red] {what}"))
+                await display.settled()
+                events_task.cancel()
+                display_task.cancel()
+        for name in sorted(
+            {network.name_of(address) for progress in display.seen.values() for address in progress.outvoted}
+        ):
+            message = "signed another value than the quorum; the phases completed without it."
+            out.print(marked(f"\n[red]{escape(name)}[/red] {message}"))
 
 
 @dataclass(slots=True)
@@ -148,33 +150,35 @@ class ExecutionDisplay:
         """Update the display until cancelled."""
         while True:
             await self.log.read()
-            for one, found in self.log.executions().items():
-                if one in self.executions and one not in self._ended:
-                    await self._look(found)
-            live.update(Group(*(progress_lines(one, name_of) for one in self.seen.values())), refresh=True)
+            for execution_id, state in self.log.executions().items():
+                if execution_id in self.executions and execution_id not in self._ended:
+                    await self._look(state)
+            live.update(
+                Group(*(progress_lines(progress, name_of) for progress in self.seen.values())), refresh=True
+            )
             await asyncio.sleep(REFRESH_S)
 
     async def settled(self) -> None:
         """Wait up to `LINGER_S` for all executions to end. Some wait for events that never occur in the demo."""
         loop = asyncio.get_running_loop()
-        until = loop.time() + LINGER_S
-        while loop.time() < until and self._ended != set(self.executions):
+        deadline = loop.time() + LINGER_S
+        while loop.time() < deadline and self._ended != set(self.executions):
             await asyncio.sleep(REFRESH_S)
         await asyncio.sleep(2 * REFRESH_S)
 
-    async def _look(self, found: ExecutionState) -> None:
-        execution = found.execution_id
-        workflow = await self.log.workflow_of(found)
+    async def _look(self, state: ExecutionState) -> None:
+        execution = state.execution_id
+        workflow = await self.log.workflow_of(state)
         rows = phase_rows(
-            found, self.log.for_executions({execution}).events, workflow.definition, self.log.now
+            state, self.log.for_executions({execution}).events, workflow.definition, self.log.now
         )
-        known = await asyncio.to_thread(ask_aggregators, self.network, execution)
+        aggregator_rows = await asyncio.to_thread(ask_aggregators, self.network, execution)
         self.seen[execution] = ExecutionProgress(
-            self.workflow.name, f"0x{execution.hex()}", rows, known, self.workflow.phases
+            self.workflow.name, f"0x{execution.hex()}", rows, aggregator_rows, self.workflow.phases
         )
-        if found.status is not ExecutionStatus.RUNNING:
+        if state.status is not ExecutionStatus.RUNNING:
             self._ended.add(execution)
 
 
-def _say(what: str) -> None:
-    out.print(marked(f"  {what}"))
+def _say(message: str) -> None:
+    out.print(marked(f"  {message}"))

@@ -45,55 +45,61 @@ class ExecutionProgress:
     @property
     def outvoted(self) -> set[str]:
         """The addresses of operators that signed a different value than the quorum."""
-        return {one for phase in self.known for one in _outvoted(phase)}
+        return {address for phase in self.known for address in _outvoted(phase)}
 
 
-def progress_lines(seen: ExecutionProgress, name_of: Callable[[str], str]) -> RenderableType:
+def progress_lines(execution: ExecutionProgress, name_of: Callable[[str], str]) -> RenderableType:
     """Render an execution as a panel with one line per phase."""
-    known = by_phase(seen.known)
+    aggregator_rows = by_phase(execution.known)
     table = Table.grid(padding=(0, 1))
-    for row in seen.rows:
-        table.add_row(*_line(row, known.get(row["phase"]), seen.phases[row["phase"]], name_of))
+    for row in execution.rows:
+        table.add_row(*_line(row, aggregator_rows.get(row["phase"]), execution.phases[row["phase"]], name_of))
     return Panel(
         table,
-        title=Text.assemble(f"{seen.name}  ", (f"{seen.id[:10]}…", "dim")),
+        title=Text.assemble(f"{execution.name}  ", (f"{execution.id[:10]}…", "dim")),
         title_align="left",
         width=WIDTH,
     )
 
 
 def _line(
-    row: StatusRow, phase: StatusRow | None, written: Phase[Any], name_of: Callable[[str], str]
+    row: StatusRow, phase: StatusRow | None, definition: Phase[Any], name_of: Callable[[str], str]
 ) -> tuple[RenderableType, ...]:
     mark, colour = MARKS.get(row["status"], FAILED)
-    begun = Text(mark, style=colour), Text(row["name"], style="" if phase else "dim")
+    prefix = Text(mark, style=colour), Text(row["name"], style="" if phase else "dim")
     if row["status"] == "SKIPPED":
-        return *begun, Text("not needed", style="dim")
+        return *prefix, Text("not needed", style="dim")
     if phase is None:
-        return begun
+        return prefix
     if row["status"] == "PENDING":
-        return *begun, Text(progress(phase), style="dim")
-    others = ", ".join(map(name_of, _outvoted(phase)))
-    dissent = Text(f"but {others}" if others else "", style="red")
-    return *begun, _result(row, phase, written), *_stake(phase), dissent
+        return *prefix, Text(progress(phase), style="dim")
+    dissenters = ", ".join(map(name_of, _outvoted(phase)))
+    dissent = Text(f"but {dissenters}" if dissenters else "", style="red")
+    return *prefix, _result(row, phase, definition), *_stake(phase), dissent
 
 
-def _result(row: StatusRow, phase: StatusRow, written: Phase[Any]) -> Text:
+def _result(row: StatusRow, phase: StatusRow, definition: Phase[Any]) -> Text:
     ticks = phase.get("ticks")
     if ticks is None:
-        return Text(_value(row["result"], written), style="bold")
-    values = {one["tick"]: None if one["missed"] else _number(one["value"]) for one in ticks["known"]}
+        return Text(_value(row["result"], definition), style="bold")
+    values = {
+        tick_row["tick"]: None if tick_row["missed"] else _number(tick_row["value"])
+        for tick_row in ticks["known"]
+    }
     shown = [values[tick] for tick in sorted(values)[-SHOWN_TICKS:]]
-    there = [one for one in shown if one is not None]
-    if not there:
+    values_present = [value for value in shown if value is not None]
+    if not values_present:
         return Text("")
-    line = "".join(MISSED if one is None else _level(one, min(there), max(there)) for one in shown)
-    return Text.assemble((line, "cyan"), (f" {there[-1]:,}", "bold"))
+    line = "".join(
+        MISSED if value is None else _level(value, min(values_present), max(values_present))
+        for value in shown
+    )
+    return Text.assemble((line, "cyan"), (f" {values_present[-1]:,}", "bold"))
 
 
-def _value(raw: str, written: Phase[Any]) -> str:
+def _value(raw: str, definition: Phase[Any]) -> str:
     """Decode a hex-encoded result for display. Returns an empty string if there is no result yet."""
-    value = written.result_type.decode(bytes.fromhex(raw[2:])) if raw else ""
+    value = definition.result_type.decode(bytes.fromhex(raw[2:])) if raw else ""
     return f"0x{value.hex()}" if isinstance(value, bytes) else str(value)
 
 
@@ -107,9 +113,11 @@ def _number(raw: str) -> int:
 
 def _stake(phase: StatusRow) -> tuple[RenderableType, ...]:
     total = int(phase["total_weights"][0])
-    share = max((int(one["signed_weights"][0]) for one in phase["digests"]), default=0) * 100 / total
+    share = max((int(digest["signed_weights"][0]) for digest in phase["digests"]), default=0) * 100 / total
     return ProgressBar(total=100, completed=share, width=BAR_WIDTH), Text(f"{share:.0f} % signed")
 
 
 def _outvoted(phase: StatusRow) -> list[str]:
-    return [one["operator"] for one in phase["operators"] if one["reason"] == Reason.OUTVOTED.code]
+    return [
+        operator["operator"] for operator in phase["operators"] if operator["reason"] == Reason.OUTVOTED.code
+    ]

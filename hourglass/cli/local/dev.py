@@ -120,7 +120,8 @@ def dev(
     from hourglass.cli.project.settings import find_project
 
     served = tuple(
-        str(Path(one).resolve()) if ".py:" in one or one.endswith(".py") else one for one in workflow or ()
+        str(Path(spec).resolve()) if ".py:" in spec or spec.endswith(".py") else spec
+        for spec in workflow or ()
     )
     folder = find_project()
     project = None if folder is None else LocalProject(folder, _say)
@@ -130,10 +131,12 @@ def dev(
     given, stakes = assignments(environment or ()), stakes_in(stake or (), operators)
 
     def plan(feed_url: str) -> "NetworkPlan":
-        made = network_plan(feed_url, served, operators, given, stakes)
-        require_known_sets(made, ecdsa_sets or (), stakes)
-        made = replace(made, chain_port=chain_port, bus_port=bus_port, block_s=block_time, chains=chains)
-        return replace(made, ecdsa_sets=tuple(ecdsa_sets or ()), collector=collector, reload=True)
+        resolved_plan = network_plan(feed_url, served, operators, given, stakes)
+        require_known_sets(resolved_plan, ecdsa_sets or (), stakes)
+        resolved_plan = replace(
+            resolved_plan, chain_port=chain_port, bus_port=bus_port, block_s=block_time, chains=chains
+        )
+        return replace(resolved_plan, ecdsa_sets=tuple(ecdsa_sets or ()), collector=collector, reload=True)
 
     asyncio.run(until_told_to_stop(_dev(plan, served, project), GRACE_S))
 
@@ -144,11 +147,11 @@ async def _dev(
     from hourglass.testing.local_network import start_local
 
     async with feeds() as feed_url:
-        wanted = plan(feed_url)
+        resolved_plan = plan(feed_url)
         note("Starting a local network …")
         async with start_local(
-            wanted,
-            lambda what: err.print(f"  {what}", style="dim"),
+            resolved_plan,
+            lambda message: err.print(f"  {message}", style="dim"),
             None if project is None else project.prepare,
         ) as network:
             with pointer_to(network.network_file):
@@ -172,10 +175,10 @@ async def _run_schedules(network: "LocalNetwork", served: tuple[str, ...]) -> di
         workflow = load_workflow(spec)
         if workflow.runs_by_itself:
             schedules[spec] = set()
-            for made in await run_written(load_network(network.network_file), workflow, SCHEDULES_ETHER):
-                schedules[spec].add(made["schedule"])
+            for schedule in await run_written(load_network(network.network_file), workflow, SCHEDULES_ETHER):
+                schedules[spec].add(schedule["schedule"])
                 out.print(
-                    f"\n{workflow.name} runs {_moments(made['every'])}, by schedule {made['schedule']}."
+                    f"\n{workflow.name} runs {_moments(schedule['every'])}, by schedule {schedule['schedule']}."
                 )
     return schedules
 
@@ -201,8 +204,8 @@ async def _tell_effects(
     await print_events(load_network(network.network_file), names, contracts, _say)
 
 
-def _say(what: str) -> None:
-    out.print(marked(f"[dim]{datetime.now():%H:%M:%S}[/dim]  {what}"))
+def _say(message: str) -> None:
+    out.print(marked(f"[dim]{datetime.now():%H:%M:%S}[/dim]  {message}"))
 
 
 def _introduce(network: "LocalNetwork", served: tuple[str, ...]) -> None:
@@ -214,8 +217,8 @@ def _introduce(network: "LocalNetwork", served: tuple[str, ...]) -> None:
     out.print(f"  operator table   {network.deployment.operator_table}")
     out.print(f"  deliveries       {network.deployment.deliveries}")
     if network.second is not None:
-        there = network.second.anvil
-        out.print(f"  second chain     {there.rpc_url} (id {there.chain_id})")
+        second_chain = network.second.anvil
+        out.print(f"  second chain     {second_chain.rpc_url} (id {second_chain.chain_id})")
     out.print(f"  console          {network.api_url}/console/")
     out.print(f"  status API       {network.api_url}/status")
     out.print(f"  network file     {network.network_file}")
@@ -224,12 +227,14 @@ def _introduce(network: "LocalNetwork", served: tuple[str, ...]) -> None:
         out.print(f"  {node.name:16} {node.account.address}")
     out.print("\nIn another terminal, from this folder:")
     workflows = {spec: load_workflow(spec) for spec in served}
-    by_hand = {spec: one.name for spec, one in workflows.items() if not one.runs_by_itself}
-    if len(by_hand) < len(workflows):
+    manual_workflows = {
+        spec: workflow.name for spec, workflow in workflows.items() if not workflow.runs_by_itself
+    }
+    if len(manual_workflows) < len(workflows):
         out.print("  hourglass status\n  hourglass schedule list")
-    for spec in by_hand:
+    for spec in manual_workflows:
         out.print(f"  hourglass workflow register {quote(spec)}", soft_wrap=True)
-    for name in sorted(set(by_hand.values())):
+    for name in sorted(set(manual_workflows.values())):
         out.print(f"  hourglass workflow execute {quote(name)} --input ETH/USD")
     settings = network.folder / network.agents[0].name / "config.yaml"
     out.print(f"  hourglass doctor --config {settings}", soft_wrap=True)
@@ -252,10 +257,10 @@ def network_plan(
     plans, sets = [], operator_sets_of(workflows)
     for number in range(operators):
         name = f"operator-{number + 1}"
-        wanted = {key: value.replace("{name}", name) for key, value in environment.items()}
-        seen = {"PRICE_FEED_URL": f"{feed_url}/{name}"} | wanted
-        weights = {one: (stakes or {}).get(one, WEIGHTS)[number] for one in sets}
-        plans.append(OperatorPlan(name, weights, workflows, seen))
+        custom_environment = {key: value.replace("{name}", name) for key, value in environment.items()}
+        handler_environment = {"PRICE_FEED_URL": f"{feed_url}/{name}"} | custom_environment
+        weights = {set_name: (stakes or {}).get(set_name, WEIGHTS)[number] for set_name in sets}
+        plans.append(OperatorPlan(name, weights, workflows, handler_environment))
     return NetworkPlan(tuple(plans), operator_sets=sets)
 
 
@@ -263,41 +268,41 @@ def require_known_sets(
     plan: "NetworkPlan", ecdsa_sets: "Iterable[SetName]", stakes: "Iterable[SetName]"
 ) -> None:
     """Raise ConfigError(UNKNOWN_NAME) if an option refers to an operator set that no workflow uses."""
-    for option, named in (("--ecdsa-set", ecdsa_sets), ("--stake", stakes)):
-        if unknown := [one for one in named if one not in plan.operator_sets]:
+    for option, set_names in (("--ecdsa-set", ecdsa_sets), ("--stake", stakes)):
+        if unknown := [set_name for set_name in set_names if set_name not in plan.operator_sets]:
             raise unknown_name(f"{option} {unknown[0]}: no phase of these workflows uses that set.")
 
 
 def stakes_in(options: Iterable[str], operators: int) -> "dict[SetName, tuple[int, ...]]":
     """Parse the `--stake` options into stakes by operator set. Raises ConfigError."""
-    found: dict[SetName, tuple[int, ...]] = {}
-    for one in options:
-        which, _, listed = one.partition("=")
-        numbers = listed.split(",")
-        if not all(text.isascii() and text.isdecimal() for text in (which, *numbers)):
-            raise invalid_config(f"--stake {one}: expected SET=STAKES, such as 2=0,100,100.")
+    stakes_by_set: dict[SetName, tuple[int, ...]] = {}
+    for option in options:
+        set_id, _, stake_list = option.partition("=")
+        numbers = stake_list.split(",")
+        if not all(text.isascii() and text.isdecimal() for text in (set_id, *numbers)):
+            raise invalid_config(f"--stake {option}: expected SET=STAKES, such as 2=0,100,100.")
         stakes = tuple(map(int, numbers))
         if len(stakes) != operators or not any(stakes):
             raise invalid_config(
-                f"--stake {one}: name a stake for each of the {operators} operators, at least one of them above "
+                f"--stake {option}: name a stake for each of the {operators} operators, at least one of them above "
                 "zero."
             )
-        found[int(which)] = stakes
-    return found
+        stakes_by_set[int(set_id)] = stakes
+    return stakes_by_set
 
 
 def operator_sets_of(workflows: Iterable[str]) -> "tuple[SetName, ...]":
     """Return all operator sets that these workflows use."""
     from hourglass.workflow.identifiers import OperatorSetId
 
-    named = {
+    set_names = {
         OperatorSetId(phase.options.avs, phase.operator_set_id)
         if phase.options.avs
         else phase.operator_set_id
         for spec in workflows
         for phase in load_workflow(spec).compile().phases
     }
-    return tuple(sorted(named, key=str))
+    return tuple(sorted(set_names, key=str))
 
 
 @asynccontextmanager
@@ -322,10 +327,10 @@ def refuse_a_second_network() -> None:
 def _refuse_a_taken_port(option: str, port: int | None) -> None:
     if port is None:
         return
-    with socket.socket() as tried:
-        tried.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+    with socket.socket() as probe:
+        probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         try:
-            tried.bind(("127.0.0.1", port))
+            probe.bind(("127.0.0.1", port))
         except (OSError, OverflowError) as error:
             raise invalid_config(
                 f"{option} {port} is not available: {error}. Choose another port, or omit the option to use a free "

@@ -52,10 +52,10 @@ class EventMessages:
         """Process a chain event, and return a message for the user, or None if there is nothing to report."""
         if isinstance(event, ConsumerSet):
             self._consumers[event.workflow_id, event.phase_index] = event.consumer
-        found = self._running.get(getattr(event, "execution_id", ExecutionId(b"")))
-        if found is None:
+        tracked = self._running.get(getattr(event, "execution_id", ExecutionId(b"")))
+        if tracked is None:
             return None
-        workflow_id, workflow = found
+        workflow_id, workflow = tracked
         match event:
             case PhaseCompleted() if self._consumers.get((workflow_id, event.phase_index)) is not None:
                 self._results[event.execution_id, event.phase_index] = event.result
@@ -63,8 +63,8 @@ class EventMessages:
                 raw = self._results.pop((event.execution_id, event.phase_index), None)
                 value = "its result" if raw is None else readable(raw.hex())
                 phase = workflow.phases[event.phase_index].name
-                what = f"{workflow.name}: {self._called(event.consumer)} has acted on `{phase}`: {value}"
-                return f"[green]✓[/green] {escape(what)}"
+                message = f"{workflow.name}: {self._called(event.consumer)} has acted on `{phase}`: {value}"
+                return f"[green]✓[/green] {escape(message)}"
             case WorkflowFailed():
                 return f"[red]✗[/red] {escape(workflow.name)} failed: hourglass why 0x{event.execution_id.hex()[:8]}"
         return None
@@ -76,9 +76,9 @@ class EventMessages:
         self._refused.add((execution, phase, error))
         workflow_id, workflow = self._running[execution]
         consumer = self._consumers[workflow_id, phase]
-        called = "its consumer" if consumer is None else self._called(consumer.account)
-        what = f"{workflow.name}: {called} refuses `{workflow.phases[phase].name}`: {error}"
-        return f"[red]✗[/red] {escape(what)}"
+        consumer_name = "its consumer" if consumer is None else self._called(consumer.account)
+        message = f"{workflow.name}: {consumer_name} refuses `{workflow.phases[phase].name}`: {error}"
+        return f"[red]✗[/red] {escape(message)}"
 
     def _called(self, contract: Address) -> str:
         return self.contracts.get(contract, str(contract))
@@ -88,36 +88,38 @@ async def print_events(
     network: NetworkConfig,
     workflows: Collection[str],
     contracts: Mapping[Address, str],
-    tell: Callable[[str], None],
-    started: Callable[[ExecutionId], None] = lambda _: None,
+    print_message: Callable[[str], None],
+    on_started: Callable[[ExecutionId], None] = lambda _: None,
 ) -> None:
     """Print the events of the named workflows until cancelled. Calls `on_started` for each new execution."""
-    effects = EventMessages(workflows, contracts)
+    messages = EventMessages(workflows, contracts)
     async with EvmChain.connect(network.chain) as chain:
         deliveries = await open_deliveries(chain, network.chain)
         if deliveries is None:
             return
-        told = AllEvents(chain, (deliveries,))
-        events = watch(told, await chain.start_block(), network.chain.poll_interval_s)
+        event_source = AllEvents(chain, (deliveries,))
+        events = watch(event_source, await chain.start_block(), network.chain.poll_interval_s)
         async with aclosing(events):
-            async for one in events:
-                if isinstance(one, HeadAdvanced):
-                    await _tell_refusals(effects, network, tell)
+            async for item in events:
+                if isinstance(item, HeadAdvanced):
+                    await _tell_refusals(messages, network, print_message)
                     continue
-                if isinstance(one, Reorged):
+                if isinstance(item, Reorged):
                     continue
-                if isinstance(one.event, WorkflowExecutionStarted):
-                    found = await chain.workflow(one.event.workflow_id)
-                    if found is not None:
-                        effects.start(one.event.execution_id, found.workflow_id, found.definition)
-                        started(one.event.execution_id)
-                elif said := effects.told(one.event):
-                    tell(said)
+                if isinstance(item.event, WorkflowExecutionStarted):
+                    workflow = await chain.workflow(item.event.workflow_id)
+                    if workflow is not None:
+                        messages.start(item.event.execution_id, workflow.workflow_id, workflow.definition)
+                        on_started(item.event.execution_id)
+                elif message := messages.told(item.event):
+                    print_message(message)
 
 
-async def _tell_refusals(effects: EventMessages, network: NetworkConfig, tell: Callable[[str], None]) -> None:
+async def _tell_refusals(
+    messages: EventMessages, network: NetworkConfig, print_message: Callable[[str], None]
+) -> None:
     """Query the aggregators for failed deliveries, and print each new failure."""
-    for execution in effects.undelivered:
-        for one in await asyncio.to_thread(ask_of_deliveries, network, execution):
-            if said := effects.refusal(execution, PhaseIndex(one["phase"]), one["error"]):
-                tell(said)
+    for execution in messages.undelivered:
+        for delivery in await asyncio.to_thread(ask_of_deliveries, network, execution):
+            if message := messages.refusal(execution, PhaseIndex(delivery["phase"]), delivery["error"]):
+                print_message(message)

@@ -44,8 +44,8 @@ class LocalProject:
         """
         from hourglass.cli.project.contracts import deploy_locally
 
-        for one in await deploy_locally(self.folder, network):
-            self.say(f"[dim]{escape(one.name)} is at {one.address}[/dim]")
+        for contract in await deploy_locally(self.folder, network):
+            self.say(f"[dim]{escape(contract.name)} is at {contract.address}[/dim]")
         await self._tell("prepare", network)
 
     async def play(self, network: "LocalNetwork") -> None:
@@ -64,12 +64,12 @@ class LocalProject:
         from hourglass.cli.project.changes import changed_contracts
 
         chain_id, deployment = network.anvil.chain_id, network.deployment
-        sources, seen, told = self._modified("*.sol"), self._modified(), set[str]()
+        sources, last_modified, reported = self._modified("*.sol"), self._modified(), set[str]()
         while True:
             await asyncio.sleep(LOOK_S)
-            if (now := self._modified()) == seen:
+            if (modified := self._modified()) == last_modified:
                 continue
-            seen = now
+            last_modified = modified
             for path in dict(self._modified("*.sol") - sources):
                 self.say(f"{escape(path)} has changed: run `forge build`, and restart `hourglass dev`.")
             sources = self._modified("*.sol")
@@ -77,29 +77,31 @@ class LocalProject:
                 changed = changed_contracts(
                     self.folder, chain_id, deployment.admin.address, deployment.deliveries
                 )
-                for name in changed.keys() - told:
-                    told.add(name)
+                for name in changed.keys() - reported:
+                    reported.add(name)
                     self.say(f"{escape(name)} has changed since it was deployed: restart `hourglass dev`.")
 
     def _modified(self, pattern: str = "*") -> set[tuple[str, int]]:
         """Return the path and modification time of the project's settings, Solidity sources and build artifacts."""
         files = [path for folder in SOURCES for path in (self.folder / folder).rglob(pattern)]
-        found = [self.folder / PROJECT, *files] if pattern == "*" else files
-        return {(str(one.relative_to(self.folder)), one.stat().st_mtime_ns) for one in found if one.is_file()}
+        paths = [self.folder / PROJECT, *files] if pattern == "*" else files
+        return {
+            (str(path.relative_to(self.folder)), path.stat().st_mtime_ns) for path in paths if path.is_file()
+        }
 
     def contracts(self, network: "LocalNetwork") -> "dict[Address, str]":
         """Return the names of the project's deployed contracts, by address."""
         known = read_addresses(self.folder, network.anvil.chain_id)
         return {address: name for name, address in known.items()}
 
-    async def _tell(self, part: str, network: "LocalNetwork") -> None:
+    async def _tell(self, hook_name: str, network: "LocalNetwork") -> None:
         from hourglass.testing.story import LocalChain
 
         path = self.folder / STORY
-        if not path.is_file() or (told := getattr(load_file(path), part, None)) is None:
+        if not path.is_file() or (hook := getattr(load_file(path), hook_name, None)) is None:
             return
         try:
-            await told(LocalChain.from_anvil(network.anvil, self.say))
+            await hook(LocalChain.from_anvil(network.anvil, self.say))
         except HourglassError:
             raise
         except Exception as error:

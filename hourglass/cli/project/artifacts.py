@@ -45,17 +45,19 @@ def compiled_contract(folder: Path, name: str) -> Compiled:
     Falls back to the contracts bundled with Hourglass Workflow. Raises ConfigError if the name is unknown or ambiguous.
     """
     out, sources = foundry_output(folder)
-    found = _named(out, name)
-    if not found:
+    artifacts = _named(out, name)
+    if not artifacts:
         try:
             return Compiled(load_contract(name))
         except FileNotFoundError as error:
             raise unknown_name(f"{out} has no {name}: compile it with `forge build`.") from error
-    usable = [one for one in found if one.code]
+    usable = [artifact for artifact in artifacts if artifact.code]
     if not usable:
-        raise invalid_config(f"{found[0]} has no bytecode: it is an interface or an abstract contract.")
+        raise invalid_config(f"{artifacts[0]} has no bytecode: it is an interface or an abstract contract.")
     # Prefer the project's sources, because tests and dependencies may define a contract with the same name.
-    chosen = [one for one in usable if PurePosixPath(one.source).is_relative_to(sources)] or usable
+    chosen = [
+        artifact for artifact in usable if PurePosixPath(artifact.source).is_relative_to(sources)
+    ] or usable
     if len(chosen) > 1:
         choice = " or ".join(map(str, chosen))
         raise invalid_config(f"{out} has several contracts named {name}: write {choice}.")
@@ -64,21 +66,21 @@ def compiled_contract(folder: Path, name: str) -> Compiled:
 
 def _named(out: Path, name: str) -> Sequence[_Artifact]:
     """Find all artifacts with this contract name, restricted to one source file if `name` is FILE:NAME."""
-    file, _, plain = name.rpartition(":")
-    found: dict[str, _Artifact] = {}
+    file, _, contract_name = name.rpartition(":")
+    artifacts: dict[str, _Artifact] = {}
     # Prefer shallow paths, because other Foundry profiles may write their output to subfolders.
-    for path in sorted(out.glob(f"**/{plain}.json"), key=lambda path: (len(path.parts), path)):
+    for path in sorted(out.glob(f"**/{contract_name}.json"), key=lambda path: (len(path.parts), path)):
         output = json.loads(path.read_text("utf-8"))
         target = output.get("metadata", {}).get("settings", {}).get("compilationTarget", {})
         source = next(iter(target), path.parent.relative_to(out).as_posix())
         if _is_same_file(source, file):
-            found.setdefault(source, _Artifact(source, plain, output))
-    return [found[source] for source in sorted(found)]
+            artifacts.setdefault(source, _Artifact(source, contract_name, output))
+    return [artifacts[source] for source in sorted(artifacts)]
 
 
-def _is_same_file(source: str, written: str) -> bool:
+def _is_same_file(source: str, given_path: str) -> bool:
     """Return True if one path is a suffix of the other. An empty path matches every file."""
-    parts = PurePosixPath(source).parts, PurePosixPath(written).parts
+    parts = PurePosixPath(source).parts, PurePosixPath(given_path).parts
     shared = min(map(len, parts))
     return not shared or parts[0][-shared:] == parts[1][-shared:]
 
@@ -86,16 +88,16 @@ def _is_same_file(source: str, written: str) -> bool:
 def _linked(out: Path, artifact: _Artifact) -> Compiled:
     code, libraries = artifact.code, list[bytes]()
     for file, names in artifact.output["bytecode"].get("linkReferences", {}).items():
-        for name, places in names.items():
-            found = _named(out, f"{file}:{name}")
-            if not found:
+        for name, references in names.items():
+            artifacts = _named(out, f"{file}:{name}")
+            if not artifacts:
                 raise unknown_name(
                     f"{artifact} calls the library {file}:{name}, which {out} lacks: run `forge build`."
                 )
-            library = _linked(out, found[0])
+            library = _linked(out, artifacts[0])
             libraries += (*library.libraries, library.contract.bytecode)
             address = bytes(address_of_creation(library.contract.bytecode)).hex()
-            for place in places:
-                start, end = 2 * place["start"], 2 * (place["start"] + place["length"])
+            for reference in references:
+                start, end = 2 * reference["start"], 2 * (reference["start"] + reference["length"])
                 code = code[:start] + address + code[end:]
     return Compiled(Contract(artifact.output["abi"], bytes.fromhex(code)), tuple(dict.fromkeys(libraries)))

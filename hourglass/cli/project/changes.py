@@ -30,16 +30,16 @@ def changed_contracts(
     """
     if not (folder / PROJECT).is_file():
         return {}
-    known = read_addresses(folder, chain_id)
-    named: Mapping[str, Address | None] = {"creator": creator, "deliveries": deliveries, **known}
+    deployed = read_addresses(folder, chain_id)
+    addresses: Mapping[str, Address | None] = {"creator": creator, "deliveries": deliveries, **deployed}
     project, changed = load_project(folder), {}
     # Mock contracts (`stand_ins`) exist only on a local chain. Other chains use the real contracts.
     contracts = project.all_contracts if chain_id == LOCAL_CHAIN else project.contracts
     for name, (contract, *arguments) in contracts.items():
         with suppress(ConfigError):
-            code = creation_of(folder, str(contract), arguments, {k: v for k, v in named.items() if v})
-            if name in known and address_of_creation(code, salt_of(name)) != known[name]:
-                changed[name] = known[name]
+            code = creation_of(folder, str(contract), arguments, {k: v for k, v in addresses.items() if v})
+            if name in deployed and address_of_creation(code, salt_of(name)) != deployed[name]:
+                changed[name] = deployed[name]
     return changed
 
 
@@ -56,8 +56,8 @@ async def review_contracts(
     chain: EvmChain, definition: WorkflowDefinition, creator: Address | None, deliveries: Address | None
 ) -> tuple[Finding, ...]:
     """Return a warning for each project contract that the workflow refers to and that has changed or is missing."""
-    found = []
-    phases = {one.account: index for index, one in definition.consumers.items()}
+    findings = []
+    phases = {consumer.account: index for index, consumer in definition.consumers.items()}
     for folder, contracts in contracts_asked_for(chain.chain_id).items():
         changed = changed_contracts(folder, chain.chain_id, creator, deliveries)
         for name, address in contracts.items():
@@ -67,5 +67,5 @@ async def review_contracts(
                 rule, text = "missing_contract", f"{name} is not at {address} on chain {chain.chain_id}."
             else:
                 continue
-            found.append(Finding(Severity.WARNING, rule, text, phases.get(address)))
-    return tuple(found)
+            findings.append(Finding(Severity.WARNING, rule, text, phases.get(address)))
+    return tuple(findings)

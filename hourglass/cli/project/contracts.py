@@ -53,23 +53,23 @@ async def deploy_contracts(
             f"{missing[0]} is only deployed on local networks: write its address on chain {chain.chain_id} into "
             f"{folder / ADDRESSES}."
         )
-    made = []
+    deployed = []
     for name, (contract, *arguments) in project.all_contracts.items():
         if name in known:
-            made.append(Placed(name, known[name], 0))
+            deployed.append(Placed(name, known[name], 0))
             continue
-        named = {"creator": sender.account.address, **known}
+        addresses = {"creator": sender.account.address, **known}
         if deliveries is not None:
-            named["deliveries"] = deliveries
-        code = creation_of(folder, str(contract), arguments, named)
+            addresses["deliveries"] = deliveries
+        code = creation_of(folder, str(contract), arguments, addresses)
         salt = salt_of(name)
         libraries = compiled_contract(folder, str(contract)).libraries
-        gas_used = sum([await deploy_once(chain, sender, one) for one in libraries])
+        gas_used = sum([await deploy_once(chain, sender, library) for library in libraries])
         gas_used += await deploy_once(chain, sender, code, salt)
         known[name] = address_of_creation(code, salt)
         write_addresses(folder, chain.chain_id, known)
-        made.append(Placed(name, known[name], gas_used))
-    return made
+        deployed.append(Placed(name, known[name], gas_used))
+    return deployed
 
 
 async def deploy_locally(folder: Path, network: "LocalNetwork") -> list[Placed]:
@@ -91,7 +91,7 @@ def salt_of(name: str) -> bytes:
     return bytes(keccak(name.encode()))
 
 
-def creation_of(folder: Path, name: str, arguments: Sequence[Any], named: Mapping[str, Address]) -> bytes:
+def creation_of(folder: Path, name: str, arguments: Sequence[Any], addresses: Mapping[str, Address]) -> bytes:
     """Return a contract's creation code with its encoded constructor arguments.
 
     `addresses` resolves `$name` references in the arguments. Raises ConfigError.
@@ -101,25 +101,28 @@ def creation_of(folder: Path, name: str, arguments: Sequence[Any], named: Mappin
     try:
         if len(arguments) != len(kinds):
             raise ValueError(f"found {len(arguments)} arguments")
-        values = [_value(type_of(kind), one, named) for kind, one in zip(kinds, arguments, strict=True)]
+        values = [
+            _value(type_of(kind), argument, addresses)
+            for kind, argument in zip(kinds, arguments, strict=True)
+        ]
         return contract.creation(*values)
     except ValueError as error:
         raise invalid_config(f"The constructor of {name} takes ({', '.join(kinds)}): {error}.") from error
 
 
-def _value(kind: AbiType, given: Any, named: Mapping[str, Address]) -> Any:
+def _value(kind: AbiType, given: Any, addresses: Mapping[str, Address]) -> Any:
     """Convert a constructor argument from the settings, where scalars are strings, to a value for the ABI encoder."""
     if isinstance(given, list):
         kinds = kind.parts or (kind.item,) * len(given)
         if len(kinds) != len(given) or None in kinds:
             raise ValueError(f"{given} is not a value of type {kind.name}")
-        return [_value(part, one, named) for part, one in zip(kinds, given, strict=True) if part]
+        return [_value(part, item, addresses) for part, item in zip(kinds, given, strict=True) if part]
     if not isinstance(given, str):
         return given
     if given.startswith("$"):
-        if given[1:] not in named:
-            raise ValueError(f"{given} is unknown; use one of {', '.join('$' + one for one in named)}")
-        return str(named[given[1:]])
+        if given[1:] not in addresses:
+            raise ValueError(f"{given} is unknown; use one of {', '.join('$' + name for name in addresses)}")
+        return str(addresses[given[1:]])
     if kind.name == "bool" and given.lower() in SafeLoader.bool_values:
         return SafeLoader.bool_values[given.lower()]
     if kind.name.startswith(("uint", "int")):

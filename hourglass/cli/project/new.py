@@ -34,7 +34,7 @@ def templates() -> list[str]:
 
 def beginning(incomplete: str) -> list[str]:
     """Return the template names that start with `incomplete`, for shell completion."""
-    return [one for one in templates() if one.startswith(incomplete)]
+    return [name for name in templates() if name.startswith(incomplete)]
 
 
 def new(
@@ -71,7 +71,7 @@ def write_project(folder: Path, template: str) -> None:
         if path.is_file():
             shutil.copyfile(path, folder / path.name)
     shutil.copytree(TEMPLATES / template, folder, dirs_exist_ok=True, ignore=LEFT_OUT)
-    own, common = (one / README for one in (TEMPLATES / template, TEMPLATES))
+    own, common = (source_folder / README for source_folder in (TEMPLATES / template, TEMPLATES))
     (folder / README).write_text(f"{own.read_text('utf-8')}\n{common.read_text('utf-8')}", "utf-8")
     for path in folder.rglob("*"):
         if path.is_file():
@@ -86,13 +86,13 @@ def _add_contracts(folder: Path) -> None:
 
     for contract in {str(code[0]) for code in load_project(folder).all_contracts.values()}:
         (source,) = SOURCES.rglob(f"{contract}.sol")
-        for one in _with_imports(source, set()):
-            copy = folder / "contracts" / one.relative_to(SOURCES)
+        for source_file in _with_imports(source, set()):
+            copy = folder / "contracts" / source_file.relative_to(SOURCES)
             copy.parent.mkdir(parents=True, exist_ok=True)
-            shutil.copyfile(one, copy)
-        place = folder / COMPILED / source.name / f"{contract}.json"
-        place.parent.mkdir(parents=True, exist_ok=True)
-        shutil.copyfile(source.with_suffix(".json"), place)
+            shutil.copyfile(source_file, copy)
+        artifact_path = folder / COMPILED / source.name / f"{contract}.json"
+        artifact_path.parent.mkdir(parents=True, exist_ok=True)
+        shutil.copyfile(source.with_suffix(".json"), artifact_path)
 
 
 def _with_imports(source: Path, seen: set[Path]) -> Iterator[Path]:

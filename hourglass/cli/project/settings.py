@@ -43,14 +43,14 @@ class ProjectConfig(StrictModel):
 
     def specs(self, folder: Path) -> tuple[str, ...]:
         """Return the workflow specs with paths resolved against the project folder."""
-        return tuple(_placed(folder.resolve(), one) for one in self.workflows)
+        return tuple(_placed(folder.resolve(), workflow) for workflow in self.workflows)
 
 
 def _placed(folder: Path, workflow: str) -> str:
-    where, _, name = workflow.partition(":")
-    if where.endswith(".py"):
+    location, _, name = workflow.partition(":")
+    if location.endswith(".py"):
         return str(folder / workflow)
-    path = folder / f"{where.replace('.', '/')}.py"
+    path = folder / f"{location.replace('.', '/')}.py"
     return f"{path}:{name}" if path.is_file() else workflow
 
 
@@ -62,8 +62,8 @@ def load_project(folder: Path) -> ProjectConfig:
     """
     given = given_by_file(folder / PROJECT)
     if isinstance(given.values, dict) and given.text is not None:
-        blocks = [one for one in ("contracts", "stand_ins") if isinstance(given.values.get(one), dict)]
-        texts = {one: given.text.written((one,)) for one in blocks}
+        blocks = [key for key in ("contracts", "stand_ins") if isinstance(given.values.get(key), dict)]
+        texts = {key: given.text.written((key,)) for key in blocks}
         given = replace(given, values=given.values | texts)
     return check_settings(given, ProjectConfig)
 
@@ -79,7 +79,12 @@ def unknown_contracts() -> Iterator[str]:
         known = {*load_project(folder).all_contracts}
         if (folder / ADDRESSES).is_file():
             addresses = json.loads(decoded((folder / ADDRESSES).read_bytes()))
-            known |= {one for names in addresses.values() if isinstance(names, dict) for one in names}
+            known |= {
+                contract_name
+                for names in addresses.values()
+                if isinstance(names, dict)
+                for contract_name in names
+            }
         if name not in known:
             close = get_close_matches(name, known, n=1)
             advice = f"did you mean {close[0]!r}?" if close else "add it there."

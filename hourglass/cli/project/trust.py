@@ -17,5 +17,5 @@ def trust(
     A file is trusted only with its current content, so trust it again after a change. A folder is trusted with all of
     its current and future content, and its code runs with your privileges.
     """
-    listed = allow(path)
-    say(f"Commands may use {path.resolve()}. To revoke this, delete its line in {listed}.")
+    allowlist_file = allow(path)
+    say(f"Commands may use {path.resolve()}. To revoke this, delete its line in {allowlist_file}.")

@@ -17,9 +17,9 @@ class ScheduleAccount(Payer):
 
     schedules: EvmSchedules
 
-    async def as_owner(self, which: str, function: str, *arguments: Any) -> Receipt:
+    async def as_owner(self, schedule_address: str, function: str, *arguments: Any) -> Receipt:
         """Send an owner-only call to the schedule contract at `schedule_address`."""
-        return await self.send(self.schedules.owners_call(address_of(which), function, *arguments))
+        return await self.send(self.schedules.owners_call(address_of(schedule_address), function, *arguments))
 
 
 async def with_schedules(payer: Payer) -> ScheduleAccount:

@@ -107,24 +107,24 @@ async def create(
     # Load the network first, so that the workflow's contract addresses resolve on the network's chain.
     network = context.network
     if every is None:
-        written = load_workflow(workflow)
-        if not written.runs_by_itself:
+        loaded = load_workflow(workflow)
+        if not loaded.runs_by_itself:
             name = workflow.rpartition(":")[2]
             raise invalid_config(
                 f"{workflow} has no schedule: write `{name}.every(…)` in its file, or use --every."
             )
-        name, starts = written.name, Starts.written_in(written)
+        name, starts = loaded.name, Starts.written_in(loaded)
     else:
-        until = None if ends is None else ends.replace(tzinfo=ends.tzinfo or UTC)
+        end_time = None if ends is None else ends.replace(tzinfo=ends.tzinfo or UTC)
         name = load_workflow(workflow).name if ".py" in workflow or ":" in workflow else workflow
-        made = schedule(
-            every, payload=payload_of(input), overlap=overlap, catch_up=catch_up, ends=until, runs=runs
+        timed_schedule = schedule(
+            every, payload=payload_of(input), overlap=overlap, catch_up=catch_up, ends=end_time, runs=runs
         )
-        starts = Starts((made,))
+        starts = Starts((timed_schedule,))
     account = await with_schedules(await context.payer())
     terms = limits_of(network, deposit, per_day, max_gas_price)
-    creating = ScheduleCreator(account, context.address(creator), name, *terms)
-    show(output, "", await creating.create(starts, again))
+    schedule_creator = ScheduleCreator(account, context.address(creator), name, *terms)
+    show(output, "", await schedule_creator.create(starts, again))
 
 
 @app.command(name="list")
@@ -137,13 +137,17 @@ async def list_(
 ) -> None:
     """List the account's schedules with their next occurrence and remaining deposit."""
     account = await with_schedules(await context.payer())
-    known = *await account.schedules.overview(), *await account.schedules.event_overview()
-    mine = [one for one in known if all or (one.owner == account.address and state(one) != "ended")]
+    overviews = *await account.schedules.overview(), *await account.schedules.event_overview()
+    shown_schedules = [
+        overview
+        for overview in overviews
+        if all or (overview.owner == account.address and state(overview) != "ended")
+    ]
     now = (await account.chain.head()).timestamp
-    rows = [row(await account.schedules.named(one)) for one in mine]
-    none = "There is no schedule yet: create one with `hourglass schedule create`."
-    show(output, "" if rows else none, rows)
-    warn(mine, now)
+    rows = [row(await account.schedules.named(overview)) for overview in shown_schedules]
+    empty_message = "There is no schedule yet: create one with `hourglass schedule create`."
+    show(output, "" if rows else empty_message, rows)
+    warn(shown_schedules, now)
 
 
 @app.command(name="show")
@@ -178,7 +182,9 @@ async def run_now(context: AccountContext, which: ScheduleAddress, output: Outpu
     """Start an extra execution now. The account pays for gas, and the fee is paid from the schedule's deposit."""
     account = await with_schedules(await context.payer())
     receipt = await account.as_owner(which, "startNow")
-    (started,) = (one.event for one in receipt.events if isinstance(one.event, WorkflowExecutionStarted))
+    (started,) = (
+        logged.event for logged in receipt.events if isinstance(logged.event, WorkflowExecutionStarted)
+    )
     show_one(output, {"execution": "0x" + started.execution_id.hex()})
 
 
@@ -206,11 +212,11 @@ async def limit(
 ) -> None:
     """Change a schedule's spending limits and its number of occurrences."""
     account = await with_schedules(await context.payer())
-    now = await account.schedules.limits(address_of(which))
+    current = await account.schedules.limits(address_of(which))
     changed = Limits(
-        now.per_day_wei if per_day is None else ETHER.parsed(per_day, "--per-day"),
-        now.max_gas_price_wei if max_gas_price is None else int(max_gas_price * WEI_PER_GWEI),
-        now.runs if runs is None else runs,
+        current.per_day_wei if per_day is None else ETHER.parsed(per_day, "--per-day"),
+        current.max_gas_price_wei if max_gas_price is None else int(max_gas_price * WEI_PER_GWEI),
+        current.runs if runs is None else runs,
     )
     await print_shortages_of(account, address_of(which), changed)
     await account.as_owner(which, "setLimits", changed.as_tuple())
@@ -238,8 +244,8 @@ async def trust(context: AccountContext, which: ScheduleAddress) -> None:
 async def delete(context: AccountContext, which: ScheduleAddress) -> None:
     """End a schedule, and withdraw the rest of its deposit."""
     account = await with_schedules(await context.payer())
-    now = await account.schedules.limits(address_of(which))
-    ended = Limits(now.per_day_wei, now.max_gas_price_wei, 0)
+    current = await account.schedules.limits(address_of(which))
+    ended = Limits(current.per_day_wei, current.max_gas_price_wei, 0)
     await account.as_owner(which, "setLimits", ended.as_tuple())
     await account.as_owner(which, "withdraw", EVERYTHING)
     note(f"The schedule has ended, and {account.address} has received the rest of its deposit.")

@@ -92,16 +92,16 @@ class ScheduleCreator:
         workflow = await self._registered()
         await self._require_amounts(starts.events)
         planned = await self._planned(starts, () if again else await self._active_schedules())
-        await self._check_money(workflow, [one for one in planned if one.existing is None])
-        return [await self._create(one) for one in planned]
+        await self._check_money(workflow, [plan for plan in planned if plan.existing is None])
+        return [await self._create(plan) for plan in planned]
 
-    async def _planned(self, starts: Starts, known: Sequence[Overview]) -> list[_Planned]:
+    async def _planned(self, starts: Starts, existing: Sequence[Overview]) -> list[_Planned]:
         schedules, now = self.account.schedules, (await self.account.chain.head()).timestamp
-        found, terms = [], (self.creator, self.workflow)
-        for one in starts.times:
-            limits = replace(self.limits, runs=one.runs)
-            call = schedules.create(*terms, one, limits, now, self.deposit_wei)
-            found.append(_Planned(call, await self._find_equal(one, call, known), one))
+        planned, terms = [], (self.creator, self.workflow)
+        for schedule in starts.times:
+            limits = replace(self.limits, runs=schedule.runs)
+            call = schedules.create(*terms, schedule, limits, now, self.deposit_wei)
+            planned.append(_Planned(call, await self._find_equal(schedule, call, existing), schedule))
         awaited: list[tuple[ChainEvent | ResultEvent, str]] = [(event, "") for event in starts.events]
         for result in starts.results:
             # Keep the name locally, because the other workflow may not be registered on-chain yet.
@@ -110,18 +110,20 @@ class ScheduleCreator:
         for event, name in awaited:
             call = schedules.create_for_events(*terms, event, self.limits, self.deposit_wei)
             require_own_chain(call.data, self.account.chain.chain_id)
-            found.append(_Planned(call, await self._find_for_event(event, known), name=name))
-        return found
+            planned.append(_Planned(call, await self._find_for_event(event, existing), name=name))
+        return planned
 
     async def _create(self, planned: _Planned) -> dict[str, Any]:
-        schedules, made = self.account.schedules, planned.existing
-        if made is None:
-            made = await schedules.created_in((await self.account.send(planned.call)).tx_hash)
+        schedules, address = self.account.schedules, planned.existing
+        if address is None:
+            address = await schedules.created_in((await self.account.send(planned.call)).tx_hash)
         else:
-            note(f"{made} has the same terms, so no new schedule was created. Use --again to create another.")
-        await self._trust(made)
-        shown = row(await schedules.one(made))
-        return shown | {"every": planned.name} if planned.name else shown
+            note(
+                f"{address} has the same terms, so no new schedule was created. Use --again to create another."
+            )
+        await self._trust(address)
+        fields = row(await schedules.one(address))
+        return fields | {"every": planned.name} if planned.name else fields
 
     async def _check_money(self, workflow: RegisteredWorkflow, new: Sequence[_Planned]) -> None:
         """Print the total deposit, and warn about limits that are too low.
@@ -129,14 +131,14 @@ class ScheduleCreator:
         Raises ConfigError if the account cannot pay the deposits.
         """
         chain, payer = self.account.chain, self.account.address
-        total, owned = len(new) * self.deposit_wei, await chain.balance(payer)
+        total, balance = len(new) * self.deposit_wei, await chain.balance(payer)
         if len(new) > 1:
             note(f"{len(new)} schedules get {ether(self.deposit_wei)} each: {ether(total)}.")
-        if owned < total:
-            detail = f"{payer} has {ether(owned)}, and the deposits are {ether(total)}."
+        if balance < total:
+            detail = f"{payer} has {ether(balance)}, and the deposits are {ether(total)}."
             raise ConfigError(Reason.INSUFFICIENT_FUNDS, detail)
-        for one in new:
-            await print_shortages(chain, workflow, payer, one.schedule, self.limits, self.deposit_wei)
+        for plan in new:
+            await print_shortages(chain, workflow, payer, plan.schedule, self.limits, self.deposit_wei)
 
     async def _trust(self, schedule: Address) -> None:
         """Authorize the schedule as a starter, so that consumers accept its executions.
@@ -161,7 +163,7 @@ class ScheduleCreator:
 
     async def _require_amounts(self, events: Sequence[ChainEvent]) -> None:
         """Raise ConfigError if an event uses `at_least` and the deployed `Schedules` contract is too old to support it."""
-        if not any(isinstance(one, LargeEvent) for one in events):
+        if not any(isinstance(event, LargeEvent) for event in events):
             return
         schedules = self.account.schedules
         try:
@@ -185,11 +187,13 @@ class ScheduleCreator:
                     await asyncio.sleep(POLL_S)
         schedules = self.account.schedules
         known = *await schedules.overview(), *await schedules.event_overview()
-        whose = address, self.creator, self.workflow
+        identity = address, self.creator, self.workflow
         return tuple(
-            one
-            for one in known
-            if (one.owner, one.creator, one.workflow) == whose and is_active(one) and one.can_pay
+            overview
+            for overview in known
+            if (overview.owner, overview.creator, overview.workflow) == identity
+            and is_active(overview)
+            and overview.can_pay
         )
 
     async def _find_equal(
@@ -197,14 +201,14 @@ class ScheduleCreator:
     ) -> Address | None:
         """Return the address of an existing schedule with the same timing and payload, or None."""
         _, (terms, _) = load_contract("Schedules").called(call.data)
-        _, _, asked = schedule_of(terms, wanted.runs)
-        for one in known:
-            if one.is_for_events or one.starts != asked.when:
+        _, _, requested = schedule_of(terms, wanted.runs)
+        for overview in known:
+            if overview.is_for_events or overview.starts != requested.when:
                 continue
-            found = (await self.account.schedules.view(one.schedule)).schedule
-            first_at = found.first_at if wanted.first_at == 0 else asked.first_at
-            if found == replace(asked, first_at=first_at, runs=found.runs):
-                return one.schedule
+            found = (await self.account.schedules.view(overview.schedule)).schedule
+            first_at = found.first_at if wanted.first_at == 0 else requested.first_at
+            if found == replace(requested, first_at=first_at, runs=found.runs):
+                return overview.schedule
         return None
 
     async def _find_for_event(
@@ -213,11 +217,14 @@ class ScheduleCreator:
         """Return the address of an existing schedule for the same event, or None."""
         topics = tuple(topic if any(topic) else None for topic in wanted.topics)
         at_least = wanted.at_least if isinstance(wanted, LargeEvent) else 0
-        for one in known:
-            if one.awaits is None or (one.awaits.emitter, one.awaits.topics) != (wanted.emitter, topics):
+        for overview in known:
+            if overview.awaits is None or (overview.awaits.emitter, overview.awaits.topics) != (
+                wanted.emitter,
+                topics,
+            ):
                 continue
-            if (await self.account.schedules.at_least(one.schedule) or 0) == at_least:
-                return one.schedule
+            if (await self.account.schedules.at_least(overview.schedule) or 0) == at_least:
+                return overview.schedule
         return None
 
 
@@ -225,7 +232,7 @@ def limits_of(
     network: NetworkConfig, deposit: str, per_day: str | None, max_gas_price_gwei: float | None
 ) -> tuple[Limits, int]:
     """Parse the options into spending limits and a deposit in wei. Raises ConfigError(INVALID_CONFIG)."""
-    whole = ETHER.parsed(deposit, "--deposit")
+    deposit_wei = ETHER.parsed(deposit, "--deposit")
     price = network.chain.max_fee_gwei if max_gas_price_gwei is None else max_gas_price_gwei
-    most = whole // DAYS_OF_DEPOSIT if per_day is None else ETHER.parsed(per_day, "--per-day")
-    return Limits(most, int(price * WEI_PER_GWEI)), whole
+    per_day_wei = deposit_wei // DAYS_OF_DEPOSIT if per_day is None else ETHER.parsed(per_day, "--per-day")
+    return Limits(per_day_wei, int(price * WEI_PER_GWEI)), deposit_wei

@@ -33,37 +33,37 @@ async def print_shortages(
             price = await vault.quote(workflow.workflow_id, payer, payload, len(workflow.definition.phases))
             fee_wei = price.amount if price.token is None else 0
     start_wei = START_GAS * min(gas_price_wei, limits.max_gas_price_wei) + fee_wei
-    a_day = 1.0 if schedule is None else due_per_day(schedule)
-    for one in shortages(a_day, start_wei, gas_price_wei, limits, deposit_wei):
-        note(f"! {one}")
+    starts_per_day = 1.0 if schedule is None else due_per_day(schedule)
+    for warning in shortages(starts_per_day, start_wei, gas_price_wei, limits, deposit_wei):
+        note(f"! {warning}")
 
 
-async def print_shortages_of(account: ScheduleAccount, which: Address, limits: Limits) -> None:
+async def print_shortages_of(account: ScheduleAccount, schedule_address: Address, limits: Limits) -> None:
     """Print funding warnings for an existing schedule, assuming the given new limits."""
-    one = await account.schedules.one(which)
-    workflow = await account.chain.latest_workflow(one.creator, one.workflow)
+    overview = await account.schedules.one(schedule_address)
+    workflow = await account.chain.latest_workflow(overview.creator, overview.workflow)
     if workflow is not None and limits.runs:
-        terms = None if one.is_for_events else (await account.schedules.view(which)).schedule
-        await print_shortages(account.chain, workflow, which, terms, limits, one.balance_wei)
+        terms = None if overview.is_for_events else (await account.schedules.view(schedule_address)).schedule
+        await print_shortages(account.chain, workflow, schedule_address, terms, limits, overview.balance_wei)
 
 
 def shortages(
     starts_per_day: float, start_wei: int, gas_price_wei: int, limits: Limits, deposit_wei: int
 ) -> Iterator[str]:
     """Yield a warning for each limit or deposit that is too low for the expected starts. Does no I/O."""
-    most, start = limits.per_day_wei, ether(start_wei)
+    per_day_wei, start_cost = limits.per_day_wei, ether(start_wei)
     if gas_price_wei > limits.max_gas_price_wei:
-        now, highest = gas_price_wei / WEI_PER_GWEI, limits.max_gas_price_wei / WEI_PER_GWEI
+        current_gwei, max_gwei = gas_price_wei / WEI_PER_GWEI, limits.max_gas_price_wei / WEI_PER_GWEI
         yield (
-            f"The schedule starts nothing while gas costs {now:.3g} gwei: it pays at most {highest:g} "
+            f"The schedule starts nothing while gas costs {current_gwei:.3g} gwei: it pays at most {max_gwei:g} "
             "(--max-gas-price)."
         )
     if deposit_wei < start_wei:
-        yield f"The deposit of {ether(deposit_wei)} may not pay for a start, which costs about {start}."
-    if most < start_wei:
-        yield f"The schedule may spend {ether(most)} a day (--per-day), but a start costs about {start}."
-    elif most < starts_per_day * start_wei:
+        yield f"The deposit of {ether(deposit_wei)} may not pay for a start, which costs about {start_cost}."
+    if per_day_wei < start_wei:
+        yield f"The schedule may spend {ether(per_day_wei)} a day (--per-day), but a start costs about {start_cost}."
+    elif per_day_wei < starts_per_day * start_wei:
         yield (
-            f"The schedule may spend {ether(most)} a day (--per-day), which pays for about {most // start_wei:,} of "
+            f"The schedule may spend {ether(per_day_wei)} a day (--per-day), which pays for about {per_day_wei // start_wei:,} of "
             f"{starts_per_day:,.0f} starts. The others wait for the next day (UTC)."
         )

@@ -15,53 +15,55 @@ from hourglass.workflow.schedules import ALL_RUNS
 DATE = len("2026-12-31")
 
 
-def row(one: Overview) -> dict[str, Any]:
+def row(overview: Overview) -> dict[str, Any]:
     """Format a schedule as a row of `hourglass schedule list`."""
     return {
-        "schedule": str(one.schedule),
-        "workflow": one.workflow,
-        "every": one.starts,
-        "next": _time(one.next_at) if one.next_at and not one.is_paused else "",
-        "deposit": ETHER.shown(one.balance_wei),
-        "lasts until": _time(one.lasts_until)[:DATE] if one.lasts_until and state(one) == "running" else "",
-        "state": state(one),
+        "schedule": str(overview.schedule),
+        "workflow": overview.workflow,
+        "every": overview.starts,
+        "next": _time(overview.next_at) if overview.next_at and not overview.is_paused else "",
+        "deposit": ETHER.shown(overview.balance_wei),
+        "lasts until": _time(overview.lasts_until)[:DATE]
+        if overview.lasts_until and state(overview) == "running"
+        else "",
+        "state": state(overview),
     }
 
 
-def state(one: Overview) -> str:
+def state(overview: Overview) -> str:
     """Return a schedule's state: "running", "paused", "ended" or "out of money"."""
-    if one.is_paused:
+    if overview.is_paused:
         return "paused"
-    if not is_active(one):
+    if not is_active(overview):
         return "ended"
-    return "out of money" if one.balance_wei == 0 else "running"
+    return "out of money" if overview.balance_wei == 0 else "running"
 
 
 def warn(schedules: Iterable[Overview], now: int) -> None:
     """Warn about each schedule whose deposit will run out within a few days."""
-    for one in schedules:
-        if runs_dry(one, now):
+    for overview in schedules:
+        if runs_dry(overview, now):
             note(
-                f"→ {one.schedule} will soon run out of ether: add some with `hourglass schedule deposit "
-                f"{one.schedule} ETHER`."
+                f"→ {overview.schedule} will soon run out of ether: add some with `hourglass schedule deposit "
+                f"{overview.schedule} ETHER`."
             )
 
 
-def details(found: Found, timed: ScheduleView | None) -> dict[str, Any]:
+def details(inquiry: Found, timed: ScheduleView | None) -> dict[str, Any]:
     """Format a schedule's details for `hourglass schedule show`. `timed` is None for an event-driven schedule."""
-    one, shown = found.stands, row(found.stands) | {"owner": str(found.stands.owner)}
-    if one.limits is not None:
-        per_day = ETHER.shown(one.limits.per_day_wei)
-        shown["spent today"] = f"{ETHER.shown(one.spent_today_wei)} of {per_day}"
+    overview, fields = inquiry.stands, row(inquiry.stands) | {"owner": str(inquiry.stands.owner)}
+    if overview.limits is not None:
+        per_day = ETHER.shown(overview.limits.per_day_wei)
+        fields["spent today"] = f"{ETHER.shown(overview.spent_today_wei)} of {per_day}"
     if timed is not None:
         runs = timed.limits.runs
-        shown |= {
+        fields |= {
             "while one runs": timed.schedule.overlap.name.lower(),
             "runs left": "" if runs == ALL_RUNS else runs,
             "coming": ", ".join(map(_time, timed.upcoming)),
         }
-    latest = "; ".join(_told(run, one.is_for_events) for run in found.runs)
-    return shown | {"latest": latest, "why": found.standing.sentence, "to do": found.standing.advice}
+    latest = "; ".join(_told(run, overview.is_for_events) for run in inquiry.runs)
+    return fields | {"latest": latest, "why": inquiry.standing.sentence, "to do": inquiry.standing.advice}
 
 
 def _told(run: Run, is_event: bool) -> str:

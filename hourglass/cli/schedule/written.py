@@ -24,8 +24,8 @@ async def run_written(network: NetworkConfig, workflow: Workflow, ether: str) ->
         await register(payer.chain, payer.sender, definition, deliveries=deliveries, reports=reports)
         terms = limits_of(network, ether, None, None)
         creator = ScheduleCreator(account, account.address, workflow.name, *terms)
-        made = await creator.create(Starts.written_in(workflow), again=True)
-        for one in made[: len(workflow.schedules)]:
+        rows = await creator.create(Starts.written_in(workflow), again=True)
+        for schedule_row in rows[: len(workflow.schedules)]:
             # Start now, so that someone trying the project does not have to wait for the first occurrence.
-            await account.as_owner(one["schedule"], "startNow")
-        return made
+            await account.as_owner(schedule_row["schedule"], "startNow")
+        return rows

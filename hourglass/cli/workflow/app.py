@@ -73,8 +73,8 @@ async def validate(
     # Import lazily: only this command and `workflow register` need the code review modules.
     from hourglass.cli.workflow.review import as_json, print_review, review_workflow
 
-    triggers, found = tuple(map(address_of, trigger_source or ())), load_network_if_any(network)
-    report = await during("Checking", review_workflow(spec, triggers, creator, found))
+    triggers, network_config = tuple(map(address_of, trigger_source or ())), load_network_if_any(network)
+    report = await during("Checking", review_workflow(spec, triggers, creator, network_config))
     if output is Format.json:
         typer.echo(json.dumps(as_json(report), indent=2))
     else:
@@ -122,30 +122,30 @@ async def register(
     tell(offline_findings(workflow, definition, triggers), definition)
     payer = await context.payer()
     deliveries = await deliveries_for(definition, payer.chain, network.chain)
-    where = None if deliveries is None else deliveries.address
-    tell(await review_contracts(payer.chain, definition, payer.address, where), definition)
+    deliveries_address = None if deliveries is None else deliveries.address
+    tell(await review_contracts(payer.chain, definition, payer.address, deliveries_address), definition)
     reports = await reports_for(definition, payer.chain, network.chain)
-    others = [one.chain_id for one in network.chains]
-    given = triggers, max_fee, again, print_fee, deliveries, reports, others
-    sent = register(payer.chain, payer.sender, definition, *given)
-    made = await during(f"Registering {definition.name}", sent)
+    destination_chain_ids = [chain.chain_id for chain in network.chains]
+    options = triggers, max_fee, again, print_fee, deliveries, reports, destination_chain_ids
+    registering = register(payer.chain, payer.sender, definition, *options)
+    registration = await during(f"Registering {definition.name}", registering)
     with suppress(HourglassError):  # the workflow is already registered, so a failed check is not an error
         tell(await served(payer.chain, network, definition, without=""), definition)
-    if not made.is_new:
+    if not registration.is_new:
         note(
             "Only the workflow's consumers have changed, so no new version was needed."
-            if made.gas_used
+            if registration.gas_used
             else "The workflow is already registered and has not changed. Nothing was sent."
         )
-    shown = {
+    fields = {
         "workflow": definition.name,
-        "version": made.version,
+        "version": registration.version,
         "phases": len(definition.phases),
-        "workflow id": "0x" + made.workflow_id.hex(),
-        "definition hash": "0x" + made.definition_hash.hex(),
-        "gas used": made.gas_used,
+        "workflow id": "0x" + registration.workflow_id.hex(),
+        "definition hash": "0x" + registration.definition_hash.hex(),
+        "gas used": registration.gas_used,
     }
-    show_one(output, shown | ({"fee": made.fee} if made.fee else {}))
+    show_one(output, fields | ({"fee": registration.fee} if registration.fee else {}))
 
 
 @app.command()
@@ -181,13 +181,13 @@ async def execute(
 
     payload, cover_wei = payload_of(input), 0 if cover is None else wei_of(cover)
     payer = await context.payer()
-    by = context.address(creator)
+    creator_address = context.address(creator)
     if cover_wei:
-        found = await newest(payer.chain, by, name)
-        execution_id = await start_covered(payer, found, payload, cover_wei, max_fee)
+        registered = await newest(payer.chain, creator_address, name)
+        execution_id = await start_covered(payer, registered, payload, cover_wei, max_fee)
     else:
-        started = start_execution(payer, name, payload, by, max_fee)
-        execution_id = await during(f"Starting {name}", started)
+        starting = start_execution(payer, name, payload, creator_address, max_fee)
+        execution_id = await during(f"Starting {name}", starting)
     if wait:
         note(f"Execution 0x{execution_id.hex()} has started.")
         raise typer.Exit(await wait_for_end(payer.chain, execution_id, patience_s, output))
@@ -311,8 +311,8 @@ async def deliver(
     """
     from hourglass.cli.workflow.deliver import deliver_elsewhere, deliver_result
 
-    which = execution_of(execution), phase
+    phase_key = execution_of(execution), phase
     if on_chain is None:
-        show_one(output, await deliver_result(context, *which))
+        show_one(output, await deliver_result(context, *phase_key))
     else:
-        show_one(output, await deliver_elsewhere(context, *which, on_chain))
+        show_one(output, await deliver_elsewhere(context, *phase_key, on_chain))

@@ -37,13 +37,13 @@ async def deliver_result(context: Context, execution_id: ExecutionId, phase: str
             f"Phase {arguments.phase_index} has no consumer: the workflow's creator can set one by calling "
             f"`setConsumer` on {deliveries.address}.",
         )
-    ready = await deliveries.prepare(arguments, payer.address)
-    if not isinstance(ready, DeliveryRefusal):
-        gas_used = (await payer.send(ready)).gas_used
-    elif ready.leads_to is Refused.DELIVERED:
+    prepared = await deliveries.prepare(arguments, payer.address)
+    if not isinstance(prepared, DeliveryRefusal):
+        gas_used = (await payer.send(prepared)).gas_used
+    elif prepared.leads_to is Refused.DELIVERED:
         note("The result was already delivered. Nothing was sent.")
     else:
-        raise _refused(consumer.account, ready)
+        raise _refused(consumer.account, prepared)
     return _delivered(arguments, consumer.account, gas_used)
 
 
@@ -51,11 +51,11 @@ async def deliver_elsewhere(
     context: Context, execution_id: ExecutionId, phase: str, chain_id: int
 ) -> dict[str, Any]:
     """Deliver a phase's result on a destination chain, using a signed cross-chain report from an aggregator."""
-    home, network = await context.chain(), context.network
+    source_chain, network = await context.chain(), context.network
     payer, gas_used = await context.payer(chain_id), 0
     remote = EvmRemoteDeliveries(payer.chain, payer.chain.state_machine)
     _, workflow_id, arguments = await _delivery(context, execution_id, phase)
-    reports = await open_reports(home, network.chain)
+    reports = await open_reports(source_chain, network.chain)
     assert reports is not None, "settings with `chains` must include `chain.reports`"
     consumer = await reports.consumer_of(workflow_id, arguments.phase_index, remote.chain_id)
     if consumer is None:
@@ -64,12 +64,14 @@ async def deliver_elsewhere(
     if await is_settled(reports, remote, workflow_id, arguments.phase_index, arguments.number):
         note("The result was already delivered. Nothing was sent.")
     else:
-        asking = asyncio.to_thread(signed_report, network.aggregators, token_of(network), chain_id, arguments)
-        report, certificate = await during("Collecting operators' signatures", asking)
-        ready = await remote.prepare(execution_id, report, certificate, payer.address)
-        if isinstance(ready, DeliveryRefusal):
-            raise _refused(consumer.account, ready)
-        gas_used = (await payer.send(ready)).gas_used
+        report_request = asyncio.to_thread(
+            signed_report, network.aggregators, token_of(network), chain_id, arguments
+        )
+        report, certificate = await during("Collecting operators' signatures", report_request)
+        prepared = await remote.prepare(execution_id, report, certificate, payer.address)
+        if isinstance(prepared, DeliveryRefusal):
+            raise _refused(consumer.account, prepared)
+        gas_used = (await payer.send(prepared)).gas_used
     return _delivered(arguments, consumer.account, gas_used) | {"chain id": chain_id}
 
 

@@ -32,42 +32,42 @@ async def start_execution(
 
     Raises ConfigError(UNKNOWN_NAME) or ConfigError(FEE_NOT_MET).
     """
-    found = await newest(payer.chain, creator or payer.address, name)
-    return await start(payer.chain, payer.sender, found, payload, max_fee, print_fee)
+    workflow = await newest(payer.chain, creator or payer.address, name)
+    return await start(payer.chain, payer.sender, workflow, payload, max_fee, print_fee)
 
 
 async def newest(chain: EvmChain, creator: Address, name: str) -> RegisteredWorkflow:
     """Return the latest version of a workflow. Raises ConfigError(UNKNOWN_NAME) if it is not registered."""
-    found = await chain.latest_workflow(creator, name)
-    if found is None:
+    workflow = await chain.latest_workflow(creator, name)
+    if workflow is None:
         raise unknown_name(
             f"{creator} has registered no workflow {name!r}: use `hourglass workflow register`."
         )
-    return found
+    return workflow
 
 
-async def wait_for_end(chain: EvmChain, execution_id: ExecutionId, patience_s: float, output: Format) -> Exit:
+async def wait_for_end(chain: EvmChain, execution_id: ExecutionId, timeout_s: float, output: Format) -> Exit:
     """Wait for an execution to end, print its status and result, and return the command's exit code."""
-    named = f"0x{execution_id.hex()}"
+    execution_hex = f"0x{execution_id.hex()}"
     try:
-        async with asyncio.timeout(patience_s):
+        async with asyncio.timeout(timeout_s):
             with working("Waiting for the execution to end"):
                 view = await until_ended(Connection(chain, None, POLL_S), execution_id)
     except asyncio.CancelledError:
-        note(f"The execution continues. → hourglass status {named} --watch")
+        note(f"The execution continues. → hourglass status {execution_hex} --watch")
         raise
     except TimeoutError:
-        told = f"The execution did not end within {patience_s:.0f} s, and continues."
-        note(f"{told} → hourglass status {named} --watch")
+        message = f"The execution did not end within {timeout_s:.0f} s, and continues."
+        note(f"{message} → hourglass status {execution_hex} --watch")
         return Exit.TIMEOUT
-    fine = view.status is ExecutionStatus.COMPLETED
-    result = await last_result(chain, view) if fine else {"result": ""}
+    completed = view.status is ExecutionStatus.COMPLETED
+    result = await last_result(chain, view) if completed else {"result": ""}
     if output is Format.table:
         result = {**result, "result": readable(result["result"])}
-    show_one(output, {"execution": named, "status": view.status.name, **result})
+    show_one(output, {"execution": execution_hex, "status": view.status.name, **result})
     if view.status is ExecutionStatus.FAILED:
-        note(f"→ hourglass why {named}")
-    return Exit.FINE if fine else Exit.FAILED
+        note(f"→ hourglass why {execution_hex}")
+    return Exit.FINE if completed else Exit.FAILED
 
 
 async def last_result(chain: EvmChain, view: ExecutionView) -> dict[str, str]:
@@ -79,8 +79,8 @@ async def last_result(chain: EvmChain, view: ExecutionView) -> dict[str, str]:
         with suppress(TimeoutError):
             # A long result is available only from its event, which a lagging endpoint may not have yet.
             async with asyncio.timeout(EVENT_S):
-                look = partial(result_of, chain, view.execution_id, index, phase)
-                found = await Connection(chain, None, POLL_S).until(look)
-                return {"result": "0x" + found.hex()}
+                read_result = partial(result_of, chain, view.execution_id, index, phase)
+                result = await Connection(chain, None, POLL_S).until(read_result)
+                return {"result": "0x" + result.hex()}
         return {"result": "", "result hash": "0x" + phase.result_hash.hex()}
     return {"result": ""}

@@ -64,6 +64,6 @@ async def graph(
 
 
 async def _registered(context: Context, name: str, creator: str | None) -> "WorkflowDefinition":
-    found = await context.workflow(name, creator)
-    hash_only = await (await context.chain()).hash_only_phases(found.workflow_id) or frozenset()
-    return found.definition.with_hash_only(hash_only)
+    workflow = await context.workflow(name, creator)
+    hash_only = await (await context.chain()).hash_only_phases(workflow.workflow_id) or frozenset()
+    return workflow.definition.with_hash_only(hash_only)

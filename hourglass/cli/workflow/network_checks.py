@@ -79,9 +79,16 @@ class PlannedRegistration:
     async def review(self) -> RegistrationReview:
         """Check operator sets, approvers and roles, and simulate the registration. Raises ChainError."""
         sets, phases = await operator_sets_of(self.chain, self.definition), self.definition.phases
-        known = {one: await operator_set_state(self.chain, one) for one in dict.fromkeys(sets)}
+        known = {
+            operator_set: await operator_set_state(self.chain, operator_set)
+            for operator_set in dict.fromkeys(sets)
+        }
         head = await self.chain.head()
-        findings = [*check_operator_sets(self.definition, [known[one] for one in sets], head.timestamp)]
+        findings = [
+            *check_operator_sets(
+                self.definition, [known[operator_set] for operator_set in sets], head.timestamp
+            )
+        ]
         findings += await check_approvers(self.chain, self.definition)
         prices = await guess_storage_prices(self.chain.rpc)
         vault, costs = await FeeVault.find(self.chain), Costs()
@@ -90,8 +97,12 @@ class PlannedRegistration:
             findings.append(Finding(Severity.WARNING, "no_creator", text))
         else:
             findings += [await self._role(self.creator), *await self._paused()]
-            refused, costs = await _Simulation(self, self.creator, vault, prices).perform()
-            findings += [one for one in refused if one.rule not in {known.rule for known in findings}]
+            simulation_errors, costs = await _Simulation(self, self.creator, vault, prices).perform()
+            findings += [
+                finding
+                for finding in simulation_errors
+                if finding.rule not in {known.rule for known in findings}
+            ]
         settles = costs.prices is not None and costs.prices.execute > 0
         gas = []
         for index, which in enumerate(sets):
@@ -103,8 +114,8 @@ class PlannedRegistration:
     async def _role(self, creator: Address) -> Finding:
         machine, address = self.chain.machine, self.chain.state_machine
         (role,) = await self.chain.view(machine, address, "WORKFLOW_CREATOR_ROLE")
-        (held,) = await self.chain.view(machine, address, "hasRole", role, str(creator))
-        if held:
+        (has_role,) = await self.chain.view(machine, address, "hasRole", role, str(creator))
+        if has_role:
             return Finding(Severity.FINE, "creator", f"{creator} may register workflows.")
         text = (
             f"{creator} lacks WORKFLOW_CREATOR_ROLE: ask the state machine's admin to call "
@@ -120,9 +131,9 @@ class PlannedRegistration:
 
 async def operator_sets_of(chain: EvmChain, definition: WorkflowDefinition) -> tuple[OperatorSetId, ...]:
     """Return each phase's operator set. A phase without an explicit AVS uses the state machine's AVS."""
-    (home,) = await chain.view(chain.machine, chain.state_machine, "avs")
+    (default_avs,) = await chain.view(chain.machine, chain.state_machine, "avs")
     return tuple(
-        OperatorSetId(phase.options.avs or Address.parse(home), phase.operator_set_id)
+        OperatorSetId(phase.options.avs or Address.parse(default_avs), phase.operator_set_id)
         for phase in definition.phases
     )
 
@@ -146,33 +157,35 @@ class _Simulation:
             prices = await self._prices(workflow)
         except RevertedError as error:
             return (_refusal("The fee vault's price", error),), Costs()
-        register_wei, execute_wei, first = 0, 0, tuple[Call, ...]()
+        register_wei, execute_wei, approval_calls = 0, 0, tuple[Call, ...]()
         if self.vault is not None and prices is not None:
             total, currency = prices.register + prices.execute, prices.currency
             if currency.token is None:
                 register_wei, execute_wei = prices.register, prices.execute
             else:
-                first = await approvals(chain, currency.token, self.creator, self.vault.address, total)
-            owned = await balance_of(chain, currency.token, self.creator)
-            if owned < total:
+                approval_calls = await approvals(
+                    chain, currency.token, self.creator, self.vault.address, total
+                )
+            balance = await balance_of(chain, currency.token, self.creator)
+            if balance < total:
                 text = (
-                    f"{self.creator} has {currency.shown(owned)}, but the fees are {currency.shown(total)}."
+                    f"{self.creator} has {currency.shown(balance)}, but the fees are {currency.shown(total)}."
                 )
                 return (Finding(Severity.ERROR, "fees", text),), Costs(prices=prices)
         register = RegisterWorkflow(self.question.definition, self.question.triggers, register_wei)
         execute = ExecuteWorkflow(workflow, NO_PAYLOAD, execute_wei)
         hashes, consumers = await self._hashes(workflow), self._consumers(workflow)
-        calls = (*first, register, *hashes, *consumers, execute)
+        calls = (*approval_calls, register, *hashes, *consumers, execute)
         outcomes = await simulate(chain, calls, self.creator)
         if outcomes is None:
             return await self._estimate(register, len(hashes), len(consumers), prices)
-        registered, *others, executed = outcomes[len(first) :]
+        registered, *others, executed = outcomes[len(approval_calls) :]
         if registered.refusal is not None:
             return (_registration_refusal(registered.refusal),), Costs(prices=prices)
         costs = Costs(
             registered.gas_used,
-            sum(one.gas_used for one in others[len(hashes) :]),
-            sum(one.gas_used for one in others[: len(hashes)]),
+            sum(outcome.gas_used for outcome in others[len(hashes) :]),
+            sum(outcome.gas_used for outcome in others[: len(hashes)]),
             prices=prices,
         )
         names = ("storeHashesOnly",) * len(hashes) + ("setConsumer",) * len(consumers)
@@ -194,12 +207,12 @@ class _Simulation:
         if deliveries is None:
             return ()
         consumers = self.question.definition.consumers
-        return tuple(naming(deliveries, workflow, phase, one) for phase, one in consumers.items())
+        return tuple(naming(deliveries, workflow, phase, consumer) for phase, consumer in consumers.items())
 
     async def _next_id(self) -> WorkflowId:
         chain, name = self.question.chain, self.question.definition.name
-        found = await chain.latest_workflow(self.creator, name)
-        version = 1 if found is None else found.version + 1
+        latest = await chain.latest_workflow(self.creator, name)
+        version = 1 if latest is None else latest.version + 1
         return workflow_id(chain.chain_id, chain.state_machine, self.creator, name, version)
 
     async def _prices(self, workflow: WorkflowId) -> Prices | None:

@@ -55,7 +55,7 @@ class WorkflowReview:
 
     def count(self, severity: str) -> int:
         """Return the number of findings with this severity."""
-        return sum(one.severity.value == severity for one in self.findings)
+        return sum(finding.severity.value == severity for finding in self.findings)
 
 
 async def review_workflow(
@@ -77,12 +77,16 @@ async def review_workflow(
     offline = WorkflowReview(name, definition, findings, starts=starts, tolerances=tolerances)
     if network is None:
         return offline
-    who = None if creator is None else address_of(creator)
-    if who is None and network.key is not None:
-        who = paying_account(network).address
-    answers = await _ask(network, definition, triggers, who)
+    creator_address = None if creator is None else address_of(creator)
+    if creator_address is None and network.key is not None:
+        creator_address = paying_account(network).address
+    network_review = await _ask(network, definition, triggers, creator_address)
     return replace(
-        offline, findings=[*findings, *answers.findings], network=network, creator=who, answers=answers
+        offline,
+        findings=[*findings, *network_review.findings],
+        network=network,
+        creator=creator_address,
+        answers=network_review,
     )
 
 
@@ -94,12 +98,12 @@ async def _ask(
 ) -> RegistrationReview:
     async with EvmChain.connect(network.chain, monotonic=True) as chain:
         deliveries, missing = await _deliveries(chain, definition, network)
-        answers = await PlannedRegistration(chain, definition, triggers, creator, deliveries).review()
+        network_review = await PlannedRegistration(chain, definition, triggers, creator, deliveries).review()
         contracts = await review_contracts(chain, definition, creator, deliveries)
         others = (*missing, *contracts, *await _storage(chain, definition))
         others += await _other_chains(chain, definition, network)
         others += (*await served(chain, network, definition),)
-        return replace(answers, findings=(*answers.findings, *others))
+        return replace(network_review, findings=(*network_review.findings, *others))
 
 
 async def _deliveries(
@@ -110,15 +114,17 @@ async def _deliveries(
     Reports an error if the contract is missing, and a warning for each consumer that third-party executions can drive.
     """
     try:
-        found = await deliveries_for(definition, chain, network.chain)
+        deliveries = await deliveries_for(definition, chain, network.chain)
     except ConfigError as error:
         return None, (Finding(Severity.ERROR, "no_deliveries", error.detail),)
-    if found is None:
+    if deliveries is None:
         return None, ()
     exposed = [
-        phase for phase, one in definition.consumers.items() if await found.lets_strangers_act(one.account)
+        phase
+        for phase, consumer in definition.consumers.items()
+        if await deliveries.lets_strangers_act(consumer.account)
     ]
-    return found.address, tuple(
+    return deliveries.address, tuple(
         Finding(
             Severity.WARNING, "strangers_act", f"The phase's consumer was written for CRE: {REMEDY}.", phase
         )
@@ -134,18 +140,18 @@ async def _other_chains(
         await reports_for(definition, chain, network.chain)
     except ConfigError as error:
         return (Finding(Severity.ERROR, "no_reports", error.detail),)
-    served = {one.chain_id for one in network.chains}
+    known_chain_ids = {destination.chain_id for destination in network.chains}
     return tuple(
         Finding(
             Severity.WARNING,
             "unknown_chain",
-            f"The network file does not name chain {one.chain_id}: check whether the network's aggregators serve "
+            f"The network file does not name chain {consumer.chain_id}: check whether the network's aggregators serve "
             "that chain.",
             phase,
         )
         for phase, consumers in definition.remote_consumers.items()
-        for one in consumers
-        if one.chain_id not in served
+        for consumer in consumers
+        if consumer.chain_id not in known_chain_ids
     )
 
 
@@ -159,11 +165,13 @@ async def _storage(chain: EvmChain, definition: WorkflowDefinition) -> tuple[Fin
 
 def tell(findings: Sequence[Finding], definition: WorkflowDefinition) -> None:
     """Print the findings that are warnings to stderr."""
-    for one in findings:
-        if one.severity.value != "warning":
+    for finding in findings:
+        if finding.severity.value != "warning":
             continue
-        where = "" if one.phase is None else f"phase {escape(repr(definition.phases[one.phase].name))}: "
-        err.print(marked(f"{MARKS['warning']} {where}{escape(one.text)} [dim]({one.rule})[/dim]"))
+        prefix = (
+            "" if finding.phase is None else f"phase {escape(repr(definition.phases[finding.phase].name))}: "
+        )
+        err.print(marked(f"{MARKS['warning']} {prefix}{escape(finding.text)} [dim]({finding.rule})[/dim]"))
 
 
 def offline_findings(
@@ -171,13 +179,13 @@ def offline_findings(
 ) -> list[Finding]:
     """Run the checks that need no network: the definition, trigger sources, handler code and contract names."""
     unknown = [Finding(Severity.WARNING, "unknown_contract", text) for text in unknown_contracts()]
-    found = list(review(workflow, definition))
+    findings = list(review(workflow, definition))
     for index, phase in enumerate(definition.phases):
         if phase.options.trigger_mode is TriggerMode.SOURCE and not triggers:
-            found.append(Finding(Severity.WARNING, "no_trigger_source", NO_SOURCE, PhaseIndex(index)))
+            findings.append(Finding(Severity.WARNING, "no_trigger_source", NO_SOURCE, PhaseIndex(index)))
     in_code = review_code(workflow, lambda file: "".join(linecache.getlines(file)))
-    found += [Finding(Severity.WARNING, one.rule.name, str(one), one.phase) for one in in_code]
-    return found + unknown
+    findings += [Finding(Severity.WARNING, issue.rule.name, str(issue), issue.phase) for issue in in_code]
+    return findings + unknown
 
 
 # ── JSON output ───────────────────────────────────────────────────────────────────────────────────────
@@ -185,40 +193,42 @@ def offline_findings(
 
 def as_json(report: WorkflowReview) -> dict[str, Any]:
     """Convert a review to the JSON output of `workflow validate`."""
-    answers = report.answers
+    network_review = report.answers
     return {
         "workflow": report.name,
         "valid": not report.count("error"),
         "errors": report.count("error"),
         "warnings": report.count("warning"),
-        "findings": [_finding_as_json(one) for one in report.findings if one.phase is None],
+        "findings": [_finding_as_json(finding) for finding in report.findings if finding.phase is None],
         "phases": _phases_as_json(report),
         "network": None
         if report.network is None
         else {"chain id": report.network.chain.chain_id, "state machine": report.network.chain.state_machine},
         "starts": report.starts,
         "creator": None if report.creator is None else str(report.creator),
-        "costs": None if answers is None else _costs_as_json(answers.costs),
+        "costs": None if network_review is None else _costs_as_json(network_review.costs),
     }
 
 
 def _phases_as_json(report: WorkflowReview) -> list[dict[str, Any]]:
     if report.definition is None:
         return []
-    answers = report.answers
+    network_review = report.answers
     return [
         {
             "phase": index,
             "name": phase.name,
             "type": phase.phase_type.name,
             "stored": "hash" if phase.hash_only else "bytes",
-            "operator set": None if answers is None else str(answers.operator_sets[index]),
-            "submission gas": None if answers is None else answers.submission_gas[index],
+            "operator set": None if network_review is None else str(network_review.operator_sets[index]),
+            "submission gas": None if network_review is None else network_review.submission_gas[index],
             "consumer": None if phase.consumer is None else str(phase.consumer.account),
             "consumer gas limit": None if phase.consumer is None else phase.consumer.gas_limit,
-            "delivery gas": None if answers is None or phase.consumer is None else answers.delivery_gas,
+            "delivery gas": None
+            if network_review is None or phase.consumer is None
+            else network_review.delivery_gas,
             "reducer": _tolerance_as_json(report.tolerances.get(index)),
-            "findings": [_finding_as_json(one) for one in report.findings if one.phase == index],
+            "findings": [_finding_as_json(finding) for finding in report.findings if finding.phase == index],
         }
         for index, phase in enumerate(report.definition.phases)
     ]
@@ -279,17 +289,19 @@ def print_review(report: WorkflowReview) -> None:
                     "[dim]Its feeds are updated by aggregators whose `feeds_of` lists the workflow's creator[/dim]"
                 )
             elif phase.consumer is not None:
-                its = f"up to {phase.consumer.gas_limit:,} for {phase.consumer.account}"
-                lines.append(f"[dim]≈ {report.answers.delivery_gas:,} gas to deliver it, and {its}[/dim]")
+                consumer_gas = f"up to {phase.consumer.gas_limit:,} for {phase.consumer.account}"
+                lines.append(
+                    f"[dim]≈ {report.answers.delivery_gas:,} gas to deliver it, and {consumer_gas}[/dim]"
+                )
         name = f"{index}  {escape(phase.name)}\n[dim]{phase.phase_type.name}[/dim]"
         if phase.hash_only:
             name += f"\n[dim]{HASH_ONLY}[/dim]"
-        told = "\n".join(lines) or f"{MARKS['fine']} The contract would accept it."
+        cell = "\n".join(lines) or f"{MARKS['fine']} The contract would accept it."
         tolerance = report.tolerances.get(index)
         # ANY_STAKE is already reported as a warning
         if tolerance is not None and tolerance.moved_by is not MovedBy.ANY_STAKE:
-            told += f"\n{escape(tolerance.text)}"
-        table.add_row(marked(name), marked(told))
+            cell += f"\n{escape(tolerance.text)}"
+        table.add_row(marked(name), marked(cell))
     out.print(table)
     if report.answers is not None:
         _print_costs(report.answers.costs)
@@ -301,7 +313,7 @@ def print_review(report: WorkflowReview) -> None:
 
 def _print_costs(costs: Costs) -> None:
     prices = costs.prices
-    for what, gas, fee in (
+    for label, gas, fee in (
         ("Registering costs", costs.register_gas, prices and prices.currency.shown(prices.register)),
         ("Then naming its consumers costs", costs.consumers_gas or None, None),
         ("Then storing results by their hash costs", costs.hashes_gas or None, None),
@@ -310,13 +322,18 @@ def _print_costs(costs: Costs) -> None:
         parts = [f"{gas:,} gas"] if gas is not None else []
         parts += [f"a fee of {fee}"] if fee else []
         if parts:
-            out.print(f"{what} {' and '.join(parts)}")
+            out.print(f"{label} {' and '.join(parts)}")
 
 
 def _lines(findings: Sequence[Finding], phase: int | None, names: Mapping[str, str]) -> list[str]:
     """Format a phase's findings, most severe first, replacing operator addresses with their names."""
-    about = [one for one in findings if one.phase == phase]
-    return [_line(one, names) for mark in MARKS for one in about if one.severity.value == mark]
+    phase_findings = [finding for finding in findings if finding.phase == phase]
+    return [
+        _line(finding, names)
+        for mark in MARKS
+        for finding in phase_findings
+        if finding.severity.value == mark
+    ]
 
 
 def _line(finding: Finding, names: Mapping[str, str]) -> str:
@@ -327,5 +344,5 @@ def _line(finding: Finding, names: Mapping[str, str]) -> str:
     return f"{MARKS[finding.severity.value]} {escape(text)}{rule}"
 
 
-def _counted(number: int, what: str) -> str:
-    return f"{number} {what}{'' if number == 1 else 's'}"
+def _counted(number: int, noun: str) -> str:
+    return f"{number} {noun}{'' if number == 1 else 's'}"

@@ -35,8 +35,13 @@ async def served(
     `without` is the advice shown to users who have no access to the bus. Raises ChainError.
     """
     sets = await operator_sets_of(chain, definition)
-    tables = {one: (await operator_set_state(chain, one)).table for one in dict.fromkeys(sets)}
-    members = {one.address for table in tables.values() if table is not None for one in table.operators}
+    tables = {
+        operator_set: (await operator_set_state(chain, operator_set)).table
+        for operator_set in dict.fromkeys(sets)
+    }
+    members = {
+        operator.address for table in tables.values() if table is not None for operator in table.operators
+    }
     serving = await read_from_bus(network, lambda bus: who_serves(bus, members, definition), without)
     return () if serving is None else judged(definition, sets, tables, serving)
 
@@ -45,18 +50,18 @@ async def who_serves(
     bus: StreamReader, members: Iterable[Address], definition: WorkflowDefinition
 ) -> Serving:
     """Query the bus to find out which of these operators' agents serve the workflow. Raises BusError."""
-    wanted, turns = definition_hash(definition), asyncio.Semaphore(MOST_AT_ONCE)
+    expected_hash, semaphore = definition_hash(definition), asyncio.Semaphore(MOST_AT_ONCE)
 
     async def ask(operator: Address) -> bool | None:
-        async with turns:
-            seen = await bus.last_seen(PHASES.name, agent_consumer(operator))
-            if seen is not None and not seen.listens:
+        async with semaphore:
+            consumer = await bus.last_seen(PHASES.name, agent_consumer(operator))
+            if consumer is not None and not consumer.listens:
                 await asyncio.sleep(BETWEEN_PULLS_S)
-                seen = await bus.last_seen(PHASES.name, agent_consumer(operator))
-        return serves(seen.notes, wanted) if seen is not None and seen.listens else False
+                consumer = await bus.last_seen(PHASES.name, agent_consumer(operator))
+        return serves(consumer.notes, expected_hash) if consumer is not None and consumer.listens else False
 
-    asked = list(members)
-    return dict(zip(asked, await asyncio.gather(*map(ask, asked)), strict=True))
+    operators = list(members)
+    return dict(zip(operators, await asyncio.gather(*map(ask, operators)), strict=True))
 
 
 def judged(
@@ -69,40 +74,42 @@ def judged(
 
     `sets` holds the operator set of each phase. Agents that do not report their workflows count as serving.
     """
-    found, by_phase = [], list(sets)
-    for which, table in tables.items():
+    findings, by_phase = [], list(sets)
+    for operator_set, table in tables.items():
         if table is None or not any(table.total_weights):
             continue
-        able = table.weight_of(one for one, answer in serving.items() if answer is not False)
-        sure = table.weight_of(one for one, answer in serving.items() if answer)
+        possible_stake = table.weight_of(
+            operator for operator, is_serving in serving.items() if is_serving is not False
+        )
+        confirmed_stake = table.weight_of(operator for operator, is_serving in serving.items() if is_serving)
         phases = [
             (PhaseIndex(index), definition.phases[index])
-            for index, one in enumerate(by_phase)
-            if one == which
+            for index, phase_set in enumerate(by_phase)
+            if phase_set == operator_set
         ]
-        if not any(able):
+        if not any(possible_stake):
             text = (
-                f"No operator of set {which} serves this definition: its phases would time out. Operators must add "
+                f"No operator of set {operator_set} serves this definition: its phases would time out. Operators must add "
                 "the workflow to `workflows` in their settings, and their agents must be running."
             )
-            found.append(Finding(Severity.WARNING, "nobody_serves", text))
+            findings.append(Finding(Severity.WARNING, "nobody_serves", text))
             continue
-        short = [
+        below_threshold = [
             (index, phase)
             for index, phase in phases
-            if not quorum_reached(able, table.total_weights, phase.consensus_threshold)
+            if not quorum_reached(possible_stake, table.total_weights, phase.consensus_threshold)
         ]
-        for index, phase in short:
+        for index, phase in below_threshold:
             text = (
-                f"Operators with {_share(able, table)} of the stake serve this definition, but it needs "
+                f"Operators with {_share(possible_stake, table)} of the stake serve this definition, but it needs "
                 f"{phase.consensus_threshold / 100:.2f} %, so it would time out. These do not serve it: "
                 f"{_others(serving, table)}."
             )
-            found.append(Finding(Severity.WARNING, "too_few_serve", text, index))
-        if not short and sure == able:
-            text = f"Operators with {_share(sure, table)} of the stake of set {which} serve it."
-            found.append(Finding(Severity.FINE, "served", text))
-    return tuple(found)
+            findings.append(Finding(Severity.WARNING, "too_few_serve", text, index))
+        if not below_threshold and confirmed_stake == possible_stake:
+            text = f"Operators with {_share(confirmed_stake, table)} of the stake of set {operator_set} serve it."
+            findings.append(Finding(Severity.FINE, "served", text))
+    return tuple(findings)
 
 
 def _share(weights: tuple[StakeWeight, ...], table: AnyTable) -> str:
@@ -111,7 +118,11 @@ def _share(weights: tuple[StakeWeight, ...], table: AnyTable) -> str:
 
 def _others(serving: Serving, table: AnyTable) -> str:
     """List the operators that do not serve the workflow, largest stake first."""
-    silent = [one for one in table.operators if serving.get(one.address) is False and any(one.weights)]
-    silent.sort(key=lambda one: one.weights, reverse=True)
-    named = ", ".join(str(one.address) for one in silent[:MOST_NAMED])
-    return f"{named} and {len(silent) - MOST_NAMED} more" if len(silent) > MOST_NAMED else named
+    not_serving = [
+        operator
+        for operator in table.operators
+        if serving.get(operator.address) is False and any(operator.weights)
+    ]
+    not_serving.sort(key=lambda operator: operator.weights, reverse=True)
+    listing = ", ".join(str(operator.address) for operator in not_serving[:MOST_NAMED])
+    return f"{listing} and {len(not_serving) - MOST_NAMED} more" if len(not_serving) > MOST_NAMED else listing

@@ -89,8 +89,8 @@ async def trigger_phase(
     if given.data is not None:
         raw = data_of(given.data, "--data")
     else:
-        handed_in = () if given.approvals is not None else await _handed_in(payer.network, target)
-        raw = await during("Building the trigger data", _data(payer, target, given, handed_in))
+        submitted_approvals = () if given.approvals is not None else await _handed_in(payer.network, target)
+        raw = await during("Building the trigger data", _data(payer, target, given, submitted_approvals))
     receipt = await payer.send(Trigger(execution_id, target.phase_index, raw))
     return {
         "execution": "0x" + execution_id.hex(),
@@ -159,16 +159,18 @@ def _hand_in(network: NetworkConfig, target: _Target, approval: bytes) -> None:
 async def _handed_in(network: NetworkConfig, target: _Target) -> tuple[bytes, ...]:
     if not approvals_of(target.definition):
         return ()
-    told = await asyncio.to_thread(ask_for_approvals, network, target.execution_id)
-    return tuple(given_in(told, target.phase_index).values())
+    response = await asyncio.to_thread(ask_for_approvals, network, target.execution_id)
+    return tuple(given_in(response, target.phase_index).values())
 
 
-async def _data(payer: Payer, target: _Target, given: GivenData, handed_in: tuple[bytes, ...]) -> bytes:
+async def _data(
+    payer: Payer, target: _Target, given: GivenData, submitted_approvals: tuple[bytes, ...]
+) -> bytes:
     chain = payer.chain
     condition = decode(target.definition.trigger_condition, target.definition.dependencies)
     digest = approval_digest(_slot(chain, target))
     logs = {event: await _log(chain, target, event) for event in chain_events(condition)}
-    approvals = handed_in if given.approvals is None else read_approvals(given.approvals)
+    approvals = submitted_approvals if given.approvals is None else read_approvals(given.approvals)
     valid = await verified_approvals(approvals, digest, approvers(condition), chain.accepts_approval)
     if ignored := set(map(normalized, approvals)) - valid.keys():
         cause = f"not a listed approver's for attempt {target.view.attempt}, or a duplicate."
@@ -212,9 +214,9 @@ async def _log(chain: EvmChain, target: _Target, event: ChainEvent) -> bytes | N
     """Return the first matching log since the attempt started, encoded as trigger data, or None."""
     topics = tuple(topic if any(topic) else None for topic in event.topics)
     read = partial(chain.logs_matching, event.emitter, topics)
-    async for _, found in in_ranges(read, target.view.started_block, target.view.block):
-        if found:
-            return encode_log(found[0].emitter, found[0].topics, found[0].data)
+    async for _, logs in in_ranges(read, target.view.started_block, target.view.block):
+        if logs:
+            return encode_log(logs[0].emitter, logs[0].topics, logs[0].data)
     return None
 
 
@@ -255,9 +257,9 @@ async def _wallet_approval(
 def _require_signer(target: _Target, signer: Address, advice: str = "") -> None:
     """Raise ConfigError unless the signer is a listed approver. An unlisted signature would invalidate the trigger."""
     conditions = tuple(conditions_of(target.definition))
-    if any(isinstance(one, DecidedByCode) for one in conditions):
+    if any(isinstance(condition, DecidedByCode) for condition in conditions):
         return  # a condition defined in code checks its own signers
-    listed = [one.signers for one in conditions if isinstance(one, MultiSig)]
+    listed = [condition.signers for condition in conditions if isinstance(condition, MultiSig)]
     if not any(signer in signers for signers in listed):
         raise ConfigError(
             Reason.UNAUTHORIZED, f"{signer} is not an approver of phase {target.definition.name!r}.{advice}"
@@ -279,15 +281,15 @@ async def _target(chain: EvmChain, execution_id: ExecutionId, phase: str) -> _Ta
     """
     workflow = await executed_workflow(chain, execution_id)
     index = phase_of(workflow.definition, phase)
-    definition, found = workflow.definition.phases[index], await chain.phase(execution_id, index)
-    if found is None or not definition.trigger_condition:
+    definition, view = workflow.definition.phases[index], await chain.phase(execution_id, index)
+    if view is None or not definition.trigger_condition:
         raise ConfigError(
             Reason.NOT_WAITING,
             f"Phase {definition.name!r} is {definition.phase_type.name} and has no condition.",
         )
-    if not found.attempt:
+    if not view.attempt:
         raise ConfigError(Reason.PHASE_NOT_OPEN, f"Phase {definition.name!r} has not started yet.")
-    return _Target(execution_id, index, definition, found)
+    return _Target(execution_id, index, definition, view)
 
 
 TABLE_ROWS = re.compile(r"^(?:execution|phase|attempt|signer) .*\n(?: .*\n)*|^approval +", re.MULTILINE)
