@@ -103,7 +103,7 @@ async def _replace(payer: Payer, plan: UpgradePlan, call: CallContract) -> dict[
 
 def _call_for(upgrader: Address, call: CallContract) -> dict[str, Any]:
     return {
-        "to do": f"Send this call from {upgrader}, then run the command again: it shows the outcome.",
+        "to do": f"Send this call from {upgrader}, then run the command again to verify the upgrade.",
         "to": str(call.to),
         "value": 0,
         "data": "0x" + call.data.hex(),
