@@ -157,14 +157,19 @@ async def workflow_starter(
         network = context.other_chain(on_chain).settings()
     deployer = await _consumer_deployer(context, source, on_chain, creator_there)
     chain, account = deployer.payer.chain, deployer.payer.address
-    async with EvmChain.connect(network.model_copy(update=overrides), monotonic=True) as other:
-        is_here = other.state_machine == chain.state_machine
-        found = await registered_workflow(other, starts, lambda: account)
-        if is_here and (found.creator, found.definition.name) == (source.creator, source.name):
+    async with EvmChain.connect(network.model_copy(update=overrides), monotonic=True) as target_chain:
+        is_same_machine = target_chain.state_machine == chain.state_machine
+        started_workflow = await registered_workflow(target_chain, starts, lambda: account)
+        if is_same_machine and (started_workflow.creator, started_workflow.definition.name) == (
+            source.creator,
+            source.name,
+        ):
             raise invalid_config(f"{source.name!r} would start itself endlessly.")
-        fee = await fee_of(other, found, source.creator)
-    starter = await deployer.deploy("WorkflowStarter", str(other.state_machine), found.workflow_id, fee)
-    if is_here and found.creator == account:
+        fee = await fee_of(target_chain, started_workflow, source.creator)
+    starter = await deployer.deploy(
+        "WorkflowStarter", str(target_chain.state_machine), started_workflow.workflow_id, fee
+    )
+    if is_same_machine and started_workflow.creator == account:
         await deployer.count_as_own(starter.address)
     deployer.tell(starter, await ether_missing(chain, starter.address, fee), output)
 
@@ -198,14 +203,16 @@ async def contracts(context: Context, output: Output = Format.table) -> None:
     """
     folder, payer = require_project(), await context.payer()
     deliveries_contract = await open_deliveries(payer.chain, payer.network.chain)
-    where = None if deliveries_contract is None else deliveries_contract.address
-    sent = deploy_contracts(folder, payer.chain, payer.sender, where)
-    made = await during("Deploying the project's contracts", sent)
-    for name, address in changed_contracts(folder, payer.chain.chain_id, payer.address, where).items():
+    deliveries_address = None if deliveries_contract is None else deliveries_contract.address
+    deploying = deploy_contracts(folder, payer.chain, payer.sender, deliveries_address)
+    deployed = await during("Deploying the project's contracts", deploying)
+    for name, address in changed_contracts(
+        folder, payer.chain.chain_id, payer.address, deliveries_address
+    ).items():
         note(f"! {in_words(name, address)}")
     rows = [
         {"contract": contract.name, "address": str(contract.address), "gas used": contract.gas_used}
-        for contract in made
+        for contract in deployed
     ]
     show(output, "" if rows else "The project has no contracts.", rows)
 

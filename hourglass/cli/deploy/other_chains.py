@@ -91,17 +91,17 @@ async def remote_deliveries(
     verifier, which has the same address on every chain.
     """
     source_chain = await context.chain()
-    named = await open_reports(source_chain, context.network.chain)
-    if named is None:
+    reports_contract = await open_reports(source_chain, context.network.chain)
+    if reports_contract is None:
         raise invalid_config(f"{context.file} has no `chain.reports`: run `hourglass deploy reports` first.")
-    share = basis_points(threshold, "--threshold")
-    whose = (
+    threshold_bps = basis_points(threshold, "--threshold")
+    avs_address = (
         address_of(avs)
         if avs
         else (await source_chain.view(source_chain.machine, source_chain.state_machine, "avs"))[0]
     )
-    verifier, is_ecdsa = await verifier_of(source_chain, whose, operator_set)
-    state = await operator_set_state(source_chain, OperatorSetId(whose, operator_set))
+    verifier, is_ecdsa = await verifier_of(source_chain, avs_address, operator_set)
+    state = await operator_set_state(source_chain, OperatorSetId(avs_address, operator_set))
     limits = RemoteLimits(choose_min_stake(min_stake, state), parse_table_age(max_table_age))
     if (await source_chain.head()).timestamp > (state.reference_timestamp or 0) + limits.max_table_age_s:
         note(
@@ -109,26 +109,26 @@ async def remote_deliveries(
             "table is published."
         )
     payer = await _payer_at(context, rpc_url)
-    there = payer.chain
-    if there.chain_id == source_chain.chain_id:
+    destination = payer.chain
+    if destination.chain_id == source_chain.chain_id:
         raise invalid_config(f"{masked(rpc_url)} is the state machine's own chain, {source_chain.chain_id}.")
-    await require_verifier(there, verifier)
-    believed = str(verifier), is_ecdsa, (str(whose), operator_set), share
+    await require_verifier(destination, verifier)
+    trust_parameters = str(verifier), is_ecdsa, (str(avs_address), operator_set), threshold_bps
     code = load_contract("RemoteDeliveriesWithLimits").creation(
-        source_chain.chain_id, str(named.address), *believed, tuple(limits)
+        source_chain.chain_id, str(reports_contract.address), *trust_parameters, tuple(limits)
     )
     address, gas_used = await payer.deploy("RemoteDeliveries", code)
     fields = {
-        "chain id": there.chain_id,
+        "chain id": destination.chain_id,
         "deliveries": str(address),
-        "operator set": f"{whose}/{operator_set}",
-        "threshold": f"{share / 100:g} %",
+        "operator set": f"{avs_address}/{operator_set}",
+        "threshold": f"{threshold_bps / 100:g} %",
         "min stake": str(limits.min_stake),
         "max table age": f"{limits.max_table_age_s / DAY_S:g} days",
         "gas used": gas_used,
     }
     show_one(output, fields)
-    entry = f'{{chain_id: {there.chain_id}, rpc_url: "…", deliveries: "{address}"}}'
+    entry = f'{{chain_id: {destination.chain_id}, rpc_url: "…", deliveries: "{address}"}}'
     note(f"→ Add this to `chains` in {context.file}, and in the settings of every aggregator: {entry}")
 
 

@@ -81,45 +81,54 @@ async def stream_feed(
     table age, and EigenLayer's certificate verifier.
     """
     source_chain = await context.chain()
-    found = await context.workflow(workflow)
-    index = stream_in(found.definition, phase)
-    one, operator_set = found.definition.phases[index], found.operator_set(index)
-    if not one.consensus_threshold:
+    registered = await context.workflow(workflow)
+    index = stream_in(registered.definition, phase)
+    stream_phase, operator_set = registered.definition.phases[index], registered.operator_set(index)
+    if not stream_phase.consensus_threshold:
         raise invalid_config(
-            f"A single operator could decide the value of {one.name!r}: give the phase a threshold."
+            f"A single operator could decide the value of {stream_phase.name!r}: give the phase a threshold."
         )
     verifier, is_ecdsa = await verifier_of(source_chain, operator_set.avs, operator_set.number)
     raw_id = hexadecimal(price_id)
     if raw_id is None or len(raw_id) not in (0, WORD_BYTES):
         raise invalid_config(f"--price-id {price_id}: expected 0x followed by 64 hexadecimal digits.")
     state = await operator_set_state(source_chain, operator_set)
-    limits = choose_min_stake(min_stake, state, one.required_stake), table_age(max_table_age, one, state)
-    if warning := expiry_warning(limits[1], one, state, (await source_chain.head()).timestamp):
+    limits = (
+        choose_min_stake(min_stake, state, stream_phase.required_stake),
+        table_age(max_table_age, stream_phase, state),
+    )
+    if warning := expiry_warning(limits[1], stream_phase, state, (await source_chain.head()).timestamp):
         note(f"! {warning}")
     payer = await context.payer(on_chain)
     await require_verifier(payer.chain, verifier)
     source = (
         source_chain.chain_id,
         str(source_chain.state_machine),
-        str(found.creator),
-        keccak(found.definition.name.encode("utf-8")),
+        str(registered.creator),
+        keccak(registered.definition.name.encode("utf-8")),
         index,
         keccak(payload_of(payload)),
         (str(operator_set.avs), operator_set.number),
         str(verifier),
         is_ecdsa,
-        one.consensus_threshold,
+        stream_phase.consensus_threshold,
         TABLE_OVERLAP_S,
     )
-    rest = found.version, max_age, decimals, raw_id or bytes(WORD_BYTES), description or found.definition.name
-    code = load_contract("StreamFeedWithLimits").creation(source, *rest, limits)
+    feed_arguments = (
+        registered.version,
+        max_age,
+        decimals,
+        raw_id or bytes(WORD_BYTES),
+        description or registered.definition.name,
+    )
+    code = load_contract("StreamFeedWithLimits").creation(source, *feed_arguments, limits)
     address, gas_used = await payer.deploy("StreamFeed", code)
     fields = {
         "contract": "StreamFeed",
         "feed": str(address),
-        "workflow": found.definition.name,
-        "creator": str(found.creator),
-        "phase": one.name,
+        "workflow": registered.definition.name,
+        "creator": str(registered.creator),
+        "phase": stream_phase.name,
         "chain id": payer.chain.chain_id,
         "min stake": str(limits[0]),
         "max table age": f"{limits[1] / DAY_S:g} days",

@@ -41,20 +41,20 @@ async def upgrade(
     multisig, the command deploys the new implementation and prints the call for that account to send.
     """
     target = None if to is None else address_of(to)
-    again = "hourglass deploy upgrade"
-    again += "" if context.named is None else f" --network {quote(str(context.named))}"
+    command = "hourglass deploy upgrade"
+    command += "" if context.named is None else f" --network {quote(str(context.named))}"
     payer = await context.payer()
     chain = payer.chain
     plan = await during("Reading the state machine's roles and upgrades", plan_upgrade(chain, target))
-    shown: dict[str, Any] = {"state machine": str(chain.state_machine), "chain": chain.chain_id}
+    fields: dict[str, Any] = {"state machine": str(chain.state_machine), "chain": chain.chain_id}
     if plan.then is None:
-        show_one(output, shown | {"implementation": _named(plan.now)} | _way_back(again, plan.former))
+        show_one(output, fields | {"implementation": _named(plan.now)} | _way_back(command, plan.former))
         note("The state machine already runs this implementation. Nothing was sent.")
         return
     if plan.obstacle:
         raise invalid_config(plan.obstacle)
-    may = payer.address in plan.upgraders
-    shown |= {
+    is_upgrader = payer.address in plan.upgraders
+    fields |= {
         "implementation now": _named(plan.now),
         "implementation then": _named(plan.then),
         "storage": f"compatible: {plan.then.version} reads what {plan.now.version} has stored",
@@ -63,16 +63,18 @@ async def upgrade(
         "cost": await _cost(chain, plan),
     }
     if output is Format.table:
-        show_one(output, shown)
-        shown = {}
-    if may or plan.missing:
-        require_consent("Upgrade the state machine?" if may else "Deploy the new implementation?", yes)
+        show_one(output, fields)
+        fields = {}
+    if is_upgrader or plan.missing:
+        require_consent(
+            "Upgrade the state machine?" if is_upgrader else "Deploy the new implementation?", yes
+        )
     for name, code in plan.missing.items():
         await payer.deploy(name, code)
-    by = payer.address if may else plan.upgraders[0]
-    call = await plan.call(chain, by)
-    shown |= await _replace(payer, plan, call) if may else _call_for(by, call)
-    show_one(output, shown | _way_back(again, plan.now))
+    upgrader = payer.address if is_upgrader else plan.upgraders[0]
+    call = await plan.call(chain, upgrader)
+    fields |= await _replace(payer, plan, call) if is_upgrader else _call_for(upgrader, call)
+    show_one(output, fields | _way_back(command, plan.now))
     if plan.is_one_way:
         note(
             "! A rollback is possible only until the new version stores data, such as a result, because "

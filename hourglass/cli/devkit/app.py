@@ -86,8 +86,8 @@ def call(
         # Replace this process, so that the command handles signals, standard streams and the exit code directly.
         os.execv(sys.executable, arguments)
 
-    answer, code = asyncio.run(perform(devkit_context, project, request.payload))
-    _print(answer)
+    result, code = asyncio.run(perform(devkit_context, project, request.payload))
+    _print(result)
     raise typer.Exit(code)
 
 

@@ -20,13 +20,13 @@ def keystore_of(
     Raises ConfigError(KEY_UNUSABLE) if the context lists no such keystore.
     """
     owner = f"of operator {operator.address} for operator set {operator_set}"
-    found = next((entry for entry in operator.keystores if entry.operatorSet == operator_set), None)
-    if found is None:
+    keystore = next((entry for entry in operator.keystores if entry.operatorSet == operator_set), None)
+    if keystore is None:
         raise unusable_key(f"The context has no keystores {owner}.")
-    path = found.bls_keystore_path if kind == "bls" else found.ecdsa_keystore_path
+    path = keystore.bls_keystore_path if kind == "bls" else keystore.ecdsa_keystore_path
     if path is None:
         raise unusable_key(f"The context has no {kind}_keystore_path {owner}.")
-    password = found.bls_keystore_password if kind == "bls" else found.ecdsa_keystore_password
+    password = keystore.bls_keystore_password if kind == "bls" else keystore.ecdsa_keystore_password
     return path, password.get_secret_value()
 
 

@@ -47,13 +47,13 @@ async def supervise() -> None:
     loop, reader = asyncio.get_running_loop(), asyncio.StreamReader(limit=2**24)
     await loop.connect_read_pipe(lambda: asyncio.StreamReaderProtocol(reader), sys.stdin)
     context = read_context((await reader.readline()).decode("utf-8"))
-    node = asyncio.create_task(run(context, load_devkit_settings(context)))
+    nodes_task = asyncio.create_task(run(context, load_devkit_settings(context)))
     stdin_closed = asyncio.create_task(reader.read())
-    await asyncio.wait((node, stdin_closed), return_when=asyncio.FIRST_COMPLETED)
+    await asyncio.wait((nodes_task, stdin_closed), return_when=asyncio.FIRST_COMPLETED)
     stdin_closed.cancel()
-    node.cancel()
+    nodes_task.cancel()
     try:
-        await node
+        await nodes_task
     except asyncio.CancelledError:
-        if not node.cancelled():
+        if not nodes_task.cancelled():
             raise

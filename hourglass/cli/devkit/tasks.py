@@ -41,13 +41,13 @@ async def perform(
         note(f"Task {task_hash} was created. Waiting for its result.")
         # Use the on-chain deadline: the project's settings apply only if the mailbox had no task configuration.
         ((_, sla_s, *_),) = await wallet.chain.view(load_contract(MAILBOX), mailbox, TERMS, set_key)
-        patience_s = sla_s + GRACE_S
+        timeout_s = sla_s + GRACE_S
         try:
-            async with asyncio.timeout(patience_s):
+            async with asyncio.timeout(timeout_s):
                 return await _verified(wallet, mailbox, task_hash, receipt["blockNumber"]), Exit.FINE
         except TimeoutError:
             note(
-                f"There was no result within {patience_s:.0f} s. → `hourglass debug {task_hash}` shows the reason."
+                f"There was no result within {timeout_s:.0f} s. → `hourglass debug {task_hash}` shows the reason."
             )
             return {"taskHash": task_hash, "status": "timeout"}, Exit.FAILED
 
@@ -60,19 +60,19 @@ def _events(name: str, logs: list[dict[str, Any]], mailbox: Address) -> list[dic
 
 async def _verified(wallet: Wallet, mailbox: Address, task_hash: str, block: str) -> dict[str, Any]:
     event_topic = load_contract(MAILBOX).topic("TaskVerified")
-    wanted = {
+    log_filter = {
         "address": str(mailbox),
         "fromBlock": block,
         "topics": ["0x" + event_topic.hex(), None, task_hash],
     }
     while not (
-        found := _events("TaskVerified", await wallet.chain.rpc.request("eth_getLogs", wanted), mailbox)
+        events := _events("TaskVerified", await wallet.chain.rpc.request("eth_getLogs", log_filter), mailbox)
     ):
         await asyncio.sleep(POLL_S)
     return {
         "taskHash": task_hash,
         "status": "verified",
-        "executorOperatorSetId": str(found[-1]["executorOperatorSetId"]),
-        "executorCert": "0x" + found[-1]["executorCert"].hex(),
-        "result": "0x" + found[-1]["result"].hex(),
+        "executorOperatorSetId": str(events[-1]["executorOperatorSetId"]),
+        "executorCert": "0x" + events[-1]["executorCert"].hex(),
+        "result": "0x" + events[-1]["result"].hex(),
     }

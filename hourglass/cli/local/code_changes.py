@@ -153,9 +153,9 @@ class CodeChanges:
             _say(f"The workflow's schedules could not be changed: {escape(stderr)}")
             return
         created = {} if failed else {row["schedule"]: row for row in json.loads(stdout)}
-        for one in own_schedules - created.keys():
-            await self._ask("schedule", "delete", one, as_json=False)
-            _say(f"Schedule {one} has ended: the new code does not have it.")
+        for schedule_address in own_schedules - created.keys():
+            await self._ask("schedule", "delete", schedule_address, as_json=False)
+            _say(f"Schedule {schedule_address} has ended: the new code does not have it.")
         for address in created.keys() - own_schedules:
             _say(f"Schedule {address} is new. Every: {escape(created[address]['every'])}")
         own_schedules.clear()

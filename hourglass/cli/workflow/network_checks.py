@@ -105,8 +105,8 @@ class PlannedRegistration:
             ]
         settles = costs.prices is not None and costs.prices.execute > 0
         gas = []
-        for index, which in enumerate(sets):
-            starts, table = sum(index in phase.dependencies for phase in phases), known[which].table
+        for index, phase_set in enumerate(sets):
+            starts, table = sum(index in phase.dependencies for phase in phases), known[phase_set].table
             ecdsa_signers = len(table.operators) if isinstance(table, EcdsaOperatorTable) else 0
             gas.append(submission_gas(prices, starts, settles, ecdsa_signers))
         return RegistrationReview(tuple(findings), sets, tuple(gas), DELIVER.at(prices), costs)
