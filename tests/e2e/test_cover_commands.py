@@ -81,7 +81,7 @@ def test_cover_that_the_first_version_sold_is_honoured(shell: Shell) -> None:
     shell.ask("deploy", "execution-cover")
     execution = asyncio.run(sell_as_the_first_version(shell.network_file))
     listed = shell.run("cover", "list")
-    assert "1 ETH of yours can still be covered by offers in an earlier contract" in listed.stderr
+    assert "1 ETH of your deposit still backs offers in an earlier contract" in listed.stderr
     assert shell.run("workflow", "execute", "covered", "-i", "work").returncode == 0
     # The execution before has failed by now: the phase had as long as this one, and less.
     until_failed = shell.run("status", execution, "--watch")

@@ -144,7 +144,7 @@ async def test_operators_and_stake_are_eigenlayers_where_the_context_names_its_c
     assert "avsregistrar" in registrar["name"].lower(), "by this DevKit finds it"
     assert await view(anvil, "WorkflowAVSRegistrar", registrar["address"], "supportsAVS", str(SET.avs))
     finished = await asyncio.to_thread(project.with_context, "deployL2Contracts")
-    assert "already has terms" in finished.stderr, "an AVS that moves over keeps them"
+    assert "already has a task configuration" in finished.stderr, "an AVS that moves over keeps them"
     project.context |= printed(finished)
     deployed = {one["name"]: one["address"] for one in project.context["deployed_l2_contracts"]}
     assert deployed["taskMailbox"] == str(mailbox)

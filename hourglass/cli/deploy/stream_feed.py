@@ -176,4 +176,6 @@ def stream_in(definition: WorkflowDefinition, phase_name: str | None) -> PhaseIn
         names = ", ".join(definition.phases[stream].name for stream in streams)
         raise invalid_config(f"{definition.name!r} has several streams. Choose one with --phase: {names}.")
     subject = f"Phase {phase_name!r}" if phase_name else f"No phase of {definition.name!r}"
-    raise invalid_config(f'{subject} is {"no" if phase_name else "a"} stream: that takes `keep="latest"`.')
+    raise invalid_config(
+        f'{subject} is {"not a" if phase_name else "a"} stream: streams need `keep="latest"`.'
+    )

@@ -80,8 +80,8 @@ def read_call(text: str) -> CommandCall | TaskCall:
     unknown = sorted(pairs.keys() - TASK)
     if unknown or pairs.keys() != TASK:
         raise invalid_config(
-            f"Nothing goes by {_listed(unknown) if unknown else 'that'}: write workflow={'|'.join(VERBS)} with its "
-            "pairs, or a task as signature='(uint256,string)' args='(5,\"hello\")'."
+            f"{f'Unknown keys {_listed(unknown)}' if unknown else 'Missing keys'}: write workflow={'|'.join(VERBS)} "
+            "with its key=value pairs, or a task as signature='(uint256,string)' args='(5,\"hello\")'."
         )
     return TaskCall(encode_value(pairs["signature"], pairs["args"]))
 

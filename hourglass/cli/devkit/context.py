@@ -104,7 +104,7 @@ class DevkitContext(_DevkitModel):
     deployed_l2_contracts: tuple[DeployedContract, ...] = ()
 
     def operator(self, address: str) -> DevkitOperator:
-        """Look up an operator by address. Raises ConfigError(INVALID_CONFIG) if the context does not list the operator."""
+        """Look up an operator by address. Raises ConfigError(INVALID_CONFIG) if the operator is not listed."""
         wanted = Address.parse(address)
         for operator in self.operators:
             if Address.parse(operator.address) == wanted:

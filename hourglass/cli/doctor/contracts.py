@@ -117,7 +117,7 @@ def _outdated(flaw: Flaw, about: str) -> CheckResult:
 
 @dataclass(slots=True)
 class _Survey:
-    """Identifies each contract once by its bytecode, and collects unrecognized and up-to-date contracts for a summary."""
+    """Identifies each contract once by bytecode, and collects unknown and up-to-date contracts for a summary."""
 
     home: EvmChain
     config: ChainConfig

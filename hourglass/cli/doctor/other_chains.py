@@ -65,7 +65,7 @@ async def _check_chain(
 async def check_remote_deliveries(
     source_chain: EvmChain, remote: EvmRemoteDeliveries, config: ChainConfig
 ) -> CheckResult:
-    """Check that `RemoteDeliveries` accepts this network's reports and has a valid operator table. Raises ChainError."""
+    """Check that `RemoteDeliveries` accepts this network's reports and has a valid table. Raises ChainError."""
     terms, reports = await remote.terms(), await open_reports(source_chain, config)
     if reports is None or (terms.home_chain, terms.reports) != (source_chain.chain_id, reports.address):
         message = f"{remote.address} accepts reports of {terms.reports} on chain {terms.home_chain}."

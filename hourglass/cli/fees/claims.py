@@ -33,7 +33,7 @@ class Claims:
     operator: Address
 
     async def claim(self, phase: PhaseIndex) -> Claim:
-        """Claim the operator's share of one phase's fee, if any. Raises ChainError for errors that affect all phases."""
+        """Claim the operator's share of one phase's fee. Raises ChainError for errors that affect all phases."""
         try:
             return await self._claim(phase)
         except ChainError as error:

@@ -63,8 +63,8 @@ class KeyChange:
                 last = await self.keys.free_after(head)
                 estimated_time = clock(int(head.timestamp + (last - head.number) * block_s))
                 return (
-                    f"Wait until block {last + 1}, about {estimated_time}, and run the command again. Keep the node running "
-                    "with the old key."
+                    f"Wait until block {last + 1}, about {estimated_time}, and run the command again. Keep the node "
+                    "running with the old key."
                 )
             case KeyChangeStep.EXCHANGE:
                 return "Register the new key in place of the old one, and join the operator set again."

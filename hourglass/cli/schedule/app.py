@@ -151,37 +151,40 @@ async def list_(
 
 
 @app.command(name="show")
-async def show_(context: Context, which: ScheduleAddress, output: Output = Format.table) -> None:
+async def show_(context: Context, address: ScheduleAddress, output: Output = Format.table) -> None:
     """Show a schedule's settings, next occurrence, recent executions, and missed occurrences with their reasons."""
     account = await with_schedules(await context.payer())
     schedules, deliveries = account.schedules, await open_deliveries(account.chain, account.network.chain)
-    found, timed = await during("Querying the chain", inquire(schedules, address_of(which), deliveries)), None
+    found, timed = (
+        await during("Querying the chain", inquire(schedules, address_of(address), deliveries)),
+        None,
+    )
     if not found.stands.is_for_events:
         timed = await schedules.view(found.stands.schedule, SHOWN_OCCURRENCES)
     show_one(output, details(found, timed))
 
 
 @app.command()
-async def pause(context: AccountContext, which: ScheduleAddress) -> None:
+async def pause(context: AccountContext, address: ScheduleAddress) -> None:
     """Pause a schedule until it is resumed."""
     account = await with_schedules(await context.payer())
-    await account.as_owner(which, "setPaused", True)
+    await account.as_owner(address, "setPaused", True)
     note("The schedule is paused.")
 
 
 @app.command()
-async def resume(context: AccountContext, which: ScheduleAddress) -> None:
+async def resume(context: AccountContext, address: ScheduleAddress) -> None:
     """Resume a paused schedule at its next occurrence. Occurrences during the pause are skipped."""
     account = await with_schedules(await context.payer())
-    await account.as_owner(which, "setPaused", False)
+    await account.as_owner(address, "setPaused", False)
     note("The schedule is active again.")
 
 
 @app.command(name="run-now")
-async def run_now(context: AccountContext, which: ScheduleAddress, output: Output = Format.table) -> None:
+async def run_now(context: AccountContext, address: ScheduleAddress, output: Output = Format.table) -> None:
     """Start an extra execution now. The account pays for gas, and the fee is paid from the schedule's deposit."""
     account = await with_schedules(await context.payer())
-    receipt = await account.as_owner(which, "startNow")
+    receipt = await account.as_owner(address, "startNow")
     (started,) = (
         logged.event for logged in receipt.events if isinstance(logged.event, WorkflowExecutionStarted)
     )
@@ -191,19 +194,19 @@ async def run_now(context: AccountContext, which: ScheduleAddress, output: Outpu
 @app.command()
 async def deposit(
     context: AccountContext,
-    which: ScheduleAddress,
+    address: ScheduleAddress,
     amount: Annotated[str, typer.Argument(help="The amount in ether.")],
 ) -> None:
     """Add ether to a schedule's deposit. Any account may do this."""
     account = await with_schedules(await context.payer())
-    await account.send(CallContract(address_of(which), b"", ETHER.parsed(amount, "AMOUNT")))
+    await account.send(CallContract(address_of(address), b"", ETHER.parsed(amount, "AMOUNT")))
     note("The amount was added.")
 
 
 @app.command()
 async def limit(
     context: AccountContext,
-    which: ScheduleAddress,
+    address: ScheduleAddress,
     per_day: PerDay = None,
     max_gas_price: MaxGasPrice = None,
     runs: Annotated[
@@ -212,25 +215,25 @@ async def limit(
 ) -> None:
     """Change a schedule's spending limits and its number of occurrences."""
     account = await with_schedules(await context.payer())
-    current = await account.schedules.limits(address_of(which))
+    current = await account.schedules.limits(address_of(address))
     changed = Limits(
         current.per_day_wei if per_day is None else ETHER.parsed(per_day, "--per-day"),
         current.max_gas_price_wei if max_gas_price is None else int(max_gas_price * WEI_PER_GWEI),
         current.runs if runs is None else runs,
     )
-    await print_shortages_of(account, address_of(which), changed)
-    await account.as_owner(which, "setLimits", changed.as_tuple())
+    await print_shortages_of(account, address_of(address), changed)
+    await account.as_owner(address, "setLimits", changed.as_tuple())
     note("The schedule's limits were changed.")
 
 
 @app.command()
-async def trust(context: AccountContext, which: ScheduleAddress) -> None:
+async def trust(context: AccountContext, address: ScheduleAddress) -> None:
     """Let your consumer contracts accept executions started by another account's schedule.
 
     Only the workflow's creator can run this command.
     """
     account = await with_schedules(await context.payer())
-    schedule = await account.schedules.one(address_of(which))
+    schedule = await account.schedules.one(address_of(address))
     if schedule.creator != account.address:
         raise invalid_config(
             f"{schedule.creator} has registered {schedule.workflow!r}: only that account can do this."
@@ -241,11 +244,11 @@ async def trust(context: AccountContext, which: ScheduleAddress) -> None:
 
 
 @app.command()
-async def delete(context: AccountContext, which: ScheduleAddress) -> None:
+async def delete(context: AccountContext, address: ScheduleAddress) -> None:
     """End a schedule, and withdraw the rest of its deposit."""
     account = await with_schedules(await context.payer())
-    current = await account.schedules.limits(address_of(which))
+    current = await account.schedules.limits(address_of(address))
     ended = Limits(current.per_day_wei, current.max_gas_price_wei, 0)
-    await account.as_owner(which, "setLimits", ended.as_tuple())
-    await account.as_owner(which, "withdraw", EVERYTHING)
+    await account.as_owner(address, "setLimits", ended.as_tuple())
+    await account.as_owner(address, "withdraw", EVERYTHING)
     note(f"The schedule has ended, and {account.address} has received the rest of its deposit.")

@@ -162,7 +162,7 @@ class ScheduleCreator:
                 return
 
     async def _require_amounts(self, events: Sequence[ChainEvent]) -> None:
-        """Raise ConfigError if an event uses `at_least` and the deployed `Schedules` contract is too old to support it."""
+        """Raise ConfigError if an event uses `at_least` and the deployed `Schedules` contract does not support it."""
         if not any(isinstance(event, LargeEvent) for event in events):
             return
         schedules = self.account.schedules

@@ -64,6 +64,6 @@ def shortages(
         yield f"The schedule may spend {ether(per_day_wei)} a day (--per-day), but a start costs about {start_cost}."
     elif per_day_wei < starts_per_day * start_wei:
         yield (
-            f"The schedule may spend {ether(per_day_wei)} a day (--per-day), which pays for about {per_day_wei // start_wei:,} of "
-            f"{starts_per_day:,.0f} starts. The others wait for the next day (UTC)."
+            f"The schedule may spend {ether(per_day_wei)} a day (--per-day), which pays for about "
+            f"{per_day_wei // start_wei:,} of {starts_per_day:,.0f} starts. The others wait for the next day (UTC)."
         )

@@ -89,8 +89,8 @@ def judged(
         ]
         if not any(possible_stake):
             text = (
-                f"No operator of set {operator_set} serves this definition: its phases would time out. Operators must add "
-                "the workflow to `workflows` in their settings, and their agents must be running."
+                f"No operator of set {operator_set} serves this definition: its phases would time out. Operators "
+                "must add the workflow to `workflows` in their settings, and their agents must be running."
             )
             findings.append(Finding(Severity.WARNING, "nobody_serves", text))
             continue

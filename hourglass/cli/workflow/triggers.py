@@ -152,7 +152,7 @@ def _hand_in(network: NetworkConfig, target: _Target, approval: bytes) -> None:
         if not error:
             return
         errors.append(f"{url}: {error}")
-    detail = "; ".join(errors) or "The network's file names no `aggregators`."
+    detail = "; ".join(errors) or "The network file names no `aggregators`."
     raise invalid_config(f"The approval was not submitted. {detail}")
 
 

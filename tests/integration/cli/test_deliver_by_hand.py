@@ -106,7 +106,7 @@ async def test_a_refusal_names_the_consumer_s_error_and_costs_nothing(scene: Sce
     feed, execution = await scene.name_feed(), await scene.completed(b"no price")
     before = await scene.chain.next_nonce(scene.world.admin.address)
     said = await scene.run("workflow", "deliver", execution, "only", code=1)
-    assert f"{feed} refuses the result: NotAPrice(0x{b'no price'.hex()}). Nothing was sent." in said
+    assert f"{feed} rejects the result: NotAPrice(0x{b'no price'.hex()}). Nothing was sent." in said
     assert await scene.chain.next_nonce(scene.world.admin.address) == before
 
 
@@ -134,10 +134,10 @@ async def test_a_consumer_beside_another_one_says_which_gets_the_results(scene: 
     feed = await scene.name_feed()
     made = await scene.run("deploy", "price-feed", ONE_PHASE.name, "--decimals", "2")
     assert made["consumer"] != str(feed)
-    assert f"{feed} gets the results now, and keeps them until you register" in scene.said[0]
+    assert f"{feed} currently receives the results, and will until you register" in scene.said[0]
     assert (await scene.run("deploy", "price-feed", ONE_PHASE.name, "--decimals", "2"))["gas used"] == 0
     (said,) = scene.said
-    assert "to leave out those until now, call its `ignoreEarlier()`" in said
+    assert "to exclude all executions so far, call its `ignoreEarlier()`" in said
     assert (await scene.run("consumer", made["consumer"]))["counts executions since"] in said
 
 
@@ -159,7 +159,7 @@ async def test_deliveries_that_let_strangers_in_are_named_and_replaced_in_order(
 
     made = await scene.run("deploy", "deliveries")
     assert made["deliveries"] != str(first)
-    assert f"names an earlier contract, {first}. Move in the order" in scene.said[0]
+    assert f"lists an earlier contract, {first}. Follow the migration order" in scene.said[0]
     settings["chain"]["deliveries"] = made["deliveries"]
     scene.network.write_text(yaml.safe_dump(settings))
     assert (await scene.run("deploy", "deliveries"))["gas used"] == 0

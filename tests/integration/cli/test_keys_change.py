@@ -64,7 +64,7 @@ async def test_an_operator_changes_its_key_by_running_the_command_whenever_it_sa
         await operating.change(yes=False)
     left = await operating.change()
     assert left["registered key"] != left["new key"]
-    assert "Let the node run with the old key" in left["next"]
+    assert "Keep the node running with the old key" in left["next"]
     last = int(left["next"].split("block ")[1].split(",")[0])
 
     waiting = await operating.change()
@@ -79,7 +79,7 @@ async def test_an_operator_changes_its_key_by_running_the_command_whenever_it_sa
     await operating.tables.transport()
     over = await operating.change()
     assert over["registered key"] == over["new key"]
-    assert "counts the new key" in over["next"]
+    assert "latest operator table contains the new key" in over["next"]
     async with operating.tables.chain() as chain:
         table = await chain.operator_table(SET, await operating.tables.newest(chain))
     assert over["new key"] in {"0x" + one.pubkey_g1.to_bytes().hex() for one in table.operators}  # type: ignore[union-attr]

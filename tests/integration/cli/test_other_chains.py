@@ -77,7 +77,7 @@ async def test_a_network_gets_another_chain_command_by_command(
         # The other chain has all that is here, and so a state machine with this workflow.
         await there.request("anvil_loadState", await home.request("anvil_dumpState"))
         takes = "deploy", "remote-deliveries", there.rpc_url, "--operator-set", OWN_SET
-        with pytest.raises(ConfigError, match="`hourglass deploy reports` comes first"):
+        with pytest.raises(ConfigError, match="run `hourglass deploy reports` first"):
             await ask(network, *takes)
         settings["chain"]["reports"] = (await ask(network, "deploy", "reports"))["reports"]
         save()
@@ -116,7 +116,7 @@ async def test_a_network_gets_another_chain_command_by_command(
 
         # A creator without a key has nothing to say on another chain: somebody else may have its address there.
         by_contract = *feed, "--creator", str(deployed.deliveries)
-        with pytest.raises(ConfigError, match="can be somebody else's"):
+        with pytest.raises(ConfigError, match="someone else may control that address"):
             await ask(network, *by_contract)
         kept = (await ask(network, *by_contract, "--creator-there", KEEPER))["consumer"]
         shown = await ask(network, "consumer", kept, "--chain", "8453")

@@ -109,7 +109,7 @@ async def test_consumers_refuse_another_account_s_schedule_until_the_creator_tru
         made = await user.run("schedule", "create", "prices", "--every", "1h", "--deposit", "1", *by_payer)
         (row,) = [one for one in await user.ask("schedule", "list", "--all") if one["every"] == "3600s"]
         remedy = f"until {creator} runs `hourglass schedule trust {row['schedule']}`"
-        assert f"{feed['consumer']} refuses the results" in made.stderr
+        assert f"{feed['consumer']} rejects the results" in made.stderr
         assert remedy in made.stderr
         assert not await trusted(chain, deployed, creator, row["schedule"])
         await user.run("schedule", "trust", row["schedule"])

@@ -69,7 +69,7 @@ def test_a_signature_and_its_arguments_are_a_task() -> None:
         ({}, "workflow=register|execute"),
         ({"payload": "0x"}, "payload="),
         ({"signature": "uint256"}, "signature='(uint256,string)'"),
-        ({"workflow": "run"}, "there are register, execute"),
+        ({"workflow": "run"}, "expected one of register, execute"),
         ({"workflow": "register", "module": "m"}, "needs name="),
         ({"workflow": "status"}, "needs execution="),
         ({"workflow": "execute", "name": ""}, "needs name="),

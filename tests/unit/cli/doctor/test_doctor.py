@@ -173,7 +173,12 @@ def test_a_table_that_goes_stale_is_told_in_time(
 
 @pytest.mark.parametrize(
     ("left_s", "words"),
-    [(None, None), (2 * HOUR_S, "count for another 2.0 h"), (0, "another 0.0 h"), (-1, "no longer count")],
+    [
+        (None, None),
+        (2 * HOUR_S, "accepted for another 2.0 h"),
+        (0, "another 0.0 h"),
+        (-1, "no longer accepted"),
+    ],
 )
 def test_an_operator_hears_of_the_end_of_its_keys(left_s: int | None, words: str | None) -> None:
     end = None if left_s is None else ChainTime(int(NOW) + left_s)
@@ -262,7 +267,7 @@ async def test_a_journal_is_well_if_it_is_the_newest_one(tmp_path: Path) -> None
     assert (before.verdict, "If the node has run before" in before.remedy) == (WARNS, True)
     used(tmp_path)
     well = (await journal_of(tmp_path))[""]
-    assert (well.verdict, "its mark agrees" in well.seen) == (PASSES, True)
+    assert (well.verdict, "the high-water mark matches" in well.seen) == (PASSES, True)
 
 
 async def test_a_restored_journal_is_none_to_go_on_with(tmp_path: Path) -> None:
@@ -270,7 +275,7 @@ async def test_a_restored_journal_is_none_to_go_on_with(tmp_path: Path) -> None:
     found = (await journal_of(tmp_path))[""]
     assert (found.verdict, found.reason) == (FAILS, Reason.BELOW_WATERMARK)
     assert "what began before" in found.seen
-    assert "start a new one" in found.remedy
+    assert "start a new journal" in found.remedy
 
 
 async def test_a_journal_without_its_mark_or_a_mark_without_its_journal_is_not_well(tmp_path: Path) -> None:

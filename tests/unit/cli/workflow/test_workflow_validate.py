@@ -85,7 +85,7 @@ def test_registering_tells_the_same_warnings_before_it_asks_for_an_account(autho
     result = CliRunner().invoke(app, ["workflow", "register", str(path), "-n", str(network)])
     told = " ".join(result.stderr.split())
     assert "! phase 'gate': Its threshold is none: any single operator with stake can decide" in told
-    assert "name yours with --trigger-source. (no_trigger_source)" in told
+    assert "add yours with --trigger-source. (no_trigger_source)" in told
     assert isinstance(result.exception, ConfigError)
 
 
