@@ -1,4 +1,4 @@
-"""The bus's subjects and messages as AsyncAPI 3 has them, for tools that read it."""
+"""Generates the AsyncAPI 3 description of the bus subjects and messages."""
 
 from collections.abc import Mapping
 from typing import Any
@@ -16,29 +16,33 @@ from messages.wire import KINDS, MAX_MESSAGE_BYTES, TABLES, VERSION
 NOTE = "# Written by docs/generate.py from the code: change the code, then run `make docs`.\n"
 HOUR_S = 3_600
 DESCRIPTION = f"""\
-What operators' agents and aggregators say to each other on NATS. The operations are an agent's; an aggregator's are
-the reverse. A message is one msgpack map of at most {MAX_MESSAGE_BYTES:,} bytes. Bytes are msgpack's `bin`: where a
-schema has a string of the format `binary`, its lengths count bytes. What is signed, and in which order all this
-happens: docs/protocol.md.
+The messages that operators' agents and aggregators exchange over NATS. Operations are described from the agent's
+side; for an aggregator, swap send and receive. Each message is one msgpack map of at most {MAX_MESSAGE_BYTES:,} bytes.
+A string with the format `binary` is a msgpack `bin`, and its length limits count bytes. See docs/protocol.md for the
+signed digests and the message order.
 """
 PARAMETERS = {
-    "set": "The operator set: its AVS's address as 40 lower-case hexadecimal digits, a hyphen, its number.",
-    "execution": "The execution's id, or a report's: 64 lower-case hexadecimal digits.",
-    "task": "The task's hash: 64 lower-case hexadecimal digits.",
-    "phase": "The phase's index, decimal; of a report's request, and of answers about reports and tasks, 0.",
-    "operator": "Who answers: 40 lower-case hexadecimal digits. Bus permissions keep others from it.",
+    "set": (
+        "The operator set: the AVS address as 40 lower-case hexadecimal digits, a hyphen, and the operator set "
+        "ID."
+    ),
+    "execution": "The execution ID or report ID, as 64 lower-case hexadecimal digits.",
+    "task": "The task hash, as 64 lower-case hexadecimal digits.",
+    "phase": "The phase index in decimal. It is 0 for report requests, and for responses about reports and tasks.",
+    "operator": (
+        "The responding operator's address, as 40 lower-case hexadecimal digits. Bus permissions prevent other "
+        "nodes from publishing under this address."
+    ),
 }
-TRACEPARENT = (
-    "Where the sender's work stands in the execution's trace: W3C Trace Context. A hint, and optional."
-)
+TRACEPARENT = "The sender's W3C Trace Context within the execution's trace. Optional and unverified."
 NAMED: Mapping[int, str] = {
     id(shape): name.lower() for name, shape in vars(fields).items() if isinstance(shape, Shape)
 }
-"""Shapes that have a name in the code have it here."""
+"""Schema names of the shapes that `messages.fields` defines as constants, keyed by object ID."""
 
 
 def description() -> str:
-    """docs/reference/asyncapi.yaml."""
+    """Return the contents of docs/reference/asyncapi.yaml."""
     verbs: dict[str, list[str]] = {TASK_VERB: [KINDS[PhaseRequest]]}
     for message, verb in VERB_OF.items():
         verbs.setdefault(verb, []).append(KINDS[message])
@@ -71,7 +75,7 @@ def _channel(verb: str, kinds: list[str], stream: StreamSpec) -> dict[str, Any]:
         names.append("operator")
     return {
         "address": ".".join([verb, *(f"{{{name}}}" for name in names)]),
-        "description": f"Kept by the stream {stream.name} for {stream.max_age_s // HOUR_S} hours.",
+        "description": f"The stream {stream.name} retains these messages for {stream.max_age_s // HOUR_S} hours.",
         "messages": {kind: {"$ref": f"#/components/messages/{kind}"} for kind in kinds},
         "parameters": {name: {"$ref": f"#/components/parameters/{name}"} for name in names},
     }
@@ -108,8 +112,8 @@ def _message(kind: str) -> dict[str, Any]:
             "type": "object",
             "required": ["v", "t", "b"],
             "properties": {
-                "v": {"const": VERSION, "description": "The protocol's version."},
-                "t": {"const": kind, "description": "The kind of message."},
+                "v": {"const": VERSION, "description": "The protocol version."},
+                "t": {"const": kind, "description": "The message type."},
                 "b": body,
             },
         },
@@ -117,14 +121,14 @@ def _message(kind: str) -> dict[str, Any]:
 
 
 def _part(shape: Shape) -> dict[str, Any]:
-    """A reference has nothing beside it, so that it stands in a list of one."""
+    """Return the schema of a field. A `$ref` allows no sibling keys, so it is wrapped in `allOf`."""
     name = NAMED.get(id(shape))
     plain: dict[str, Any] = _plain(shape.schema)
     return plain if name is None else {"allOf": [{"$ref": f"#/components/schemas/{name}"}]}
 
 
 def _plain(schema: Any) -> Any:
-    """With references in the place of shapes."""
+    """Convert a schema to plain JSON data, replacing named shapes with `$ref` entries."""
     match schema:
         case Shape():
             name = NAMED.get(id(schema))

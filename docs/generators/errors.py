@@ -1,4 +1,4 @@
-"""Every custom error that a user of the contracts can meet, as they declare it, with this project's reason for it."""
+"""Generates the reference page of the contracts' custom errors and their reason codes."""
 
 import ast
 import re
@@ -26,18 +26,18 @@ RULE = re.compile(r"(?:[A-Z][a-z]+){2,}")
 
 @dataclass(frozen=True, slots=True)
 class Section:
-    """The errors that some sources declare."""
+    """A section of the page, listing the errors declared in a group of Solidity files."""
 
     title: str
     words: str
     sources: tuple[str, ...]
     notices: Mapping[str, str] = field(default_factory=dict)
-    """What those mean whose source does not say, by name."""
+    """Descriptions of errors that have no `@notice` in the source, by error name."""
 
     def errors(self) -> Iterator[CustomError]:
-        """Each signature once: the verifier's interface and the curve's library share some.
+        """Yield each error signature once. The verifier interface and the curve library declare some identical errors.
 
-        Raises LookupError for an error whose meaning nobody says.
+        Raises LookupError if an error has no description.
         """
         seen: set[str] = set()
         for error in (one for source in self.sources for one in errors_in(SOURCES / source)):
@@ -47,7 +47,8 @@ class Section:
             notice = error.notice or self.notices.get(error.name)
             if notice is None:
                 raise LookupError(
-                    f"{error.name} has no @notice in {', '.join(self.sources)}: say what it means."
+                    f"{error.name} has no @notice in {', '.join(self.sources)}: add a @notice that describes the "
+                    "error."
                 )
             yield replace(error, notice=notice)
 
@@ -55,25 +56,25 @@ class Section:
 SECTIONS = (
     Section(
         "State machine",
-        "Of `WorkflowStateMachine` and of `WorkflowRegistry` behind the same address.",
+        "Errors of `WorkflowStateMachine` and `WorkflowRegistry`, which share one address.",
         ("interfaces/IWorkflowStateMachine.sol",),
     ),
     Section(
         "Trigger conditions",
-        "They pass through registration and `trigger`.",
+        "Workflow registration and `trigger` can revert with these errors.",
         ("interfaces/ITriggerConditions.sol",),
         notices.TRIGGER_CONDITIONS,
     ),
     Section(
         "Fee vault",
-        "They pass through registration and `executeWorkflow` where a vault charges for these.",
+        "Workflow registration and `executeWorkflow` can revert with these errors if a fee vault charges for them.",
         ("interfaces/IFeeVault.sol",),
         notices.FEE_VAULT,
     ),
     Section(
         "Deliveries",
-        "Of `Deliveries`, `Reports` and `RemoteDeliveries`, and of the ready-made consumers, whose own error comes "
-        "within `ConsumerFailed`.",
+        "Errors of `Deliveries`, `Reports`, `RemoteDeliveries` and the bundled consumer contracts. A consumer's "
+        "own error is wrapped in `ConsumerFailed`.",
         (
             "CertifiedResults.sol",
             "ConsumerCalls.sol",
@@ -89,22 +90,23 @@ SECTIONS = (
     ),
     Section(
         "Quorum limits",
-        "Of every contract that verifies a certificate.",
+        "Every contract that verifies a certificate can revert with these errors.",
         ("libraries/Quorum.sol",),
     ),
     Section(
         "Streams",
-        "Of `StreamFeed`, and of contracts that call `StreamProofs`. The verifiers' own pass through `update`.",
+        "Errors of `StreamFeed` and of contracts that use `StreamProofs`. `update` can also revert with a "
+        "certificate verifier's errors.",
         ("libraries/StreamProofs.sol", "consumers/StreamFeed.sol", "interfaces/IPriceById.sol"),
     ),
     Section(
-        "Prices and cover",
-        "Of `LoadPricer`, `ExecutionCover` and the buyers' accounts.",
+        "Pricing and insurance",
+        "Errors of `LoadPricer`, `ExecutionCover` and the accounts of insurance buyers.",
         ("adapters/LoadPricer.sol", "adapters/ExecutionCover.sol", "adapters/CoverAccount.sol"),
     ),
     Section(
         "Schedules",
-        "Of `Schedules` and the schedules that it makes.",
+        "Errors of `Schedules` and the schedule contracts that it deploys.",
         (
             "Schedules.sol",
             "schedules/ScheduleAccount.sol",
@@ -114,7 +116,8 @@ SECTIONS = (
     ),
     Section(
         "Certificate verifiers",
-        "EigenLayer's, the curve's and the operator tables' trees'. They pass through `submitPhaseResult`.",
+        "Errors of EigenLayer's certificate verifiers, the BN254 library and the operator table Merkle tree. "
+        "`submitPhaseResult` can revert with these errors.",
         (
             "interfaces/ICertificateVerifier.sol",
             "interfaces/IBN254CertificateVerifier.sol",
@@ -126,18 +129,19 @@ SECTIONS = (
     ),
     Section(
         "The registrar",
-        "`WorkflowAVSRegistrar` answers EigenLayer's allocation manager with these when operators join or leave.",
+        "`WorkflowAVSRegistrar` reverts with these errors when EigenLayer's `AllocationManager` registers or "
+        "deregisters an operator.",
         ("interfaces/IAVSRegistrar.sol",),
     ),
     Section(
         "Task mailbox",
-        "Of EigenLayer's `TaskMailbox`, as the one for local networks has them. They pass through `createTask`, "
-        "`submitResult` and `refundFee`, beside the verifiers' own.",
+        "Errors of EigenLayer's `TaskMailbox`, as declared by the implementation for local networks. `createTask`, "
+        "`submitResult` and `refundFee` can revert with these errors or with a certificate verifier's errors.",
         ("local/eigenlayer/ITaskMailbox.sol", "local/eigenlayer/TaskMailbox.sol"),
     ),
     Section(
         "Slashing and rewards",
-        "Of the adapters to EigenLayer ([slashing and rewards](../developers/slashing-and-rewards.md)).",
+        "Errors of the EigenLayer adapters (see [slashing and rewards](../developers/slashing-and-rewards.md)).",
         (
             "adapters/AllocationManagerSlasher.sol",
             "adapters/EquivocationJudge.sol",
@@ -147,8 +151,8 @@ SECTIONS = (
     ),
     Section(
         "Local operator tables",
-        "`OperatorTable`, `EcdsaOperatorTable` and `LocalCore` stand in for EigenLayer's verifiers, registrar and core "
-        "on local networks; no other network has them.",
+        "`OperatorTable`, `EcdsaOperatorTable` and `LocalCore` are mocks of EigenLayer's verifiers, registrar and "
+        "core contracts. They exist only on local networks.",
         (
             "interfaces/IOperatorTable.sol",
             "interfaces/IEcdsaOperatorTable.sol",
@@ -160,14 +164,15 @@ SECTIONS = (
 )
 
 INTRODUCTION = """\
-What a refused call answers with. The selector is the first four bytes of the answer's data. *Reason* is what this
-project's commands, logs and status say for it ([reasons.md](../reasons.md)). *Earlier* is where Python refuses the same
-before anything is sent: its `DefinitionError` has the error's name as `rule`.
+This page lists the custom errors with which the contracts revert. The selector is the first four bytes of the revert
+data. *Reason* is the [reason code](../reasons.md) that commands, logs and status endpoints report for the error.
+*Checked locally in* names the Python module that rejects the same input before a transaction is sent. That module raises
+`DefinitionError`, with the name of the custom error as `rule`.
 """
 
 
 def page() -> str:
-    """docs/reference/errors.md."""
+    """Return the contents of docs/reference/errors.md."""
     earlier = python_rules()
     lines = [NOTE + "# Custom errors of the contracts\n", INTRODUCTION]
     for section in SECTIONS:
@@ -176,20 +181,20 @@ def page() -> str:
             if group:
                 lines.append(f"### {group}\n")
             lines += _table(errors, earlier)
-    lines += ["## OpenZeppelin\n", "Of the libraries that the contracts stand on.\n"]
+    lines += ["## OpenZeppelin\n", "Errors inherited from the OpenZeppelin libraries.\n"]
     lines += _table(open_zeppelin(), earlier)
     return "\n".join(lines)
 
 
 def documented() -> Iterator[CustomError]:
-    """Every error on the page."""
+    """Yield every error that the page lists."""
     for section in SECTIONS:
         yield from section.errors()
     yield from open_zeppelin()
 
 
 def open_zeppelin() -> Iterator[CustomError]:
-    """The libraries' errors, by name."""
+    """Yield the OpenZeppelin errors, sorted by name."""
     for declaration, notice in sorted(notices.OPEN_ZEPPELIN.items()):
         name, _, inside = declaration.removesuffix(")").partition("(")
         parts = (one.partition(" ") for one in filter(None, inside.split(", ")))
@@ -198,7 +203,7 @@ def open_zeppelin() -> Iterator[CustomError]:
 
 def _table(errors: Iterable[CustomError], earlier: dict[str, list[str]]) -> list[str]:
     return table(
-        ("error", "meaning, and what to do", "reason", "earlier"),
+        ("error", "error", "reason", "earlier"),
         (
             (
                 f"`{one.declaration}`<br>`{one.selector}`",
@@ -212,7 +217,7 @@ def _table(errors: Iterable[CustomError], earlier: dict[str, list[str]]) -> list
 
 
 def _reasons(error: CustomError) -> str:
-    """The reason, and those that it has for single statuses."""
+    """Format the error's default reason code, followed by any status-specific reason codes."""
     usual = reason_of(error.name)
     words = [f"`{usual.code}`"]
     for parameter in error.parameters:
@@ -228,7 +233,7 @@ def _meaning(error: CustomError) -> str:
 
 
 def python_rules() -> dict[str, list[str]]:
-    """The contracts' errors that Python's own checks name as their `rule`, and in which files."""
+    """Map each contract error that Python validation uses as a `rule` to the files that use it."""
     found: dict[str, set[str]] = defaultdict(set)
     for path in sorted(PYTHON_RULES.glob("*.py")):
         source = path.read_text("utf-8")

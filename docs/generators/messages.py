@@ -1,4 +1,4 @@
-"""The fields of every message on the bus, for people; `asyncapi` has the same for tools."""
+"""Generates the reference page of bus message fields. `asyncapi` generates the machine-readable equivalent."""
 
 from collections.abc import Iterator, Mapping
 from typing import Any
@@ -22,19 +22,22 @@ NAMES = {id(shape): name for name, shape in COMPOSITE.items()} | {
     id(fields.OBSERVATION_SLOT): "observation slot"
 }
 INTRODUCTION = """\
-What stands in a message's body, by name. How messages are packed, where they travel and what is signed:
-[protocol.md](../protocol.md). Tools read [asyncapi.yaml](asyncapi.yaml).
+This page lists the body fields of each bus message. See [protocol.md](../protocol.md) for the encoding, the subjects
+and the signed digests, and [asyncapi.yaml](asyncapi.yaml) for a machine-readable description.
 """
 
 
 def page() -> str:
-    """docs/reference/messages.md."""
+    """Return the contents of docs/reference/messages.md."""
     lines = [NOTE + "# Messages\n", INTRODUCTION]
     for kind, (made, shapes) in TABLES.items():
         words = attribute_words(made)
         rows = [(f"`{name}`", _type(shape), words.get(name, "")) for name, shape in shapes.items()]
         lines += [f"## `{kind}`\n", one_line(made.__doc__) + "\n", *table(("field", "type", "meaning"), rows)]
-    lines += ["## Composite values\n", "Each is a list of exactly these items.\n"]
+    lines += [
+        "## Composite values\n",
+        "Each composite value is encoded as a list of exactly the following items.\n",
+    ]
     lines += table(("value", "items"), ((name, ", ".join(_items(one))) for name, one in COMPOSITE.items()))
     return "\n".join(lines)
 
@@ -45,7 +48,7 @@ def _type(shape: Shape) -> str:
 
 
 def _in_words(schema: Shape | Mapping[str, Any]) -> str:
-    """Raises ValueError for a schema that no field has had so far."""
+    """Describe a schema in English. Raises ValueError for an unsupported schema."""
     match schema:
         case Shape():
             return _type(schema)
@@ -63,7 +66,7 @@ def _in_words(schema: Shape | Mapping[str, Any]) -> str:
             return f"list of up to {most:,}: {_type(one)}"
         case {"items": list() as parts}:
             return f"[{', '.join(_item(one) for one in parts)}]"
-    raise ValueError(f"no words for {schema}")
+    raise ValueError(f"cannot describe the schema {schema}: add a case for it")
 
 
 def _items(shape: Shape) -> Iterator[str]:

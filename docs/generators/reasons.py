@@ -1,4 +1,4 @@
-"""The one closed list of reasons."""
+"""Generates the reference page of reason codes."""
 
 from agent.metrics import REFUSALS as AGENT
 from aggregator.metrics import REFUSALS as AGGREGATOR
@@ -7,18 +7,24 @@ from hourglass.reasons import Reason
 
 
 def page() -> str:
-    """docs/reasons.md."""
+    """Return the contents of docs/reasons.md."""
     (label,) = AGENT.labels
     lines = [
         NOTE + "# Reasons\n",
-        "Every refusal, miss and failure has exactly one of these codes, in logs, metrics and messages alike.",
-        "[`hourglass why`](reference/commands.md#hourglass-why) names it for a phase that stalls. Nodes count each",
-        f"code as the label `{label}` of `{AGENT.name}` and `{AGGREGATOR.name}`.\n",
+        (
+            "Every refusal, missed phase and failure is reported with exactly one of these codes, in logs, metrics and "
+            "messages."
+        ),
+        (
+            "[`hourglass why`](reference/commands.md#hourglass-why) prints the code for a stalled phase. Nodes count "
+            "each"
+        ),
+        f"code under the label `{label}` of `{AGENT.name}` and `{AGGREGATOR.name}`.\n",
     ]
     for reason in Reason:
         lines += [
             f"## `{reason.code}`\n",
-            f"**{reason.summary}** To act: {reason.fault.value}.\n",
+            f"**{reason.summary}** Who should act: {reason.fault.value}.\n",
             f"- Cause: {reason.cause}",
             f"- What to do: {reason.advice}\n",
         ]

@@ -1,6 +1,6 @@
-"""BN254 signatures as EigenLayer uses them, pure: points and their checks, keys, signing, verifying, blame.
+"""EigenLayer-compatible BLS signatures on BN254: points, keys, signing, verification and finding invalid signatures.
 
-Signatures are in G1, public keys in both groups. Two backends do the arithmetic behind one small interface: mcl,
-native and the default, and py_ecc, the reference that it is tested against and the fallback where no mcl wheel
-exists. What is signed is not decided here: digests live in `hourglass.certificate`.
+The package does no I/O. Signatures are in G1, and public keys are in both G1 and G2. Two backends implement the curve
+arithmetic: mcl (native, the default) and py_ecc (the test reference, and the fallback on platforms without an mcl
+wheel). The signed digests are defined in `hourglass.certificate`.
 """

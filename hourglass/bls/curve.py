@@ -1,7 +1,7 @@
-"""The curve's points as plain values, the checks on every outside point, a digest's point, and what a backend must do.
+"""BN254 point types, point validation, hash-to-curve, and the interface for arithmetic backends.
 
-BN254 (alt_bn128), y² = x³ + 3 over F_p; G2 over F_p² with i² = −1. Coordinates are integers, the identity is
-(0, 0) as in the EVM's precompiles (EIP-196, EIP-197).
+BN254 (alt_bn128) is y² = x³ + 3 over F_p, with G2 over F_p² where i² = −1. Coordinates are integers, and the identity
+is (0, 0), as in the EVM precompiles (EIP-196, EIP-197).
 """
 
 from collections.abc import Callable, Sequence
@@ -12,9 +12,9 @@ from typing import Protocol
 from hourglass.errors import PointError
 
 FIELD_MODULUS = 21888242871839275222246405745257275088696311157297823662689037894645226208583
-"""p."""
+"""The prime p of the base field."""
 SUBGROUP_ORDER = 21888242871839275222246405745257275088548364400416034343698204186575808495617
-"""r."""
+"""The prime order r of the groups G1 and G2."""
 COORDINATE_BYTES = 32
 G1_BYTES = 2 * COORDINATE_BYTES
 G2_BYTES = 4 * COORDINATE_BYTES
@@ -23,31 +23,34 @@ CURVE_B = 3
 
 @dataclass(frozen=True, slots=True)
 class G1Point:
-    """A signature, or a public key in G1. Unchecked when built directly; `from_bytes` and `check` check."""
+    """A G1 point: a signature or a public key. The constructor does not validate; `from_bytes` and `check` do."""
 
     x: int
     y: int
 
     @property
     def is_identity(self) -> bool:
-        """The point at infinity."""
+        """True if this is the point at infinity."""
         return self.x == 0 and self.y == 0
 
     def to_bytes(self) -> bytes:
-        """64 bytes, X ‖ Y, big-endian."""
+        """Serialize the point as 64 bytes: X ‖ Y, big-endian."""
         return self.x.to_bytes(COORDINATE_BYTES, "big") + self.y.to_bytes(COORDINATE_BYTES, "big")
 
     @classmethod
     def from_bytes(cls, data: bytes) -> "G1Point":
-        """A point from outside, checked. Raises PointError: length, range, curve, identity."""
+        """Parse an untrusted point. Raises PointError for a wrong length or any condition that `check` rejects."""
         if len(data) != G1_BYTES:
-            raise PointError(f"A G1 point has {G1_BYTES} bytes, got {len(data)}.")
+            raise PointError(f"A G1 point must have {G1_BYTES} bytes, got {len(data)}.")
         return cls(
             int.from_bytes(data[:COORDINATE_BYTES], "big"), int.from_bytes(data[COORDINATE_BYTES:], "big")
         ).check()
 
     def check(self) -> "G1Point":
-        """Itself, if it is a point of the group other than the identity. G1's cofactor is 1: curve is subgroup."""
+        """Return the point, or raise PointError if it is out of range, off the curve or the identity.
+
+        G1 has cofactor 1, so no subgroup check is needed.
+        """
         x, y = self.x, self.y
         if not (0 <= x < FIELD_MODULUS and 0 <= y < FIELD_MODULUS):
             raise PointError("A coordinate is not below the field modulus.")
@@ -63,7 +66,7 @@ class G1Point:
 
 @dataclass(frozen=True, slots=True)
 class G2Point:
-    """A public key in G2; imaginary parts first, as EigenLayer's `X[2], Y[2]`."""
+    """A public key in G2. Imaginary parts come first, matching EigenLayer's `X[2], Y[2]` layout."""
 
     x_imaginary: int
     x_real: int
@@ -72,23 +75,23 @@ class G2Point:
 
     @property
     def is_identity(self) -> bool:
-        """The point at infinity."""
+        """True if this is the point at infinity."""
         return not any((self.x_imaginary, self.x_real, self.y_imaginary, self.y_real))
 
     @property
     def words(self) -> tuple[int, int, int, int]:
-        """X[0], X[1], Y[0], Y[1]."""
+        """The four coordinates in ABI order: X[0], X[1], Y[0], Y[1]."""
         return (self.x_imaginary, self.x_real, self.y_imaginary, self.y_real)
 
     def to_bytes(self) -> bytes:
-        """128 bytes, X[0] ‖ X[1] ‖ Y[0] ‖ Y[1], big-endian: gnark's and EigenLayer's order."""
+        """Serialize the point as 128 big-endian bytes, X[0] ‖ X[1] ‖ Y[0] ‖ Y[1], as gnark and EigenLayer do."""
         return b"".join(word.to_bytes(COORDINATE_BYTES, "big") for word in self.words)
 
     @classmethod
     def from_bytes(cls, data: bytes, backend: "Backend") -> "G2Point":
-        """A point from outside, checked. Raises PointError: length, range, curve, subgroup, identity."""
+        """Parse an untrusted point. Raises PointError for a wrong length or any condition that `check` rejects."""
         if len(data) != G2_BYTES:
-            raise PointError(f"A G2 point has {G2_BYTES} bytes, got {len(data)}.")
+            raise PointError(f"A G2 point must have {G2_BYTES} bytes, got {len(data)}.")
         words = [
             int.from_bytes(data[start : start + COORDINATE_BYTES], "big")
             for start in range(0, G2_BYTES, COORDINATE_BYTES)
@@ -96,7 +99,7 @@ class G2Point:
         return cls(*words).check(backend)
 
     def check(self, backend: "Backend") -> "G2Point":
-        """Itself, if it is a point of the r-order subgroup other than the identity."""
+        """Return the point, or raise PointError unless it is a non-identity point of the order-r subgroup."""
         if not all(0 <= word < FIELD_MODULUS for word in self.words):
             raise PointError("A coordinate is not below the field modulus.")
         if self.is_identity:
@@ -108,7 +111,7 @@ class G2Point:
         return self
 
     def _on_twist(self) -> bool:
-        """y² = x³ + 3 / (9 + i), multiplied out by 9 + i."""
+        """Check the twist equation y² = x³ + 3 / (9 + i), with both sides multiplied by 9 + i."""
         x = (self.x_real, self.x_imaginary)
         left = _multiply((9, 1), _multiply((self.y_real, self.y_imaginary), (self.y_real, self.y_imaginary)))
         cubed = _multiply((9, 1), _multiply(x, _multiply(x, x)))
@@ -121,7 +124,7 @@ class G2Point:
 
 
 def _multiply(a: tuple[int, int], b: tuple[int, int]) -> tuple[int, int]:
-    """The product in F_p², as (real, imaginary)."""
+    """Multiply two elements of F_p², each given as (real, imaginary)."""
     return (
         (a[0] * b[0] - a[1] * b[1]) % FIELD_MODULUS,
         (a[0] * b[1] + a[1] * b[0]) % FIELD_MODULUS,
@@ -140,7 +143,7 @@ G2_GENERATOR = G2Point(
 
 
 class Backend(Protocol):
-    """The arithmetic. It takes checked points or the identity; for other points the result is undefined."""
+    """Curve arithmetic. Arguments must be validated points or the identity; otherwise the result is undefined."""
 
     @property
     def name(self) -> str:
@@ -148,58 +151,59 @@ class Backend(Protocol):
         ...
 
     def g1_sum(self, points: Sequence[G1Point]) -> G1Point:
-        """The identity for none."""
+        """Return the sum of G1 points, or the identity for an empty sequence."""
         ...
 
     def g2_sum(self, points: Sequence[G2Point]) -> G2Point:
-        """The identity for none."""
+        """Return the sum of G2 points, or the identity for an empty sequence."""
         ...
 
     def g1_combine(self, points: Sequence[G1Point], scalars: Sequence[int]) -> G1Point:
-        """Σ scalar · point."""
+        """Return the linear combination Σ scalar · point in G1."""
         ...
 
     def sign(self, digest: bytes, scalar: int) -> G1Point:
-        """scalar · H(digest), where H is `hash_to_g1`."""
+        """Return the signature scalar · H(digest), where H is `hash_to_g1`."""
         ...
 
     def g2_combine(self, points: Sequence[G2Point], scalars: Sequence[int]) -> G2Point:
-        """Σ scalar · point."""
+        """Return the linear combination Σ scalar · point in G2."""
         ...
 
     def g2_in_subgroup(self, point: G2Point) -> bool:
-        """Is r · point the identity? The point is on the curve."""
+        """Return True if the point, which must be on the curve, is in the order-r subgroup."""
         ...
 
     def pairing_is_one(self, pairs: Sequence[tuple[G1Point, G2Point]]) -> bool:
-        """Is the product of the pairings 1? One final exponentiation, as precompile 0x08."""
+        """Return True if the product of the pairings is 1, like the EVM precompile 0x08."""
         ...
 
 
 SMALLER_ROOT = 0x80
 LARGER_ROOT = 0xC0
-"""The field's 254 bits leave the two top bits free. They say which of the two roots y is."""
+"""Flags of a compressed point that select the root y. They use the two bits left free by the 254-bit field."""
 
 
 def compressed(point: G1Point) -> bytes:
-    """X big-endian, and in its top bits whether y is the larger of the two roots. The identity has no such form."""
+    """Compress a point to its big-endian X, with the top bits flagging the root y. The identity is not supported."""
     data = bytearray(point.x.to_bytes(COORDINATE_BYTES, "big"))
     data[0] |= LARGER_ROOT if point.y > FIELD_MODULUS // 2 else SMALLER_ROOT
     return bytes(data)
 
 
 SQUARE_ROOT_EXPONENT = (FIELD_MODULUS + 1) // 4
-"""p ≡ 3 mod 4, so this power of a square is its root."""
+"""Because p ≡ 3 mod 4, raising a square to this power gives its square root."""
 MAX_POINTS = 256
-"""Recent digests: naming bad signers checks one digest a hundred times, at 0.3 ms a hash."""
+"""Size of the `hash_to_g1` cache. A search for invalid signatures hashes one digest many times, at 0.3 ms each."""
 
 
 @lru_cache(MAX_POINTS)
 def hash_to_g1(digest: bytes) -> G1Point:
-    """The point of a 32-byte digest as EigenLayer's contracts find it (`BN254.hashToG1`): try and increment.
+    """Map a 32-byte digest to G1 by try-and-increment, matching EigenLayer's `BN254.hashToG1`.
 
-    Not constant in time, which is harmless: the digest is public. A digest needs two tries on average; the worst of
-    20,000 needed 13. The other hash found in Hourglass (RFC 9380) is for other messages and does not verify on-chain.
+    The function is not constant-time, which is safe because the digest is public. A digest needs two iterations on
+    average (the maximum over 20,000 digests was 13). Hourglass also has an RFC 9380 hash-to-curve for other messages;
+    signatures that use it do not verify on-chain.
     """
     x, square_root = int.from_bytes(digest, "big") % FIELD_MODULUS, _square_root()
     while (y := square_root((x * x * x + CURVE_B) % FIELD_MODULUS)) is None:
@@ -208,14 +212,14 @@ def hash_to_g1(digest: bytes) -> G1Point:
 
 
 def plain_square_root(number: int) -> int | None:
-    """The number's root in the field; None if it has none."""
+    """Return a square root in the base field, or None if there is none. This is the pure-Python version."""
     root = pow(number, SQUARE_ROOT_EXPONENT, FIELD_MODULUS)
     return root if root * root % FIELD_MODULUS == number else None
 
 
 @cache
 def _square_root() -> Callable[[int], int | None]:
-    """The function of mcl where there is mcl, four times as fast."""
+    """Return mcl's square root function if available (four times faster), otherwise the pure-Python version."""
     try:
         from hourglass.bls.mcl_library import square_root
     except ImportError:

@@ -1,8 +1,8 @@
-"""The native backend: mcl, from the wheel `mclbn256`.
+"""The native BN254 backend, which uses the mcl library from the `mclbn256` wheel.
 
-The backend refuses to load unless a known product of pairings holds, which shows that the library uses alt_bn128.
-The library is used through ctypes because the wheel's own classes convert through decimal strings, at forty times the
-cost; ctypes also releases the interpreter lock while it computes.
+The backend fails to load unless a known pairing equation holds, which confirms that the library uses alt_bn128. It
+calls the library through ctypes, because the wheel's own classes convert through decimal strings and are forty times
+slower. ctypes also releases the GIL during each call.
 """
 
 import ctypes
@@ -24,13 +24,13 @@ G1_STRUCT = 3 * FP_BYTES
 G2_STRUCT = 6 * FP_BYTES
 GT_STRUCT = 12 * FP_BYTES
 MAX_STRUCTS = 8_192
-"""Points kept in mcl's form: some operator sets of the largest size, about 3 MB."""
+"""Number of points cached in mcl's struct format: enough for several maximum-size operator sets, about 3 MB."""
 
 Buffer = ctypes.Array[ctypes.c_char]
 
 
 class MclBackend:
-    """Points are structs (X, Y, Z) in Montgomery form; an affine point has Z = 1, the identity Z = 0."""
+    """Curve arithmetic in mcl. Points are (X, Y, Z) structs in Montgomery form; Z is 1 if affine, 0 for the identity."""
 
     name = "mcl"
 
@@ -40,7 +40,7 @@ class MclBackend:
         one = ctypes.create_string_buffer(FP_BYTES)
         self._library.mclBnFp_setInt(one, 1)
         self._one = one.raw
-        # The same keys are converted often, and the same signatures while bad signers are searched for.
+        # Cache conversions: keys recur often, and so do signatures during a search for invalid ones.
         self._struct_g1 = lru_cache(MAX_STRUCTS)(self._make_g1)
         self._struct_g2 = lru_cache(MAX_STRUCTS)(self._make_g2)
         self._self_test()
@@ -54,7 +54,7 @@ class MclBackend:
             raise ImportError("mclbn256's library fails its self-test for alt_bn128")
 
     def g1_sum(self, points: Sequence[G1Point]) -> G1Point:
-        """About 4 µs a point."""
+        """Return the sum of G1 points. Takes about 4 µs per point."""
         total = ctypes.create_string_buffer(G1_STRUCT)
         packed = self._pack_g1(points)
         add, address = self._library.mclBnG1_add, ctypes.addressof(packed)
@@ -63,7 +63,7 @@ class MclBackend:
         return self._unpack_g1(total)
 
     def g2_sum(self, points: Sequence[G2Point]) -> G2Point:
-        """About 6 µs a point."""
+        """Return the sum of G2 points. Takes about 6 µs per point."""
         total = ctypes.create_string_buffer(G2_STRUCT)
         packed = self._pack_g2(points)
         add, address = self._library.mclBnG2_add, ctypes.addressof(packed)
@@ -72,7 +72,7 @@ class MclBackend:
         return self._unpack_g2(total)
 
     def g1_combine(self, points: Sequence[G1Point], scalars: Sequence[int]) -> G1Point:
-        """One multi-scalar multiplication."""
+        """Return Σ scalar · point in G1, using one multi-scalar multiplication."""
         total = ctypes.create_string_buffer(G1_STRUCT)
         if points:
             self._library.mclBnG1_mulVec(
@@ -81,7 +81,7 @@ class MclBackend:
         return self._unpack_g1(total)
 
     def sign(self, digest: bytes, scalar: int) -> G1Point:
-        """Hash and multiply in the library: a fifth faster than by points of ours."""
+        """Sign the digest. Hashing and multiplying inside mcl is 20% faster than converting the point in Python."""
         element, point = ctypes.create_string_buffer(FP_BYTES), ctypes.create_string_buffer(G1_STRUCT)
         self._library.mclBnFp_setBigEndianMod(element, digest, ctypes.c_size_t(len(digest)))
         self._library.mclBnFp_mapToG1(point, element)
@@ -89,7 +89,7 @@ class MclBackend:
         return self._unpack_g1(point)
 
     def g2_combine(self, points: Sequence[G2Point], scalars: Sequence[int]) -> G2Point:
-        """One multi-scalar multiplication."""
+        """Return Σ scalar · point in G2, using one multi-scalar multiplication."""
         total = ctypes.create_string_buffer(G2_STRUCT)
         if points:
             self._library.mclBnG2_mulVec(
@@ -98,11 +98,11 @@ class MclBackend:
         return self._unpack_g2(total)
 
     def g2_in_subgroup(self, point: G2Point) -> bool:
-        """0.15 ms."""
+        """Return True if the point is in the order-r subgroup. Takes about 0.15 ms."""
         return bool(self._library.mclBnG2_isValidOrder(self._pack_g2([point])))
 
     def pairing_is_one(self, pairs: Sequence[tuple[G1Point, G2Point]]) -> bool:
-        """0.4 ms for two pairs."""
+        """Return True if the product of the pairings is 1. Takes about 0.4 ms for two pairs."""
         value = ctypes.create_string_buffer(GT_STRUCT)
         # mcl's Miller loop does not expect the identity; its pairing with anything is 1.
         factors = [(a, b) for a, b in pairs if not (a.is_identity or b.is_identity)]

@@ -1,7 +1,7 @@
-"""Loads the mcl library for alt_bn128, and provides its field square root.
+"""Loads the mcl library for alt_bn128 and provides its field square root.
 
-WARNING: the wheel `mclbn256` initialises its library for another curve (CurveFp254BNb), whose signatures nobody else
-can verify. Importing this module re-initialises it.
+WARNING: the `mclbn256` wheel initialises the library for a different curve (CurveFp254BNb), whose signatures the
+contracts cannot verify. Importing this module re-initialises the library for alt_bn128.
 """
 
 import ctypes
@@ -12,7 +12,7 @@ from mclbn256 import mclbn256
 ALT_BN128 = 4
 COMPILED_TIME_VARIABLE = 44
 TRY_AND_INCREMENT = 1
-"""The library's way from a number to a point that is `hash_to_g1`'s."""
+"""The mcl map-to-curve mode that matches `hash_to_g1`."""
 FP_BYTES = 32
 
 
@@ -22,19 +22,20 @@ def _load() -> Any:
     if library.mclBn_init(ALT_BN128, COMPILED_TIME_VARIABLE) != 0:
         raise ImportError("mclbn256's library does not initialise for alt_bn128")
     if library.mclBn_setMapToMode(TRY_AND_INCREMENT) != 0:
-        raise ImportError("mclbn256's library does not hash as the contracts do")
-    # The wheel keeps the bytes of what it has loaded: 10 MB in each process.
+        raise ImportError(
+            "mclbn256's library does not support the try-and-increment hash that the contracts use"
+        )
+    # Free the wheel's in-memory copy of the shared library, which takes 10 MB per process.
     mclbn256.mcl_bs = mclbn256.mclbn256_bs = b""
     return library
 
 
 LIBRARY = _load()
-"""Initialised once, under the import lock: a second initialisation would change constants while other threads
-compute."""
+"""The mcl library, initialised once under the import lock. Re-initialising would corrupt other threads' work."""
 
 
 def square_root(number: int) -> int | None:
-    """The number's root in the field, by the power that the contracts take; None if it has none."""
+    """Return the same field square root that the contracts compute, or None if the number is not a square."""
     value, length = ctypes.create_string_buffer(FP_BYTES), ctypes.c_size_t(FP_BYTES)
     LIBRARY.mclBnFp_setLittleEndian(value, number.to_bytes(FP_BYTES, "little"), length)
     if LIBRARY.mclBnFp_squareRoot(value, value) != 0:

@@ -1,4 +1,4 @@
-"""The reference backend: py_ecc, plain Python. Correct and portable, but slow (0.6 s a verification)."""
+"""The pure-Python reference backend, based on py_ecc. It is portable but slow (0.6 s per verification)."""
 
 import sys
 from collections.abc import Sequence
@@ -21,52 +21,52 @@ def _load() -> Any:
 
 
 bn128 = _load()
-"""Untyped, since py_ecc exports more than it declares to."""
+"""The py_ecc curve module, typed as Any because py_ecc does not declare all of its exports."""
 
 
 class ReferenceBackend:
-    """py_ecc's optimized_bn128: projective points, coefficients real part first."""
+    """Curve arithmetic with py_ecc's `optimized_bn128`, which uses projective points and puts real parts first."""
 
     name = "py_ecc"
 
     def g1_sum(self, points: Sequence[G1Point]) -> G1Point:
-        """One addition each."""
+        """Return the sum of G1 points."""
         total = bn128.Z1
         for point in points:
             total = bn128.add(total, _g1(point))
         return _from_g1(total)
 
     def g2_sum(self, points: Sequence[G2Point]) -> G2Point:
-        """One addition each."""
+        """Return the sum of G2 points."""
         total = bn128.Z2
         for point in points:
             total = bn128.add(total, _g2(point))
         return _from_g2(total)
 
     def g1_combine(self, points: Sequence[G1Point], scalars: Sequence[int]) -> G1Point:
-        """One multiplication each."""
+        """Return Σ scalar · point in G1, using one multiplication per point."""
         total = bn128.Z1
         for point, scalar in zip(points, scalars, strict=True):
             total = bn128.add(total, bn128.multiply(_g1(point), scalar))
         return _from_g1(total)
 
     def sign(self, digest: bytes, scalar: int) -> G1Point:
-        """Hash, then multiply."""
+        """Hash the digest to G1 and multiply the point by the secret scalar."""
         return self.g1_combine([hash_to_g1(digest)], [scalar])
 
     def g2_combine(self, points: Sequence[G2Point], scalars: Sequence[int]) -> G2Point:
-        """One multiplication each."""
+        """Return Σ scalar · point in G2, using one multiplication per point."""
         total = bn128.Z2
         for point, scalar in zip(points, scalars, strict=True):
             total = bn128.add(total, bn128.multiply(_g2(point), scalar))
         return _from_g2(total)
 
     def g2_in_subgroup(self, point: G2Point) -> bool:
-        """r · point, computed."""
+        """Return True if r · point is the identity."""
         return bool(bn128.is_inf(bn128.multiply(_g2(point), SUBGROUP_ORDER)))
 
     def pairing_is_one(self, pairs: Sequence[tuple[G1Point, G2Point]]) -> bool:
-        """One Miller loop each, one final exponentiation."""
+        """Return True if the product of the pairings is 1, using a single final exponentiation."""
         product = bn128.FQ12.one()
         for a, b in pairs:
             product *= bn128.pairing(_g2(b), _g1(a), final_exponentiate=False)

@@ -1,6 +1,6 @@
-"""Operators' BLS keys and signatures: sign, sum, verify, and find the invalid ones among many.
+"""BLS keys and signatures: signing, verification, batch verification, and finding invalid signatures in a batch.
 
-One aggregate needs one pairing check, however many signed.
+An aggregate signature needs one pairing check, regardless of the number of signers.
 """
 
 from collections.abc import Callable, Sequence
@@ -21,47 +21,47 @@ from hourglass.errors import ConfigError
 from hourglass.reasons import Reason
 
 ENTROPY_BYTES = 48
-"""Sixteen bytes more than the order has, so that the reduction leaves no measurable bias."""
+"""Entropy for a new key: 16 bytes longer than the group order, so that modular reduction has negligible bias."""
 
 
 @dataclass(frozen=True, slots=True)
 class PublicKey:
-    """One key in both groups. The contract proves that they match when it is registered."""
+    """A BLS public key in G1 and G2. The contract verifies at registration that both points match."""
 
     g1: G1Point
     g2: G2Point
 
     @property
     def key_data(self) -> bytes:
-        """192 bytes, as KeyRegistrar takes it: abi.encode(g1.X, g1.Y, g2.X[0], g2.X[1], g2.Y[0], g2.Y[1])."""
+        """The 192-byte `KeyRegistrar` encoding: abi.encode(g1.X, g1.Y, g2.X[0], g2.X[1], g2.Y[0], g2.Y[1])."""
         return self.g1.to_bytes() + self.g2.to_bytes()
 
 
 class SecretKey:
-    """A scalar from 1 to r − 1. It never shows in repr, str, equality messages or pickles."""
+    """A BLS secret key: a scalar from 1 to r − 1. The scalar is hidden from `repr` and `str`, and cannot be pickled."""
 
     __slots__ = ("_scalar",)
 
     def __init__(self, scalar: int) -> None:
         """Raises ConfigError(KEY_UNUSABLE) for a scalar out of range."""
         if not 0 < scalar < SUBGROUP_ORDER:
-            raise ConfigError(Reason.KEY_UNUSABLE, "A BLS secret is a scalar from 1 to r - 1.")
+            raise ConfigError(Reason.KEY_UNUSABLE, "A BLS secret key must be a scalar from 1 to r - 1.")
         self._scalar = scalar
 
     @classmethod
     def from_entropy(cls, entropy: bytes) -> "SecretKey":
-        """A key from 48 bytes of entropy, which the caller supplies."""
+        """Derive a key from 48 bytes of entropy supplied by the caller."""
         if len(entropy) != ENTROPY_BYTES:
             raise ConfigError(Reason.KEY_UNUSABLE, f"A key needs {ENTROPY_BYTES} bytes of entropy.")
         return cls(int.from_bytes(entropy, "big") % (SUBGROUP_ORDER - 1) + 1)
 
     @property
     def scalar(self) -> int:
-        """The secret itself, for signing and for keystores."""
+        """The secret scalar, for signing and for writing keystores."""
         return self._scalar
 
     def public_key(self, backend: Backend) -> PublicKey:
-        """The secret's public key, in both groups."""
+        """Derive the public key in both G1 and G2."""
         return PublicKey(
             backend.g1_combine([G1_GENERATOR], [self._scalar]),
             backend.g2_combine([G2_GENERATOR], [self._scalar]),
@@ -75,12 +75,12 @@ class SecretKey:
 
 
 COEFFICIENT_BYTES = 16
-"""A forger guesses a signature's coefficient, which is odd, with a chance of 2⁻¹²⁷."""
+"""Size of a batch verification coefficient. A forger guesses the odd coefficient with probability 2⁻¹²⁷."""
 
 
 @cache
 def default_backend() -> Backend:
-    """mcl where its wheel exists and passes its self-test, else py_ecc; `name` says which."""
+    """Return the mcl backend if it is installed and passes its self-test, otherwise the py_ecc backend."""
     try:
         from hourglass.bls.mcl import MclBackend
 
@@ -108,29 +108,30 @@ def slow_backend_warning() -> str | None:
 
 
 def sign(secret: SecretKey, digest: bytes, backend: Backend) -> G1Point:
-    """scalar · H(digest). The same digest always gives the same signature."""
+    """Return the deterministic BLS signature scalar · H(digest)."""
     return backend.sign(digest, secret.scalar)
 
 
 def verify(public_key: G2Point, digest: bytes, signature: G1Point, backend: Backend) -> bool:
-    """e(signature, g2) = e(H(digest), public key). Points are checked; the identity signs nothing."""
+    """Check e(signature, g2) = e(H(digest), public key). Points must be validated; the identity never verifies."""
     if signature.is_identity or public_key.is_identity:
         return False
     return equation_holds(public_key, digest, signature, backend)
 
 
 def equation_holds(public_key: G2Point, digest: bytes, signature: G1Point, backend: Backend) -> bool:
-    """The bare equation, true for identity and identity too. For sums inside a search, never for an answer."""
+    """Check the pairing equation without rejecting the identity. Use only for partial sums, never as a final verdict."""
     return backend.pairing_is_one([(signature, G2_GENERATOR), (-hash_to_g1(digest), public_key)])
 
 
 def verify_all(entries: Sequence[tuple[G2Point, bytes, G1Point]], backend: Backend, entropy: bytes) -> bool:
-    """Is every signature valid for its key and digest? One product of pairings, with a pairing for each key.
+    """Batch-verify (key, digest, signature) entries with one pairing product, which has one pairing per distinct key.
 
-    `entropy`: `COEFFICIENT_BYTES` for each entry, which the signers cannot predict. Without them errors could cancel.
+    `entropy` must hold `COEFFICIENT_BYTES` unpredictable bytes per entry. Without random coefficients, the errors of
+    invalid signatures could cancel out.
     """
     if len(entropy) < len(entries) * COEFFICIENT_BYTES:
-        raise ValueError("each signature needs its own entropy")
+        raise ValueError("not enough entropy: batch verification needs COEFFICIENT_BYTES bytes per signature")
     if any(key.is_identity or signature.is_identity for key, _, signature in entries):
         return False
     if not entries:
@@ -151,25 +152,25 @@ def verify_all(entries: Sequence[tuple[G2Point, bytes, G1Point]], backend: Backe
 
 
 class BlsSigner(Protocol):
-    """One operator's BLS key, wherever it is kept.
+    """Signs with an operator's BLS key, which may be local or held by a remote signer.
 
-    `sign` may block for the time limit of a request: call it in a thread. Its result has been verified against
-    `public_key`, unless the secret is in this process.
+    `sign` may block until a request times out, so call it in a thread. Signatures from a remote signer are verified
+    against `public_key` before they are returned.
     """
 
     @property
     def public_key(self) -> PublicKey:
-        """The key in both groups; known without a request."""
+        """The public key in G1 and G2. Reading it makes no network request."""
         ...
 
     def sign(self, digest: bytes) -> G1Point:
-        """scalar · H(digest), of 32 bytes. Raises SignerError(SIGNER_UNREACHABLE | SIGNER_REFUSED | SIGNER_FALSE)."""
+        """Sign a 32-byte digest. Raises SignerError(SIGNER_UNREACHABLE | SIGNER_REFUSED | SIGNER_FALSE)."""
         ...
 
 
 @dataclass(frozen=True, slots=True)
 class LocalBlsSigner:
-    """Signs with a secret that this process holds."""
+    """A BLS signer whose secret key is held in this process."""
 
     secret: SecretKey = field(repr=False)
     backend: Backend
@@ -179,7 +180,7 @@ class LocalBlsSigner:
         object.__setattr__(self, "public_key", self.secret.public_key(self.backend))
 
     def sign(self, digest: bytes) -> G1Point:
-        """Sign at once; never refused."""
+        """Sign the digest with the local key. Never raises SignerError."""
         return sign(self.secret, digest, self.backend)
 
 
@@ -218,23 +219,23 @@ class _Batch:
         middle = len(indices) // 2
         left, right = indices[:middle], indices[middle:]
         found = self.invalid(left)
-        # If the left half holds, the fault is in the right half, which then needs no check.
+        # If the left half verifies, the right half must contain an invalid signature, so skip its aggregate check.
         return found + (self.invalid(right) if found else self._invalid_among_failing(right))
 
 
 def find_invalid(
     backend: Backend, digest: bytes, entries: Sequence[Entry], entropy: Callable[[int], bytes]
 ) -> tuple[int, ...]:
-    """Indices of all entries whose signature is invalid. `entropy(n)` gives n unpredictable bytes.
+    """Return the indices of all entries with an invalid signature. `entropy(n)` must return n unpredictable bytes.
 
-    Plain bisection finds ordinary bad signatures with a few pairings each: a set whose sum verifies is set aside, a set
-    whose sum does not is halved. Colluders whose errors cancel (σ+X and σ−X) can fool it. The rest is therefore checked
-    once more with random coefficients, under which errors cancel with probability 2⁻¹²⁸. The slower weighted bisection
-    runs only if that check fails, which takes collusion.
+    Plain bisection finds ordinary invalid signatures with a few pairings each: a subset whose aggregate verifies is
+    accepted, and any other subset is split in half. Colluding signers whose errors cancel (σ+X and σ−X) can evade this
+    search. The remaining entries are therefore checked again with random coefficients, under which errors cancel with
+    probability 2⁻¹²⁸. The slower weighted bisection runs only if that check fails, which requires collusion.
 
-    Colluders may also hold keys that sum to zero (k and r − k). A batch of only them has the identity as its key, and
-    as its valid signature. Batches are therefore judged by the bare equation, under which a batch's error is exactly
-    the sum of its members' errors. Otherwise a valid signature would be named.
+    Colluders may also hold keys that sum to zero (k and r − k). A batch of only these keys has the identity as both its
+    aggregate key and its valid signature. Batches therefore use `equation_holds`, under which a batch's error is
+    exactly the sum of its members' errors. Otherwise a valid signature could be reported as invalid.
     """
     everything = range(len(entries))
     plain = _Batch(backend, digest, entries, None)

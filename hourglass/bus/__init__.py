@@ -1,5 +1,4 @@
-"""The NATS edge. It carries bytes on subjects and knows no message.
+"""The NATS transport. It carries opaque bytes on subjects; the `messages` package defines their format.
 
-It holds the port that other packages use, the real client and an in-memory twin. `messages` defines what the bytes
-mean.
+`port` defines the interface that other packages use, and `nats` implements it with JetStream.
 """

@@ -1,4 +1,4 @@
-"""How a node reaches the bus, and how node and server authenticate."""
+"""Settings for a node's connection to the bus, including authentication and TLS."""
 
 import ssl
 
@@ -9,18 +9,19 @@ from hourglass.settings.types import FilePath, StrictModel
 
 
 class BusTlsConfig(StrictModel):
-    """TLS with the bus server."""
+    """TLS settings for the connection to the bus server."""
 
     ca_file: FilePath | None = None
-    """PEM certificates of the authority that signed the server's certificate. Default: those that this machine
-    trusts."""
+    """PEM file of the certificate authority (CA) that signed the server's certificate. Default: the system trust store.
+    """
     client_certificate_file: FilePath | None = None
-    """This node's PEM certificate, for servers that require one."""
+    """This node's PEM client certificate, for servers that require mutual TLS."""
     client_key_file: FilePath | None = None
-    """Its PEM key."""
+    """The PEM private key of `client_certificate_file`."""
     handshake_first: bool = True
-    """Use TLS from the first byte, so that nobody in between can downgrade the connection. The server needs
-    `handshake_first`, too, as `hourglass bus init` writes it. Use false for other servers without it."""
+    """Start TLS from the first byte, which prevents downgrade attacks. The server must also set `handshake_first`, as
+    configurations written by `hourglass bus init` do. Set to false for servers that do not.
+    """
 
     @model_validator(mode="after")
     def _has_both_halves(self) -> "BusTlsConfig":
@@ -29,7 +30,7 @@ class BusTlsConfig(StrictModel):
         return self
 
     def context(self) -> ssl.SSLContext:
-        """The settings as an SSL context. Raises ConfigError(KEY_UNUSABLE), naming the files only."""
+        """Build an SSL context. Raises ConfigError(KEY_UNUSABLE), which names the files but not their contents."""
         return client_tls(self.ca_file, self.client_certificate_file, self.client_key_file)
 
 
@@ -37,25 +38,27 @@ class BusConfig(StrictModel):
     """The connection to NATS with JetStream."""
 
     url: str = "nats://127.0.0.1:4222"
-    """One server, or several separated by commas."""
+    """The NATS server URL, or several URLs separated by commas."""
     nkey_seed_file: FilePath | None = None
-    """This node's private key for the bus (an NKEY seed), as `hourglass bus key` writes it."""
+    """File with this node's private bus key (an NKEY seed), as written by `hourglass bus key`."""
     credentials_file: FilePath | None = None
-    """A NATS `.creds` file instead of the key, for servers that use JWTs."""
+    """A NATS `.creds` file, for servers that use JWT authentication. Cannot be combined with `nkey_seed_file`."""
     inbox_prefix: str | None = Field(default=None, pattern=r"^[A-Za-z0-9_-]+(\.[A-Za-z0-9_-]+)*$")
-    """Subject prefix for the server's replies. Default: derived from the NKEY; `_INBOX` without one."""
+    """Subject prefix for the server's replies. Default: derived from the NKEY, or `_INBOX` if there is no NKEY."""
     tls: BusTlsConfig | None = None
     connect_timeout_s: float = Field(default=10.0, gt=0)
-    """The time limit of the first connection. If it fails, the node exits with code 3."""
+    """Timeout for the initial connection, in seconds. If the connection fails, the node exits with code 3."""
     publish_timeout_s: float = Field(default=15.0, gt=0)
-    """How long to retry one message or request, reconnects included. A cluster that has lost a server may need ten
-    seconds to elect a leader."""
+    """How long to retry a message or request, including reconnects, in seconds. A cluster that has lost a server may
+    need ten seconds to elect a leader.
+    """
     replicas: int | None = Field(default=None, ge=1, le=5)
-    """How many servers of a cluster store each stream. Default: 3, or 1 without a cluster. Aggregators raise existing
-    streams to this number, and never lower them."""
+    """Number of replicas of each stream. Default: 3 in a cluster, otherwise 1. Aggregators raise the replica count of
+    existing streams to this number but never lower it.
+    """
 
     @model_validator(mode="after")
     def _is_known_by_one_thing(self) -> "BusConfig":
         if self.nkey_seed_file is not None and self.credentials_file is not None:
-            raise ValueError("use either nkey_seed_file or credentials_file")
+            raise ValueError("set either nkey_seed_file or credentials_file, not both")
         return self

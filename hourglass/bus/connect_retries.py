@@ -14,8 +14,7 @@ log = Logger()
 
 
 async def until_streams(bus: Bus, streams: tuple[StreamSpec, ...]) -> None:
-    """Return once the bus has these streams, however long that takes. Raises BusError if the node is refused for
-    good."""
+    """Retry with backoff until the streams exist. Raises BusError for a permanent failure, such as denied access."""
     async for attempt in AsyncRetrying(
         retry=retry_if_exception(_may_pass),
         wait=wait_exponential(RETRY_S, RETRY_CEILING_S),

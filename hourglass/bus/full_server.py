@@ -1,9 +1,9 @@
-"""Notices that the server stores nothing, and tells other nodes.
+"""Detects that the NATS server has stopped storing messages, and signals this to other nodes.
 
-After a failed write to its disk a NATS server answers every question as before, but stores nothing until it is
-restarted, whatever room there is by then. Only a message that it drops shows that (`Publisher.is_discarded`). So the
-node sends such a message again until it is stored, and meanwhile keeps a note in the stream's metadata: nodes that only
-listen have no other sign.
+After a failed disk write, a NATS server still serves requests but stores nothing until it is restarted, even if space
+is freed. The only symptom is a silently dropped message (`Publisher.is_discarded`). The node that detects this resends
+the message until it is stored, and meanwhile sets a marker in the stream's metadata. The marker is the only signal for
+nodes that do not publish.
 """
 
 import asyncio
@@ -22,24 +22,24 @@ from hourglass.reasons import Reason
 
 RETRY_S = 5.0
 NOTE = "hourglass_stored_nothing_at"
-"""The note's name in the metadata. Its value is the time by the server's clock."""
+"""Metadata key of the "storage full" marker. The value is a timestamp from the server's clock."""
 NOTE_LASTS_S = 6 * RETRY_S
-"""How long others believe a note that nobody renews: its author may be gone."""
+"""How long a marker stays valid without renewal, since the node that set it may have stopped."""
 
 log = Logger()
 
 
 @dataclass(slots=True)
 class FullServer:
-    """What one node knows of whether the server stores messages."""
+    """Tracks whether the bus server is storing messages, from this node's point of view."""
 
     bus: NatsConnection
     error: BusError | None = None
-    """None: the server stores messages, as far as this node knows."""
+    """The current storage failure, or None if this node knows of none."""
     _trying: asyncio.Task[None] | None = None
 
     def noticed(self, detail: str, subject: str, data: bytes) -> BusError:
-        """Record that the server has dropped this message or rejected it for lack of room."""
+        """Record that the server dropped this message or rejected it for lack of space, and start retrying."""
         error = BusError(Reason.BUS_FULL, detail)
         if self.error is None:
             self.error, reason = error, error.reason
@@ -48,7 +48,7 @@ class FullServer:
         return error
 
     async def _until_stored(self, subject: str, data: bytes) -> None:
-        # The stream that gets the note; None once it is known that this node may not change it.
+        # The stream to mark, or None if this node lacks permission to update the stream.
         stream = self.bus.streams.name_for(subject)
         while True:
             if stream is not None and not await self._keep_note(stream, True):
@@ -58,7 +58,7 @@ class FullServer:
                 break
             except BusError as error:
                 if error.reason not in PASSING:
-                    break  # a refusal of this message, which a full server would not give
+                    break  # A full server would not reject this specific message.
             await asyncio.sleep(RETRY_S)
         self.error = None
         log.info("the bus stores messages again")
@@ -66,28 +66,28 @@ class FullServer:
             await self._keep_note(stream, False)
 
     async def _keep_note(self, stream: str, is_full: bool) -> bool:
-        """Write or remove the note; false if this node may not change the stream."""
+        """Set or clear the "storage full" marker. Return False if this node may not update the stream."""
         try:
             seen = await self.bus.ask(look_at(stream), b"")
             config, metadata = seen["config"], dict(seen["config"].get("metadata") or {})
             metadata.pop(NOTE, None)
             if is_full:
                 metadata[NOTE] = seen["ts"]
-            # With a full disk the server answers with an error, and shows the note all the same.
+            # With a full disk the server returns an error, but still reports the marker.
             await self.bus.ask(update(stream), json.dumps({**config, "metadata": metadata}).encode())
         except Error as error:
             return reason_of(error) is not Reason.BUS_DENIED
         return True
 
     async def close(self) -> None:
-        """Stop trying."""
+        """Cancel the background retry task."""
         if self._trying is not None:
             self._trying.cancel()
             await asyncio.wait((self._trying,))
 
 
 def is_noted(stream: Mapping[str, Any]) -> bool:
-    """Does a node say that this stream stores nothing? `stream`: its state as the server reports it."""
+    """Return True if the stream info, as reported by the server, has an unexpired "storage full" marker."""
     try:
         at = datetime.fromisoformat(stream["config"]["metadata"][NOTE])
         return (datetime.fromisoformat(stream["ts"]) - at).total_seconds() < NOTE_LASTS_S

@@ -1,12 +1,12 @@
-"""The real bus: NATS JetStream.
+"""The NATS JetStream implementation of the bus.
 
-A simple pull consumer hangs forever in three cases: the server lost its store, and with it stream and consumer;
-somebody deleted them; or the subscription stayed dead after a reconnect, a known defect of the client. So no
-established state is trusted here: after each failed fetch the streams and the consumer are created again, with a new
-subscription. A pull counts as failed when the server's heartbeats, due every half second, stop.
+A simple pull consumer hangs forever in three cases: the server lost its store, including the stream and the consumer;
+the stream or consumer was deleted; or the subscription stayed dead after a reconnect (a known nats-py defect). After
+each failed fetch, the streams, the consumer and the subscription are therefore recreated. A pull counts as failed when
+the server's heartbeats, due every half second, stop.
 
-The client gives up for good when the server closes the connection over an unknown key. `NatsBus` then opens a new
-connection, and reports the reason as long as the server refuses.
+nats-py stops reconnecting when the server closes the connection because of an unknown key. `NatsBus` then opens a new
+connection, and reports the reason for as long as the server rejects the node.
 """
 
 import asyncio
@@ -60,24 +60,24 @@ from hourglass.errors import BusError
 from hourglass.reasons import Reason
 
 TRACEPARENT_BYTES = 128
-"""Room that this header takes in a message, with a margin."""
+"""Space reserved in a message for the `traceparent` header, including a margin."""
 READ_S = 5.0
 """How long a reader waits for messages that may have expired."""
 READER_S = 30.0
-"""How long the server keeps an unused reader, a consumer without a stored position."""
+"""How long the server keeps an idle ephemeral consumer."""
 PROBE_S = 3.0
 DOUBTFUL_TRY = 3
-"""The try to publish one message, after four seconds, with which the node asks whether the server is full."""
+"""The publish attempt, after about four seconds, on which the node probes whether the server is full."""
 
 
 @dataclass(slots=True)
 class NatsBus(NatsConnection):
-    """One node's connection, opened with `connect`."""
+    """A node's bus connection. Open it with `connect`."""
 
     health: NodeHealth = field(init=False)
     full: FullServer = field(init=False)
     listening: dict[str, DurableConsumer] = field(default_factory=dict)
-    """The consumers that the node listens to, by name."""
+    """The node's active durable consumers, by name."""
 
     def __post_init__(self) -> None:
         self.full = FullServer(self)
@@ -86,10 +86,10 @@ class NatsBus(NatsConnection):
     @classmethod
     @asynccontextmanager
     async def connect(cls, config: BusConfig) -> AsyncIterator["NatsBus"]:
-        """Connect, and close on leaving.
+        """Open a connection, and close it when the context exits.
 
-        Raises BusError(BUS_UNREACHABLE) if no server answers in time, and at once if the server refuses this node
-        (BUS_DENIED) or this node does not trust the server (BUS_UNTRUSTED).
+        Raises BusError with BUS_UNREACHABLE if no server responds in time. Raises immediately with BUS_DENIED if the
+        server rejects this node, or with BUS_UNTRUSTED if the server fails TLS verification.
         """
         refusals = Refusals()
         client = await open_client(config, refusals)
@@ -111,13 +111,16 @@ class NatsBus(NatsConnection):
         await self.health.check(streams, access)
 
     async def publish(self, subject: str, data: bytes, traceparent: str | None = None) -> None:
-        """Returns once the stream has stored it."""
+        """Publish a message and wait until the stream has stored it."""
         if len(data) > self.client.max_payload:
-            raise BusError(Reason.OVERSIZED, f"{len(data)} bytes on {subject}.")
+            raise BusError(
+                Reason.OVERSIZED,
+                f"The message on {subject} has {len(data)} bytes, which exceeds the server's payload limit.",
+            )
         headers = {TRACEPARENT: traceparent} if traceparent is not None and self._has_room(data) else None
         began = asyncio.get_running_loop().time()
         if self.publisher is not None and self.client.takes_at_once(data):
-            # Nearly always one try suffices, which needs no timers of its own.
+            # Fast path: the first attempt nearly always succeeds, so skip the retry timers.
             with suppress(*Error):
                 first_s = min(FIRST_PATIENCE_S, self.config.publish_timeout_s)
                 await self.publisher.publish(subject, data, headers, first_s)
@@ -125,7 +128,7 @@ class NatsBus(NatsConnection):
         await self._publish_with_retries(subject, data, headers, began)
 
     def _has_room(self, data: bytes) -> bool:
-        """Headers count towards the size limit: without the header, a message at the limit still fits."""
+        """Return True if the message still fits the size limit with a `traceparent` header, which counts towards it."""
         limits = (one.max_message_bytes for one in self.streams.wanted.values())
         return len(data) + TRACEPARENT_BYTES <= min([self.client.max_payload, *limits])
 
@@ -144,11 +147,11 @@ class NatsBus(NatsConnection):
                     self.full.noticed(describe(error), subject, data)
                 raise
 
-        unconfirmed = f"{mask(self.config.url)} takes messages, but neither stores nor rejects them."
+        unconfirmed = f"{mask(self.config.url)} accepts messages, but neither stores nor rejects them."
         try:
             await self.retry(attempt, began)
         except BusError as error:
-            # A server that is only slow confirms other messages.
+            # A server that is merely slow would have acknowledged other messages.
             is_silent = error.reason is Reason.BUS_UNREACHABLE and self._stored == stored
             if is_silent and await self._discards(subject, data):
                 raise self.full.noticed(unconfirmed, subject, data) from error
@@ -161,13 +164,13 @@ class NatsBus(NatsConnection):
     async def _discards(self, subject: str, data: bytes) -> bool:
         """Return True if the server provably drops this message, as it does after a failed disk write.
 
-        A missing confirmation alone proves nothing: the server may be slow, cut off, or without a leader.
+        A missing acknowledgement alone proves nothing: the server may be slow, partitioned or without a leader.
         """
         name = self.streams.name_for(subject)
         try:
             async with asyncio.timeout(PROBE_S):
                 stream = None if name is None else await self.stream_seen(name)
-                # A replicated stream replies out of order, and a full server hands it over to the others.
+                # A replicated stream replies out of order, and a full server hands such a stream over to its peers.
                 if stream is None or stream["config"]["num_replicas"] > 1 or self.publisher is None:
                     return False
                 return await self.publisher.is_discarded(subject, data, PROBE_S)
@@ -183,7 +186,7 @@ class NatsBus(NatsConnection):
         notes: Notes = dict,
         only: Subjects = lambda _: (),
     ) -> AsyncIterator[AsyncIterator[NatsDelivery]]:
-        """Deliveries of a durable pull consumer; leaving ends the subscription, not the durable."""
+        """Yield the deliveries of a durable pull consumer. On exit the subscription ends, but the consumer remains."""
         name = consumer_of(durable, inbox_prefix(self.config))
         consumer = self.listening[name] = DurableConsumer(self, stream, durable, subjects, name, notes, only)
         spec = self.streams.wanted.get(stream)
@@ -201,20 +204,20 @@ class NatsBus(NatsConnection):
     async def listeners(
         self, stream: str, durable: str, subjects: tuple[str, ...], notes: Notes = dict
     ) -> int:
-        """How many connections wait for this consumer's messages now: each that does has a pull standing."""
+        """Return the number of connections that have an open pull request on this consumer."""
         # Creating an existing consumer returns its state. Nodes lack the permission for a plain state request.
         name = consumer_of(durable, inbox_prefix(self.config))
         found = await self.retry(DurableConsumer(self, stream, durable, subjects, name, notes).add)
         return found.num_waiting or 0
 
     async def certified_until(self) -> float | None:
-        """When the first certificate of its servers expires."""
+        """Return the earliest expiry time of the bus servers' TLS certificates, or None without TLS."""
         return await certificate_end(self.config)
 
     async def read(self, stream: str, subjects: tuple[str, ...]) -> AsyncIterator[StoredMessage]:
-        """The messages that the stream holds now, oldest first, through a temporary consumer.
+        """Yield the messages currently in the stream, oldest first, using an ephemeral consumer.
 
-        A connection failure on the way ends the read only if nothing arrives within the time limit of one message.
+        After a connection failure the read resumes, unless no message has arrived for `bus.publish_timeout_s`.
         """
         clock = asyncio.get_running_loop().time
         last, heard_at = 0, clock()
@@ -236,9 +239,9 @@ class NatsBus(NatsConnection):
                 await asyncio.sleep(RETRY_S)
 
     async def _make_reader(self, stream: str, subjects: tuple[str, ...], first: int) -> ConsumerInfo | None:
-        """Create a consumer that reads from this message on; None if the stream does not exist."""
+        """Create an ephemeral consumer that starts at sequence `first`. Return None if the stream does not exist."""
         inbox = inbox_prefix(self.config)
-        # A node without a key shares its inbox with others, so the server names its consumer.
+        # Nodes without a key share one inbox prefix, so let the server choose a unique consumer name.
         reader = None if inbox == INBOX else reader_of(inbox)
         config = ConsumerConfig(
             name=reader,
@@ -261,7 +264,7 @@ class NatsBus(NatsConnection):
             return None
 
     async def last_seen(self, stream: str, durable: str) -> ConsumerState | None:
-        """State of a node's consumer; None if it does not exist. If a key change left several, the one in use."""
+        """Return the state of a node's consumer, or None. If key rotation left several, use the most recently active."""
 
         async def ask() -> ConsumerState | None:
             try:
@@ -274,7 +277,7 @@ class NatsBus(NatsConnection):
         return await self.retry(ask)
 
     async def _consumers(self, stream: str) -> AsyncIterator[str]:
-        """Names of the stream's consumers, which the server lists in pages; none if the stream does not exist."""
+        """Yield the names of the stream's consumers, following the server's pagination."""
         asked, count = list_consumers(stream), 0
         while True:
             answer = await self.ask(asked, json.dumps({"offset": count}).encode())
@@ -298,7 +301,7 @@ class NatsBus(NatsConnection):
         )
 
     async def remembers_since(self, stream: str) -> float | None:
-        """When the stream was created, or the time of its oldest message if it is full."""
+        """Return the stream's creation time, or the time of its oldest message if the stream is full."""
         answer = await self.retry(partial(self.stream_seen, stream))
         if answer is None:
             return None
@@ -311,8 +314,11 @@ class NatsBus(NatsConnection):
 
 
 async def _all_of(pulls: Pulls, left: int) -> AsyncGenerator[tuple[NatsDelivery, Msg.Metadata], None]:
-    """This many messages of a temporary consumer. Raises an error of the client's if any is lost: such a consumer
-    gets no redelivery, and a partial result must not pass for a complete one."""
+    """Yield up to `left` messages from an ephemeral consumer.
+
+    Raises a nats-py error if a message is lost: such a consumer has no redelivery, and a partial result must not look
+    complete.
+    """
     count = 0
     try:
         while left > 0:
@@ -320,7 +326,7 @@ async def _all_of(pulls: Pulls, left: int) -> AsyncGenerator[tuple[NatsDelivery,
             async for message in pulls.next(READ_S):
                 at, count = message.metadata, count + 1
                 if at.sequence.consumer != count:
-                    raise nats.js.errors.ServiceUnavailableError(description="messages were lost on the way")
+                    raise nats.js.errors.ServiceUnavailableError(description="messages were lost in transit")
                 yield message, at
                 # Do not wait for messages that expire meanwhile, and do not read new ones.
                 left = min(left - 1, at.num_pending)

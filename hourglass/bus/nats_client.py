@@ -1,6 +1,6 @@
-"""Connections of the nats client: opening, keeping and closing them, reading messages, and mapping errors to reasons.
+"""Wraps the nats-py client: connection lifecycle, message parsing, and mapping errors to reason codes.
 
-Messages are read without nats-py's detours, which take four times as long.
+Incoming messages bypass nats-py's dispatch path, which is four times slower.
 """
 
 import asyncio
@@ -36,7 +36,7 @@ from hourglass.runtime.timeouts import TimeLimits
 
 TRACEPARENT = "traceparent"
 STATUS = re.compile(rb"NATS/1\.0 (\d{3}) ?([^\r\n]*)")
-"""The first line of the server's own messages."""
+"""Matches the header line of a server status message."""
 
 # Subjects may contain any bytes but spaces, tabs and line feeds. nats-py's own patterns end a subject at a carriage
 # return or a form feed, and then treat the message as a broken connection. The message would be redelivered forever,
@@ -47,19 +47,19 @@ parser.HMSG_RE = re.compile(
 )
 
 OnMessage = Callable[[bytes, bytes, bytes, bytes], None]
-"""Takes a message's subject, the subject for answers, data, and headers as they were sent. It must not raise."""
+"""A callback that receives a message's subject, reply subject, payload and raw headers. It must not raise."""
 
 
 class MessageParser(parser.Parser):
-    """Hands whole messages without headers to their callbacks, and leaves all else to nats-py's parser."""
+    """Passes complete, header-less messages directly to their callbacks, and all other input to nats-py's parser."""
 
     def __init__(self, callbacks: dict[int, OnMessage], client: Client) -> None:
         super().__init__(client)
         self.callbacks = callbacks
-        """The function for each subscription's messages, by its number."""
+        """Message callbacks, by subscription ID."""
 
     async def parse(self, data: bytes = b"") -> None:
-        """Take what has arrived."""
+        """Parse the bytes received from the socket."""
         at = 0
         is_between_messages = not self.buf and self.state == parser.AWAITING_CONTROL_LINE
         while is_between_messages and (found := parser.MSG_RE.match(data, at)) is not None:
@@ -78,7 +78,7 @@ class MessageParser(parser.Parser):
 
 
 def status_of(headers: bytes) -> tuple[str, str]:
-    """Code and description of a message of the server's own; two empty texts for other messages."""
+    """Return the code and description of a server status message, or two empty strings for other messages."""
     found = STATUS.match(headers)
     return ("", "") if found is None else (found[1].decode(), found[2].decode("utf-8", "replace"))
 
@@ -92,24 +92,24 @@ class NatsDelivery:
     """The subject that the message was published on."""
     data: bytes
     reply: bytes
-    """The subject for its acknowledgement, which also says where the message stands in the stream."""
+    """The acknowledgement subject, which also encodes the message's position in the stream."""
     headers: bytes
     backlog_age_s: float = 0.0
     """See `port.Delivery`."""
 
     @property
     def metadata(self) -> Msg.Metadata:
-        """Its place in the stream, and how often it was delivered."""
+        """The message's stream position and delivery count."""
         return Msg.Metadata._from_reply(self.reply.decode())
 
     @property
     def redelivered(self) -> bool:
-        """Did the server deliver it before?"""
+        """True if the server has delivered this message before."""
         return (self.metadata.num_delivered or 1) > 1
 
     @property
     def traceparent(self) -> str | None:
-        """The header of that name, from an untrusted publisher."""
+        """The `traceparent` header, if any. The value comes from an untrusted publisher."""
         return Client._parse_header_lines(self.headers).get(TRACEPARENT) if self.headers else None
 
     async def ack(self) -> None:
@@ -117,29 +117,30 @@ class NatsDelivery:
         self.client.acknowledge(self.reply)
 
 
-RECONNECT_WAIT_S: Any = 0.2  # annotated as whole seconds, used as any number
+RECONNECT_WAIT_S: Any = 0.2  # nats-py declares int but accepts float
 REFUSED_RETRY_S = 5.0
-"""Keys and permissions seldom change, and the server logs every try."""
-PING_S: Any = 5.0  # annotated as whole seconds as well
-"""A connection may die silently, for example when a host changes its address or a router drops its state."""
+"""Reconnect delay after a rejection. Keys and permissions rarely change, and the server logs every attempt."""
+PING_S: Any = 5.0  # nats-py declares int but accepts float
+"""Ping interval. Pings detect connections that die silently, for example when a router drops its state."""
 MAX_UNANSWERED = 2
 CLOSE_S = 2.0
 ACKNOWLEDGE_S = 0.1
-"""How long acknowledgements wait for others, to be sent together. The server redelivers after ten seconds."""
+"""How long acknowledgements are buffered for batching. The server redelivers after ten seconds."""
 OLDEST_SERVER = (2, 10)
-"""The NATS release that introduced consumers with several subjects. Debian 12 has an older one."""
+"""The minimum NATS version, which introduced multi-subject consumers. Debian 12 ships an older version."""
 NO_ROOM = frozenset({10028, 10047})
 """JetStream's codes for a stream that would exceed the server's limit of memory or disk space."""
 NOT_WRITTEN = ("no space left on device", "file too large", "error creating store")
-"""What it says of messages, streams and consumers that it could not write. Their codes also stand for other errors,
-such as a store that is closed because the server stops."""
+"""Substrings of JetStream errors that indicate a failed disk write. The error codes are ambiguous: they also cover
+other failures, such as a store that is closed during shutdown.
+"""
 TOO_LARGE = 10054
 TOO_MANY_REQUESTS = 429
-"""The HTTP code with which an overloaded server answers."""
+"""The status code that an overloaded server returns."""
 EXISTS_OTHERWISE = 10058
 """JetStream's code when another node has just created the stream with other settings."""
 PASSING = frozenset({Reason.BUS_UNREACHABLE, Reason.BUS_FULL})
-"""Temporary failures that are worth an early retry."""
+"""Reason codes of transient failures, which are retried quickly."""
 
 Error = (nats.errors.Error, nats.js.errors.Error, asyncio.TimeoutError, OSError)
 
@@ -149,10 +150,10 @@ log = Logger()
 
 
 class _Transport(TcpTransport):
-    """Closes lost connections cleanly. Since Python 3.12, asyncio's `writelines` raises TypeError on them; `write` does
-    not.
+    """A transport that closes lost connections cleanly.
 
-    nats-py does not expect the error: without this class, a client whose server is away could not be closed.
+    Since Python 3.12, asyncio's `writelines` raises TypeError on a lost connection, while `write` does not. nats-py
+    does not handle that error, so a client whose server is down could not be closed.
     """
 
     def writelines(self, payload: list[bytes]) -> None:
@@ -162,11 +163,12 @@ class _Transport(TcpTransport):
 client_module.TcpTransport = _Transport  # type: ignore[attr-defined]
 
 
-async def wait_for(awaitable: Awaitable[T], timeout: float | None) -> T:  # noqa: ASYNC109 - as it is there
-    """`asyncio.wait_for` as in Python 3.12: earlier versions swallow a cancellation that arrives together with the
-    answer.
+# mirrors asyncio's signature
+async def wait_for(awaitable: Awaitable[T], timeout: float | None) -> T:  # noqa: ASYNC109
+    """Backport of Python 3.12's `asyncio.wait_for`.
 
-    An enclosing time limit cancels only once, so a retry loop inside it would never end.
+    Earlier versions swallow a cancellation that arrives together with the result. An enclosing timeout cancels only
+    once, so a retry loop inside it would never end.
     """
     async with asyncio.timeout(timeout):
         return await awaitable
@@ -180,10 +182,9 @@ if sys.version_info < (3, 12):
 
 
 class NodeClient(Client):
-    """Distinguishes its own closing from a lost connection: nats-py reports both alike.
+    """A nats-py client that distinguishes a deliberate close from a lost connection.
 
-    It also accepts every message that the server lets through: nats-py stops reading at subjects and headers that are
-    not UTF-8.
+    It also accepts subjects and headers that are not valid UTF-8, which make nats-py stop reading.
     """
 
     leaving = False
@@ -192,16 +193,16 @@ class NodeClient(Client):
     def __init__(self) -> None:
         super().__init__()
         self._callbacks: dict[int, OnMessage] = {}
-        """The function for each subscription's messages, by its number."""
+        """Message callbacks, by subscription ID."""
         self._ps = MessageParser(self._callbacks, self)
         self.time_limits = TimeLimits()
         self._acknowledgements: list[bytes] = []
         self._done = asyncio.get_running_loop().create_future()
-        """Nobody waits for it: what nats-py's flusher reports to after each write."""
+        """A completed placeholder future for nats-py's flusher, which expects a future with each flush request."""
         self._done.set_result(None)
 
     async def _process_info(self, info: dict[str, Any], initial_connection: bool = False) -> None:
-        """Require TLS where the settings name it: nats-py encrypts only if the server demands it."""
+        """Enforce TLS if the settings configure it. By itself, nats-py encrypts only if the server requires TLS."""
         assert self._current_server is not None
         scheme = self._current_server.uri.scheme
         if initial_connection and scheme != "wss" and ("tls" in self.options or scheme == "tls"):
@@ -209,12 +210,12 @@ class NodeClient(Client):
                 assert self._transport is not None
                 self._transport.close()  # type: ignore[no-untyped-call]
                 where = self._current_server.uri.netloc.rpartition("@")[2]
-                raise UnencryptedServerError(f"{where} offers no TLS, which the settings require")
+                raise UnencryptedServerError(f"{where} does not support TLS, but the settings require TLS")
             info["tls_required"] = True
         await super()._process_info(info, initial_connection)
 
     async def subscribe_directly(self, subject: str, on_message: OnMessage) -> Subscription:
-        """Subscribe, and call `on_message` for each message as it is read. nats-py has a queue and a task for it."""
+        """Subscribe and call `on_message` as each message is parsed, bypassing nats-py's per-subscription queue."""
         subscription = await self.subscribe(subject)
         self._callbacks[subscription._id] = on_message
         return subscription
@@ -222,7 +223,7 @@ class NodeClient(Client):
     async def publish(
         self, subject: str, payload: bytes = b"", reply: str = "", headers: dict[str, str] | None = None
     ) -> None:
-        """Publish as nats-py does, but in one step where nothing has to be waited for."""
+        """Publish a message, using a fast path if it has no headers and fits in the write buffer."""
         if headers is not None or not self.takes_at_once(payload) or len(payload) > self._max_payload:
             await super().publish(subject, payload, reply, headers)
             return
@@ -230,23 +231,23 @@ class NodeClient(Client):
         self._send(b"PUB %b %b %d\r\n%b\r\n" % (subject.encode(), reply.encode(), len(payload), payload))
 
     def takes_at_once(self, payload: bytes) -> bool:
-        """Can this be published without waiting for the connection?"""
+        """Return True if the client is connected and the payload fits in the write buffer."""
         return self.is_connected and self._pending_data_size + len(payload) < self._max_pending_size
 
     def acknowledge(self, reply: bytes) -> None:
-        """Acknowledge a delivery soon, together with others."""
+        """Queue an acknowledgement, to be sent shortly in a batch."""
         if not self._acknowledgements:
             asyncio.get_running_loop().call_later(ACKNOWLEDGE_S, self.send_acknowledgements)
         self._acknowledgements.append(b"PUB %b 0\r\n\r\n" % reply)
 
     def send_acknowledgements(self) -> None:
-        """Send those that wait. Without a connection they are sent after the next one is made."""
+        """Flush the queued acknowledgements. If disconnected, they are sent after the reconnect."""
         if self._acknowledgements:
             self._send(b"".join(self._acknowledgements))
             self._acknowledgements.clear()
 
     def _send(self, command: bytes) -> None:
-        """Send a command, together with all others of this turn of the event loop."""
+        """Buffer a protocol command, to be flushed with the other commands of this event loop iteration."""
         self._pending.append(command)
         self._pending_data_size += len(command)
         if self.is_connected and self._flush_queue is not None and self._flush_queue.empty():
@@ -263,7 +264,7 @@ class NodeClient(Client):
         super()._remove_sub(sid, max_msgs)
 
     def _read_creds_user_nkey(self, creds: object) -> bytearray:
-        """The seed, which nats-py asks for before the JWT."""
+        """Reload the credentials and return the seed. nats-py calls this before it reads the JWT."""
         assert self.credentials is not None
         self.credentials.renew()
         return bytearray(self.credentials.seed.encode())
@@ -288,9 +289,9 @@ class NodeClient(Client):
 
 
 async def open_client(config: BusConfig, refusals: Refusals) -> NodeClient:
-    """A connected client, which reconnects by itself. Raises BusError as `NatsBus.connect`, or ConfigError.
+    """Return a connected client that reconnects automatically. Raises ConfigError, or BusError like `NatsBus.connect`.
 
-    One server may accept what another refuses, so each server is tried first once.
+    One server may accept a node that another rejects, so after a rejection the next server is tried.
     """
     servers = [url.strip() for url in config.url.split(",")]
     shuffle(servers)
@@ -325,7 +326,7 @@ async def _open(config: BusConfig, refusals: Refusals, servers: list[str]) -> No
         return server, REFUSED_RETRY_S if refused else RECONNECT_WAIT_S
 
     refusals.shut_out = None
-    # Report it before a client exists: one that never connected cannot be closed.
+    # Load credentials before creating the client, because a client that never connected cannot be closed.
     proofs = _proofs(config)
     client = NodeClient()
     if config.credentials_file is not None:
@@ -361,10 +362,10 @@ async def _open(config: BusConfig, refusals: Refusals, servers: list[str]) -> No
 
 
 def _proofs(config: BusConfig) -> dict[str, Any]:
-    """The client's options for authentication and TLS. Raises ConfigError(KEY_UNUSABLE)."""
+    """Return the nats-py options for authentication and TLS. Raises ConfigError(KEY_UNUSABLE)."""
     seed, tls = config.nkey_seed_file, config.tls
     return {
-        # Not passed as a file: if it were unreadable for a moment, the client would stop reconnecting.
+        # Pass the seed as a string: if a seed file were briefly unreadable, nats-py would stop reconnecting.
         "nkeys_seed_str": None if seed is None else read_seed(seed),
         "user_credentials": None if config.credentials_file is None else str(config.credentials_file),
         "tls": None if tls is None else tls.context(),
@@ -373,7 +374,7 @@ def _proofs(config: BusConfig) -> dict[str, Any]:
 
 
 async def close_client(client: NodeClient) -> None:
-    """Close the connection properly, unless that takes too long."""
+    """Flush acknowledgements and close the connection, waiting at most `CLOSE_S`."""
     client.leaving = True
     client.send_acknowledgements()
     try:
@@ -384,7 +385,7 @@ async def close_client(client: NodeClient) -> None:
 
 
 def reason_of(error: BaseException | None) -> Reason:
-    """The reason code for an error of the client's or the server's."""
+    """Map a nats-py or server error to a reason code."""
     match error:
         case BusError():
             return error.reason
@@ -411,24 +412,24 @@ def reason_of(error: BaseException | None) -> Reason:
 
 
 def describe(error: BaseException) -> str:
-    """The error's details in one line."""
+    """Return a one-line description of the error."""
     if isinstance(error, BusError):
         return error.detail
     return f"{type(error).__name__}: {error}" if str(error) else type(error).__name__
 
 
 def failure(config: BusConfig, error: BaseException) -> BusError:
-    """An error of the client's as a BusError that names the servers."""
+    """Convert a nats-py error to a BusError that names the server URLs."""
     return BusError(reason_of(error), f"{mask(config.url)}: {describe(error)}")
 
 
 def mask(url: str) -> str:
-    """The URL without credentials: everything before an @ is cut."""
+    """Remove credentials (everything up to an `@`) from a comma-separated list of URLs."""
     return ",".join(part.rpartition("@")[2] for part in url.split(","))
 
 
 def inbox_prefix(config: BusConfig) -> str:
-    """The subject prefix on which this node receives answers."""
+    """Return the subject prefix on which this node receives replies."""
     if config.inbox_prefix is not None:
         return config.inbox_prefix
     return INBOX if config.nkey_seed_file is None else inbox_of(public_key(config.nkey_seed_file))

@@ -1,6 +1,6 @@
-"""A connection to NATS JetStream: requests, retries, reconnection, and the streams that the node needs.
+"""A NATS JetStream connection with requests, retries, reconnection and stream creation.
 
-Consumers, health checks and stream repair use it, and `NatsBus` builds the bus port from all of them.
+Consumers, health checks and stream repair use this connection. `NatsBus` combines them to implement `Bus`.
 """
 
 import asyncio
@@ -36,7 +36,7 @@ from hourglass.errors import BusError, ConfigError
 from hourglass.reasons import Reason
 
 SILENCE_S = 2.0
-"""Four heartbeats missed: server, stream or consumer is gone, or the subscription is dead."""
+"""Timeout of four missed heartbeats, after which the server, stream, consumer or subscription is presumed dead."""
 RETRY_S = 0.1
 FIRST_PATIENCE_S = 1.0
 T = TypeVar("T")
@@ -46,7 +46,7 @@ log = Logger()
 
 @dataclass(slots=True)
 class NatsConnection:
-    """A client that is replaced when it gives up, and whose streams are recreated when the server loses them."""
+    """A JetStream connection that replaces a closed client and recreates streams that the server has lost."""
 
     config: BusConfig
     refusals: Refusals
@@ -54,12 +54,14 @@ class NatsConnection:
     jetstream: JetStreamContext
     streams: NatsStreams
     publisher: Publisher | None = None
-    """This connection's publisher, opened when it is first needed."""
+    """This connection's publisher, created on first use."""
     _opening: asyncio.Lock = field(default_factory=asyncio.Lock)
 
     async def ensure_streams(self, streams: tuple[StreamSpec, ...], limit_s: float | None = None) -> None:
-        """Create or update these streams, and remember them. A node with read-only permissions waits until another
-        creates them. `limit_s`: as for `retry`."""
+        """Create or update the streams, and remember them for later recreation.
+
+        A node without permission to create streams waits for another node to do so. `limit_s` is passed to `retry`.
+        """
         self.streams.wanted.update({stream.name: stream for stream in streams})
         await self.retry(lambda: self.streams.make(self.jetstream), limit_s=limit_s)
 
@@ -71,22 +73,24 @@ class NatsConnection:
         await self.publisher.publish(subject, data, headers, limit_s)
 
     async def publish_once(self, subject: str, data: bytes) -> None:
-        """Raises BusError unless the server stores it soon."""
+        """Publish with a one-second timeout. Raises BusError if the server does not store the message in time."""
         await self.retry(
             partial(self._publish, subject, data, None, FIRST_PATIENCE_S), limit_s=FIRST_PATIENCE_S
         )
 
     async def stream_seen(self, stream: str, timeout_s: float = SILENCE_S) -> dict[str, Any] | None:
-        """The stream's state as the server reports it; None if it does not exist. Raises BusError, or an error of
-        the client's."""
+        """Return the stream info, or None if the stream does not exist. Raises BusError or a nats-py error."""
         try:
             return await self.ask(look_at(stream), timeout_s=timeout_s)
         except nats.js.errors.NotFoundError:
             return None
 
     async def ask(self, subject: str, question: bytes = b"", timeout_s: float = SILENCE_S) -> dict[str, Any]:
-        """JetStream's answer. Raises an error of the client's, also for an error answer: servers without a leader
-        cannot say whether a stream exists."""
+        """Send a JetStream API request and return the parsed reply.
+
+        Raises a nats-py error on failure, including an error reply: a cluster without a leader cannot report whether a
+        stream exists.
+        """
         async with self.refusals.raised(subject):
             message = await self.client.request(subject, question, timeout_s)
         answer: dict[str, Any] = json.loads(message.data)
@@ -97,13 +101,15 @@ class NatsConnection:
     async def retry(
         self, attempt: Callable[[], Awaitable[T]], began: float | None = None, limit_s: float | None = None
     ) -> T:
-        """Retry until it works or the time is up; create the streams if the server lost them.
+        """Retry `attempt` until it succeeds or the timeout expires, recreating streams that the server has lost.
 
-        `began`: when the first try was made, by the event loop's clock; None: now. `limit_s`: instead of
-        `bus.publish_timeout_s`.
+        A server that crashes during a request never replies, and its peers do not know of the request. Each attempt
+        therefore has its own timeout. That timeout doubles whenever it expires, to avoid adding load to a slow server.
 
-        A server that dies with a request never answers it, and the other servers do not know of the request. So each
-        try has its own timeout. It grows from try to try, since a slow server is not helped by more requests.
+        Args:
+            attempt: The operation to retry.
+            began: Event loop time of the first attempt. Default: now.
+            limit_s: Overall timeout. Default: `bus.publish_timeout_s`.
         """
         clock = asyncio.get_running_loop().time
         last: BaseException | None = None
@@ -133,17 +139,17 @@ class NatsConnection:
             await asyncio.sleep(RETRY_S)
 
     async def open_again(self) -> None:
-        """Open a new connection if the client has given up."""
+        """Open a new connection if the client has closed permanently."""
         async with self._opening:
             if self.client.is_closed:
                 try:
                     self.client = await open_client(self.config, self.refusals)
-                except ConfigError as error:  # a file that was readable at the start
+                except ConfigError as error:  # a key file has become unreadable since startup
                     raise BusError(Reason.BUS_DENIED, error.detail) from error
                 self.jetstream, self.publisher = self.client.jetstream(timeout=SILENCE_S), None
 
     async def try_making_streams(self) -> None:
-        """Create streams that the server may have lost; a failure is logged, and the next call tries again."""
+        """Recreate any streams that the server has lost. Failures are logged, not raised."""
         try:
             await self.streams.make(self.jetstream)
         except Error as error:

@@ -1,7 +1,7 @@
-"""A node's durable consumer on a NATS server, and the pulls (ADR-37) that bring its messages: one open at a time.
+"""A node's durable JetStream consumer and its pull requests (NATS ADR-37), one of which is open at a time.
 
-The client's own `fetch` waits for all messages before it returns the first. It also requests more bytes than a server
-buffers for a node before disconnecting it, and mistakes publishers' headers for the server's status.
+nats-py's `fetch` is not used. It waits for the whole batch before returning the first message, requests more bytes than
+the server buffers before disconnecting a slow client, and mistakes publishers' headers for server status.
 """
 
 import asyncio
@@ -38,15 +38,15 @@ BATCH = 256
 BATCH_BYTES = 64 * 1024 * 1024
 """Bytes per request: half of what the client buffers for a slow reader before it drops messages."""
 PULL_S = 30.0
-"""Lifetime of one pull request; the next one follows."""
+"""Lifetime of a pull request. When it expires, the next pull request is sent."""
 HEARTBEAT_S = 0.5
 """Interval of the server's heartbeats while a pull is open."""
 NANOSECONDS = 1_000_000_000
 ACK_WAIT_S = 10.0
-"""Redelivery after this time without an acknowledgement, for example when a site's server died with a message."""
+"""The server redelivers a message that is unacknowledged for this long, for example after a leaf node crash."""
 MAX_ACK_PENDING = 4_096
 CHECK_EVERY_S = 30.0
-"""Creating a consumer that exists is a write to the server's disk, which shows whether that is full."""
+"""Interval between consumer health checks. Recreating a consumer writes to disk, which reveals a full disk."""
 HEARTBEAT = "100"
 EXPIRED = ("404", "408")
 CUT_SHORT = "409"
@@ -57,7 +57,7 @@ log = Logger()
 
 @dataclass(slots=True)
 class Pulls:
-    """Pulls of one consumer through one subscription."""
+    """Issues successive pull requests for one consumer over a single subscription."""
 
     client: NodeClient
     stream: str
@@ -69,11 +69,11 @@ class Pulls:
     _arrived: deque[NatsDelivery] = field(default_factory=deque)
     """Received messages, at most as many as one pull requests."""
     _news: asyncio.Future[None] | None = None
-    """Set while the consumer waits."""
+    """Wake-up future, resolved when a message arrives while the consumer is waiting."""
 
     @classmethod
     async def open(cls, client: NodeClient, stream: str, consumer: str) -> "Pulls":
-        """Subscribe to the answers. Raises an error of the client's."""
+        """Subscribe to an inbox for pull responses. Raises a nats-py error on failure."""
         pulls = cls(client, stream, consumer)
         pulls.subscription = await client.subscribe_directly(f"{client.new_inbox()}.*", pulls._put)
         return pulls
@@ -88,10 +88,10 @@ class Pulls:
     async def next(
         self, stands_s: float = PULL_S, is_enough: Callable[[], bool] = lambda: False
     ) -> AsyncIterator[NatsDelivery]:
-        """Messages of one pull, until it is used up, expired or enough. Raises an error if even heartbeats stop.
+        """Yield the messages of one pull request until its batch is complete, it expires, or `is_enough` returns True.
 
-        The final status of one pull may arrive after the next request, and must not end that one. The server's own
-        status messages arrive on our inbox; headers prove nothing, since publishers can write any.
+        Raises an error if heartbeats stop. The final status of an earlier pull may arrive late and must not end this
+        pull. Status messages are recognized by their inbox subject, because publishers can forge any header.
         """
         asked_at = asyncio.get_running_loop().time()
         inbox = await self._ask(stands_s)
@@ -115,10 +115,10 @@ class Pulls:
                     raise nats.js.errors.ServiceUnavailableError(description=f"{status} {description}")
                 self.served_at = asked_at
                 if is_enough():
-                    return  # the next pull receives what this one still delivers
+                    return  # The next pull receives this pull's remaining messages.
 
     async def _ask(self, stands_s: float) -> str:
-        """Send the request, and return the subject on which the server reports its status."""
+        """Send a pull request and return the subject on which the server reports its status."""
         self.count += 1
         inbox = f"{self.subscription.subject.removesuffix('*')}{self.count}"
         request = {
@@ -146,40 +146,40 @@ class Backlog:
     last_sequence: int
     server_time: datetime
     away_s: float
-    """The longest that the node can have been away, by its monotonic clock; infinite after a start."""
+    """Upper bound on the node's time offline, by its monotonic clock. Infinite after a process start."""
 
     def age_s(self, stored_at: datetime) -> float:
-        """Return a message's age at that moment. `away_s` bounds it if the servers' clocks differ or jump."""
+        """Return a message's age when the consumer connected, capped at `away_s` in case server clocks differ or jump."""
         return max(0.0, min((self.server_time - stored_at).total_seconds(), self.away_s))
 
 
 @dataclass(slots=True)
 class DurableConsumer:
-    """A durable pull consumer that is created again whenever it may be gone."""
+    """A durable pull consumer that is recreated after every failure."""
 
     bus: NatsConnection
     stream: str
     durable: str
     subjects: tuple[str, ...]
     name: str
-    """Its name on the server."""
+    """The consumer's name on the server."""
     notes: Notes
     only: Subjects = lambda _: ()
     pulls: Pulls | None = None
     _set: tuple[tuple[str, ...], dict[str, str]] | None = None
-    """The subjects and notes that the server has stored."""
+    """The filter subjects and metadata last stored on the server."""
     _waiting: int = 0
-    """Messages that still waited when the latest pull ended."""
+    """Number of messages still pending when the latest pull ended."""
     _trouble: Reason | None = None
-    """Why it could not be created lately, as logged."""
+    """The last logged failure reason, used to suppress duplicate log lines."""
     _good_until: float = 0.0
-    """The time before which there is no other check, by the loop's clock."""
+    """Event loop time until which health checks are skipped."""
     _failure: Reason | None = None
     """Why the latest subscription ended."""
     _backlog: Backlog | None = None
     """Set until the first message that was stored after this subscription began."""
     _caught_up_at: float = -inf
-    """The latest loop time at which an earlier subscription received without a backlog."""
+    """The latest event loop time at which a previous subscription was receiving with no backlog."""
 
     @property
     def is_unreachable(self) -> bool:
@@ -188,7 +188,7 @@ class DurableConsumer:
         return self._failure is Reason.BUS_UNREACHABLE and not is_served
 
     async def deliveries(self) -> AsyncIterator[NatsDelivery]:
-        """Never ends, and never raises for a lost connection, stream or consumer, nor for a missing permission."""
+        """Yield messages forever, recovering from lost connections, streams and consumers, and from denied access."""
         while True:
             try:
                 pulls = self.pulls or await self._make()
@@ -206,7 +206,7 @@ class DurableConsumer:
             except Error as error:
                 task = asyncio.current_task()
                 if task is not None and task.cancelling():
-                    # A client that has given up turns the cancellation into a closed connection.
+                    # A permanently closed client converts the cancellation into a connection error.
                     raise asyncio.CancelledError from error
                 reason = reason_of(error)
                 if reason is not self._trouble:
@@ -232,7 +232,7 @@ class DurableConsumer:
         return self.pulls
 
     async def _read_backlog(self) -> Backlog | None:
-        """Return None if the server does not report the stream's state: all messages then count as new."""
+        """Return the current backlog, or None if stream info is unavailable (all messages then count as new)."""
         try:
             stream = await self.bus.stream_seen(self.stream)
         except Error:
@@ -250,14 +250,14 @@ class DurableConsumer:
             self._backlog = None
 
     async def check(self, limit_s: float) -> None:
-        """Raise BusError if the server refuses the consumer, or can't write its settings."""
+        """Raise BusError if the server rejects the consumer or cannot store its configuration."""
         clock = asyncio.get_running_loop().time
         if clock() >= self._good_until:
             await self.bus.retry(self.add, limit_s=limit_s)
             self._good_until = clock() + CHECK_EVERY_S
 
     async def add(self) -> ConsumerInfo:
-        """Create it, under the name that the server's permissions allow."""
+        """Create the consumer under whichever of its two names the server's permissions allow."""
         try:
             return await self._add(self.name)
         except BusError as error:
@@ -273,7 +273,7 @@ class DurableConsumer:
         return self.only(self._waiting) or self.subjects, dict(self.notes())
 
     async def _add(self, name: str) -> ConsumerInfo:
-        """Create or update it."""
+        """Create or update the consumer under the given name."""
         subjects, notes = wanted = self._wanted()
         config = ConsumerConfig(
             metadata=notes or None,
@@ -289,7 +289,7 @@ class DurableConsumer:
         return found
 
     async def close(self) -> None:
-        """Stop listening; the durable stays."""
+        """End the subscription. The durable consumer remains on the server."""
         pulls, self.pulls = self.pulls, None
         if pulls is not None:
             if pulls.served_at is not None and self._backlog is None:

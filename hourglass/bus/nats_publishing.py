@@ -1,7 +1,7 @@
-"""Publishes to streams, and waits for each message's confirmation.
+"""Publishes to JetStream streams and waits for each message's acknowledgement.
 
-All confirmations share one subscription. The client's own publishing takes a random inbox, a timer and several objects
-for each message: twice as long in all.
+All acknowledgements share one subscription. nats-py's own publish allocates a random inbox, a timer and several objects
+per message, which takes twice as long.
 """
 
 import asyncio
@@ -17,31 +17,33 @@ from hourglass.errors import BusError
 from hourglass.reasons import Reason
 
 NO_RESPONDERS = "503"
-"""Status code of the server's answer if no stream has the subject."""
+"""The status code that the server returns if no stream captures the subject."""
 FOR_NO_STREAM = {"Nats-Expected-Stream": "none"}
-"""JetStream stores a message with this header only in the named stream (ADR-22), so every stream rejects it."""
+"""A header that makes every stream reject the message, by naming a nonexistent expected stream (NATS ADR-22)."""
 WRONG_STREAM = 10060
-"""JetStream's code for that rejection."""
+"""JetStream's error code for a message whose expected stream does not match."""
 NO_RESOURCES = 10023
-"""In reply to a message, the server has reached a storage limit. Other requests also get it if servers are down."""
+"""JetStream's "insufficient resources" code. For a publish it means a storage limit; other requests also receive it
+when servers are down.
+"""
 
 
 @dataclass(slots=True)
 class Publisher:
-    """Publishes on one connection."""
+    """Publishes messages to JetStream over one connection."""
 
     client: NodeClient
     refusals: Refusals
     _inbox: str
     _waiting: dict[bytes, asyncio.Future[tuple[bytes, bytes]]] = field(default_factory=dict)
-    """Data and headers of the awaited confirmations, by their subjects."""
+    """Futures for the payload and headers of pending acknowledgements, by reply subject."""
     _count: int = 0
     stored: int = 0
-    """Messages that were confirmed."""
+    """Number of messages that the server has acknowledged as stored."""
 
     @classmethod
     async def open(cls, client: NodeClient, refusals: Refusals) -> "Publisher":
-        """Subscribe to the confirmations. Raises an error of the client's."""
+        """Subscribe to publish acknowledgements. Raises a nats-py error on failure."""
         publisher = cls(client, refusals, client.new_inbox())
         await client.subscribe_directly(f"{publisher._inbox}.*", publisher._confirm)
         return publisher
@@ -49,7 +51,7 @@ class Publisher:
     async def publish(
         self, subject: str, data: bytes, headers: Mapping[str, str] | None, limit_s: float
     ) -> None:
-        """Returns once the stream has stored it. Raises an error of the client's, or BusError if the server refuses."""
+        """Publish a message and wait until it is stored. Raises a nats-py error, or BusError on rejection."""
         if self.refusals.shut_out is not None:
             raise BusError(self.refusals.shut_out.reason, self.refusals.shut_out.detail)
         self._count += 1
@@ -79,12 +81,13 @@ class Publisher:
         self.stored += 1
 
     async def is_discarded(self, subject: str, data: bytes, limit_s: float) -> bool:
-        """Publish the message between two that the stream must reject; return True if only these get a reply.
+        """Return True if the server silently drops this message.
 
-        An unreplicated stream replies in order. So both rejections without a reply between them prove that it took the
-        message and dropped it. A slow server sends all three replies, and a broken link loses a rejection, too.
+        The message is published between two probes that the stream must reject. An unreplicated stream replies in
+        order, so two rejections with no reply between them prove that the message was received and dropped. A slow
+        server sends all three replies, and a broken link also loses a rejection.
 
-        Raises an error of the client's if the last rejection does not arrive in time.
+        Raises a nats-py error if the second rejection does not arrive in time.
         """
         loop, reconnects = asyncio.get_running_loop(), self.client.stats["reconnects"]
         replies: dict[bytes, asyncio.Future[tuple[bytes, bytes]]] = {}

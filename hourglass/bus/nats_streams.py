@@ -1,7 +1,7 @@
-"""Streams on a NATS server: created and updated, and replicated by as many servers as fit.
+"""Creates and updates JetStream streams, adapting replicas and size limits to the server's capacity.
 
-NATS cannot move a stream from the disk to memory. A stream that belongs in memory is deleted and created again, by
-whichever node may.
+NATS cannot convert a file-backed stream to memory storage. A node with the necessary permission deletes and recreates
+such a stream instead.
 """
 
 import asyncio
@@ -22,23 +22,22 @@ from hourglass.errors import BusError
 from hourglass.reasons import Reason
 
 REPLICAS = 3
-"""How many servers of a cluster store a stream: acknowledged messages survive the loss of one."""
+"""Default replica count in a cluster. Acknowledged messages survive the loss of one server."""
 NO_PEERS, NO_CLUSTER = 10005, 10074
 """JetStream's codes for too few servers in a cluster, and for replicas requested from a single server."""
 NO_ROOM = 10047
 """JetStream's code for a stream that would reserve more disk space than is free."""
 NO_MEMORY = 10028
-"""JetStream's code for a stream that would reserve more memory than the server gives to streams."""
+"""JetStream's code for a stream that would exceed the server's memory limit for streams."""
 LEAST_BYTES = 16 * 1024 * 1024
-"""The smallest reservation of a stream. A local network's messages take far less."""
+"""The minimum size to which a stream's limit is reduced. A local network needs far less."""
 IN_CONFLICT = frozenset({10052, 10065})
-"""JetStream's codes for settings that contradict the server's or another stream's, and for subjects that another
-stream has."""
+"""JetStream's codes for an invalid stream configuration and for subjects that overlap another stream's."""
 COMPARED = (
     *("subjects", "max_age", "max_bytes", "max_msg_size"),
     *("max_msgs", "max_msgs_per_subject", "num_replicas"),
 )
-"""Settings of a stream that a node brings up to date."""
+"""The stream settings that are compared to decide whether a stream needs an update."""
 UNLIMITED = -1
 ONLY_LOOKS_S = 30.0
 """How long a node without permission to create streams waits before it tries again."""
@@ -50,19 +49,19 @@ log = Logger()
 
 @dataclass(slots=True)
 class NatsStreams:
-    """The streams that one node needs."""
+    """Manages the streams that a node needs."""
 
     refusals: Refusals
     replicas: int | None
-    """How many servers store each stream; None: three in a cluster, otherwise one."""
+    """Replica count per stream. None means three in a cluster, otherwise one."""
     wanted: dict[str, StreamSpec] = field(default_factory=dict)
     _only_looks_until: float = 0.0
-    """The time until which a node that may not create streams leaves them to others, by the loop's clock."""
+    """Event loop time until which the node, having been denied, does not try to create or update streams."""
     _moves_none_until: float = 0.0
-    """The time until which streams that belong in memory stay on the disk, by the loop's clock."""
+    """Event loop time until which the node does not try to move streams from disk to memory."""
 
     async def make(self, jetstream: JetStreamContext) -> None:
-        """Create or update the streams. Raises BusError, or an error of the client's."""
+        """Create or update the streams. Raises BusError or a nats-py error."""
         for spec in self.wanted.values():
             try:
                 await self._make(jetstream, spec)
@@ -76,8 +75,8 @@ class NatsStreams:
                     raise BusError(Reason.BUS_UNREACHABLE, detail) from error
                 if error.err_code in IN_CONFLICT:
                     detail = (
-                        f"The server cannot create stream {spec.name}: {error.description}. If another stream is in "
-                        "the way, delete it, or use a server account without streams."
+                        f"The server cannot create stream {spec.name}: {error.description}. If another stream "
+                        "conflicts with it, delete that stream, or use a NATS account that has no streams."
                     )
                     raise BusError(Reason.INVALID_CONFIG, detail) from error
                 raise
@@ -101,7 +100,7 @@ class NatsStreams:
                 await self._bring_up_to_date(jetstream, spec, found)
 
     async def _delete(self, jetstream: JetStreamContext, spec: StreamSpec) -> bool:
-        """False if this node may not, or the server has too little memory for the stream."""
+        """Delete the stream. Return False if the node lacks permission or the server lacks memory to recreate it."""
         now = asyncio.get_running_loop().time()
         if now < self._moves_none_until:
             return False
@@ -131,7 +130,7 @@ class NatsStreams:
                         config = config.evolve(num_replicas=1)
                     elif config.storage == StorageType.MEMORY and _lacks_memory(error):
                         config = config.evolve(storage=StorageType.FILE)
-                        # Each further try would delete the messages.
+                        # Never retry the move to memory: each retry would delete the stored messages.
                         self._moves_none_until = inf
                         _tell_of_little_memory(spec)
                     elif (
@@ -139,14 +138,14 @@ class NatsStreams:
                         and spec.in_memory
                         and (config.num_replicas or 1) > majority
                     ):
-                        # A restarted server cannot place a replica on one that it has not seen since.
+                        # A restarted server cannot place a replica on a peer that it has not seen since the restart.
                         config = config.evolve(num_replicas=(config.num_replicas or 1) - 1)
                     elif error.err_code == NO_ROOM and (half := (config.max_bytes or 0) // 2) >= LEAST_BYTES:
                         config = config.evolve(max_bytes=half)
                     else:
                         raise
             if config.max_bytes != spec.max_bytes:
-                # The other stream needs half of the space.
+                # Leave half of the available space for the other stream.
                 config = config.evolve(max_bytes=(config.max_bytes or 0) // 2)
                 await jetstream.update_stream(config)
                 _tell_of_little_room(spec, config)
@@ -159,7 +158,7 @@ class NatsStreams:
         self, jetstream: JetStreamContext, spec: StreamSpec, found: StreamInfo
     ) -> None:
         wanted = self.replicas or (REPLICAS if _is_in_cluster(found) else 1)
-        # Never lower the number: two nodes with different settings would change it in turns forever.
+        # Never lower the replica count: two nodes with different settings would keep overwriting each other.
         config = _config(spec, max(wanted, found.config.num_replicas or 1))
         config = config.evolve(storage=found.config.storage)
         if not _differs(found.config, config):
@@ -178,7 +177,7 @@ class NatsStreams:
     async def _may(
         self, subject: str, change: Callable[[StreamConfig], Awaitable[Any]], config: StreamConfig
     ) -> bool:
-        """Change a stream; false if this node lacks the permission and others have to do it."""
+        """Apply a stream change. Return False if this node lacks the permission."""
         now = asyncio.get_running_loop().time()
         if now < self._only_looks_until:
             return False
@@ -205,7 +204,7 @@ def _tell_of_little_room(spec: StreamSpec, config: StreamConfig) -> None:
 
 
 def _lacks_memory(error: nats.js.errors.APIError) -> bool:
-    """A cluster names the same cause in words only."""
+    """Return True if the error means insufficient memory. A cluster reports this only in the error text."""
     return error.err_code == NO_MEMORY or (
         error.err_code == NO_PEERS and "insufficient storage" in (error.description or "")
     )
@@ -216,8 +215,8 @@ def _tell_of_little_memory(spec: StreamSpec) -> None:
         "the bus server has too little memory for a stream",
         stream=spec.name,
         wanted_bytes=spec.max_bytes,
-        advice="The stream is on its disk, where one node that sends too much delays all others. Give the server more "
-        "memory, or JetStream a larger max_memory_store, and start this node again.",
+        advice="The stream uses disk storage, where one node that floods the bus delays all others. Give "
+        "the server more memory or raise JetStream's max_memory_store, then restart this node.",
     )
 
 
@@ -242,5 +241,5 @@ def _differs(found: StreamConfig, wanted: StreamConfig) -> bool:
 
 
 def _is_in_cluster(info: StreamInfo) -> bool:
-    """A single server also names a leader, but no cluster."""
+    """Return True if the stream is clustered. A standalone server also reports a leader, but no cluster name."""
     return info.cluster is not None and info.cluster.name is not None

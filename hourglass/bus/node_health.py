@@ -1,8 +1,8 @@
-"""Checks whether a node can work with a bus server: its streams, clock and room, and the node's permissions.
+"""Health checks for a node's bus connection: streams, clock skew, storage and permissions.
 
-A permission is a subject that a node may publish on. The check publishes on each, in a form that the server rejects for
-another reason once it has passed the permission: messages for a stream name another stream, and JetStream requests are
-not JSON. Nothing is stored or created, and no consumer's message is taken.
+A permission is a subject on which a node may publish. Each subject is probed with a message that passes the permission
+check and is then rejected for another reason: stream messages name the wrong stream, and JetStream requests are invalid
+JSON. The probes store nothing, create nothing and consume no messages.
 """
 
 import asyncio
@@ -26,14 +26,14 @@ from hourglass.errors import BusError
 from hourglass.reasons import Reason
 
 CHECK_S = 1.5
-"""Shorter than the time limit of a readiness check, which would hide the reason."""
+"""Timeout of each check. It is shorter than the readiness timeout, so that the specific reason is reported."""
 PERMITTED_S = 30.0
-"""The time between two looks at the node's permissions. The server logs each one that it refuses."""
+"""Interval between permission checks. The server logs every denied probe."""
 
 
 @dataclass(slots=True)
 class NodeHealth:
-    """What the latest check found for one node."""
+    """Runs a node's bus health checks and keeps the latest results."""
 
     bus: NatsConnection
     full: FullServer
@@ -41,7 +41,7 @@ class NodeHealth:
     """The node's active consumers by name, kept current by the bus."""
     clock_ahead_s: float = 0.0
     _permitted_until: float = 0.0
-    """The time of the next look at the permissions, by the loop's clock."""
+    """Event loop time of the next permission check."""
 
     async def check(self, streams: tuple[StreamSpec, ...], access: Access | None) -> None:
         """Raise BusError unless the node can work with the bus. See `port.Bus.check`."""
@@ -57,7 +57,10 @@ class NodeHealth:
                 continue
             self.clock_ahead_s = time.time() - datetime.fromisoformat(seen["ts"]).timestamp()
             if is_noted(seen):
-                raise BusError(Reason.BUS_FULL, f"By another node, {stream.name} stores nothing.")
+                raise BusError(
+                    Reason.BUS_FULL,
+                    f"Another node reports that the stream {stream.name} is not storing messages.",
+                )
             if is_leaderless(seen):
                 raise BusError(Reason.BUS_UNREACHABLE, f"The stream {stream.name} has no leader.")
         if access is not None:
@@ -68,7 +71,7 @@ class NodeHealth:
         if clock() < self._permitted_until:
             return
         server = self.bus.client.connected_server_version
-        # Only later releases of the server need the newer form of acknowledgements.
+        # Only newer server releases require the newer acknowledgement subject format.
         needs_both = (server.major, server.minor) >= ACKS_NAME_ACCOUNT
         if refused := [
             one for one in await forbidden(self.bus, access) if needs_both or not names_account(one)
@@ -78,23 +81,23 @@ class NodeHealth:
 
 
 TRIES = 3
-"""The fastest counts, so that a busy machine does not pass for a slow server."""
+"""Number of round trips measured. The fastest is used, so that local load is not mistaken for a slow server."""
 
 
 @dataclass(frozen=True, slots=True)
 class ServerSeen:
-    """A server, as of a moment."""
+    """A snapshot of a bus server's state."""
 
     latency_s: float
-    """Round trip."""
+    """Round-trip time to the server, in seconds."""
     clock: float | None
-    """Seconds since 1970 by the server's clock; None: not reported."""
+    """The server's Unix time, or None if it was not reported."""
     lacks: tuple[str, ...]
-    """The streams that do not exist on it."""
+    """Names of the streams that do not exist on the server."""
     on_disk: tuple[str, ...] = ()
-    """The streams that it does not keep in memory."""
+    """Names of the streams that use file storage."""
     full: tuple[str, ...] = ()
-    """The streams that store nothing, as a node has noted there."""
+    """Names of the streams that a node has marked as not storing messages."""
     leaderless: tuple[str, ...] = ()
     """The replicated streams that have no leader."""
 
@@ -118,14 +121,15 @@ async def look_at_server(bus: NatsConnection, streams: tuple[str, ...]) -> Serve
 
 NO_JSON = b"{"
 ANSWER_S = 5.0
-"""A refusal comes at once; the limit allows for a busy server."""
+"""Timeout for the server's reply. Rejections are immediate, so this only allows for a busy server."""
 REFUSALS_S = 0.5
-"""The wait for further refusals after the first answer. What has none by then is permitted: a site's own server refuses
-at once, but never says that nobody listens."""
+"""How long to wait for further rejections after the first reply. A subject not rejected by then counts as permitted: a
+leaf node rejects immediately but never reports "no responders".
+"""
 
 
 async def forbidden(bus: NatsConnection, access: Access) -> tuple[str, ...]:
-    """The subjects of this access that the server forbids. Raises BusError if the server does not answer."""
+    """Return the subjects that `access` needs but the server denies. Raises BusError if the server does not reply."""
     inbox = inbox_prefix(bus.config)
     subjects = [_example(subject) for subject in permissions_for(access, inbox).publish]
     asked = {subject: asyncio.create_task(_may_publish(bus, subject)) for subject in subjects}
@@ -141,7 +145,7 @@ async def forbidden(bus: NatsConnection, access: Access) -> tuple[str, ...]:
 
 
 def _by_its_other_name(subject: str, access: Access, inbox: str) -> str:
-    """The subject of the same request under the consumer's other name. A node needs only one of the two."""
+    """Return the equivalent subject for the consumer's alternative name. A node needs only one of the two."""
     for _, durable in access.consumers:
         own = consumer_of(durable, inbox)
         if own in subject:
@@ -152,7 +156,7 @@ def _by_its_other_name(subject: str, access: Access, inbox: str) -> str:
 
 
 def _example(subject: str) -> str:
-    """A subject that matches a permission's wildcards, without a real execution, operator or message."""
+    """Replace the wildcards in a subject with tokens that match no real execution, operator or message."""
     return ".".join("0" if token in ("*", ">") else token for token in subject.split("."))
 
 

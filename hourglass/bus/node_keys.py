@@ -1,7 +1,7 @@
-"""Nodes' keys for the bus: NKEYs (Ed25519). The only import of nkeys.
+"""NKEYs (Ed25519) with which nodes authenticate to the bus. This is the only module that imports `nkeys`.
 
-The server has the public key. A node authenticates by signing the server's random challenge, so the seed never leaves
-the host.
+The server stores the public key. A node authenticates by signing the server's random challenge, so the seed never
+leaves the host.
 """
 
 import base64
@@ -21,7 +21,7 @@ from hourglass.secrets.known import KNOWN, Secret
 
 SEED_BYTES = 32
 PUBLIC_BYTES = 35
-"""One byte for the kind of key, 32 for the key, two for a checksum."""
+"""Length of a decoded public key: one byte for the key type, 32 for the key and two for a checksum."""
 
 
 CREDENTIALS = re.compile(
@@ -29,11 +29,11 @@ CREDENTIALS = re.compile(
     r".*?-{3,}BEGIN USER NKEY SEED-{3,}\s+(\w+)\s+-{3,}END USER NKEY SEED-{3,}",
     re.DOTALL,
 )
-"""A .creds file, as `nsc` writes it."""
+"""Matches the JWT and seed in a `.creds` file written by `nsc`."""
 
 
 class Seed(str):
-    """A seed that tracebacks do not show."""
+    """An NKEY seed whose `repr` is redacted, so that it does not appear in tracebacks."""
 
     __slots__ = ()
 
@@ -42,19 +42,19 @@ class Seed(str):
 
 
 def new_seed() -> str:
-    """A new user's seed, in the encoding of the NATS tools."""
+    """Generate a user seed in the standard NATS encoding."""
     seed: bytes = nkeys.encode_seed(secrets.token_bytes(SEED_BYTES), nkeys.PREFIX_BYTE_USER)
     return seed.decode("ascii")
 
 
 def read_seed(seed_file: Path) -> Seed:
-    """The seed in this file. Raises ConfigError(KEY_UNUSABLE) as `public_key`."""
+    """Read and validate the seed in a file. Raises ConfigError(KEY_UNUSABLE)."""
     public_key(seed_file)
     return Seed(read_open(seed_file))
 
 
 def public_key(seed_file: Path) -> str:
-    """The public half of the seed in this file. Raises ConfigError(KEY_UNUSABLE), naming the file only."""
+    """Return the public key for a seed file. Raises ConfigError(KEY_UNUSABLE), which never includes the seed."""
     seed = read_open(seed_file)
     try:
         public: bytes = nkeys.from_seed(seed.encode("ascii")).public_key
@@ -67,10 +67,10 @@ def public_key(seed_file: Path) -> str:
 
 @dataclass(slots=True)
 class Credentials:
-    """A .creds file, which other tools renew: it is read for each connection. While it is incomplete, the last valid
-    credentials are used.
+    """Credentials from a `.creds` file that external tools may renew.
 
-    nats-py's own parser loops forever if a part is missing.
+    The file is reread on each connection. While it is incomplete, the last valid credentials are used. nats-py's own
+    parser would loop forever on an incomplete file.
     """
 
     file: Path
@@ -79,7 +79,7 @@ class Credentials:
 
     @classmethod
     def read(cls, file: Path) -> "Credentials":
-        """Raises ConfigError(KEY_UNUSABLE), naming the file only."""
+        """Parse a `.creds` file. Raises ConfigError(KEY_UNUSABLE), which never includes the file's contents."""
         found = CREDENTIALS.search(read_open(file))
         try:
             if found is None:
@@ -89,7 +89,7 @@ class Credentials:
             # No `from error`: the cause may contain the seed.
             detail = f"{file} is not a complete .creds file: it needs a NATS user's JWT and NKEY seed. Create it again."
             raise ConfigError(Reason.KEY_UNUSABLE, detail) from None
-        # These stay in use, and known, while a renewal leaves the file incomplete.
+        # Register both values for redaction: they stay in use while a renewal leaves the file incomplete.
         KNOWN.remember(f"the credentials in {file}", [Secret(found[1]), Secret(found[2])])
         return cls(file, found[1], Seed(found[2]))
 
@@ -101,10 +101,10 @@ class Credentials:
 
 
 def check_public_key(text: str) -> str:
-    """The same text. Raises ValueError unless it is a user's public NKEY: with any other key the server rejects its
-    whole configuration.
+    """Return `text` if it is a public user NKEY, otherwise raise ValueError.
 
-    The error does not repeat the text, which may be a seed given by mistake.
+    An invalid key would make the server reject its whole configuration. The error omits the text, which may be a seed
+    passed by mistake.
     """
     try:
         raw = base64.b32decode(text)

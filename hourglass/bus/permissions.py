@@ -1,35 +1,34 @@
-"""A node's permissions on the bus (`messages/node_permissions.py`), as subjects of a NATS server: pure.
+"""Translates a node's access rights (`messages/node_permissions.py`) into NATS subject permissions.
 
-JetStream requests also go through subjects, so a list of allowed subjects covers everything.
+JetStream API requests also use subjects, so an allowlist of subjects covers every operation.
 """
 
 from dataclasses import dataclass
 
 INBOX = "_INBOX"
-"""The default subject on which NATS clients receive answers."""
+"""The default subject prefix on which NATS clients receive replies."""
 ACKS_NAME_ACCOUNT = (2, 16)
-"""The NATS release that does this by default; others do if their `feature_flags` say so."""
+"""The NATS release whose ack subjects include the account by default. Older ones enable this in `feature_flags`."""
 ASKED, PASSED_ON = "$JS.API.", "$JS.hourglass.API."
-"""Prefixes of JetStream requests: as sent, and as a site's own server passes them on to the cluster."""
+"""Subject prefixes of JetStream requests: as a client sends them, and as a leaf node forwards them."""
 
 
 @dataclass(frozen=True, slots=True)
 class Access:
-    """What one node may do. Everything else is forbidden."""
+    """The bus operations that a node may perform. Everything else is denied."""
 
     publishes: tuple[str, ...] = ()
-    """The subjects that it publishes on."""
+    """The subjects on which the node may publish."""
     consumers: tuple[tuple[str, str], ...] = ()
-    """Its own durable consumers: stream and name."""
+    """The node's durable consumers, as (stream, name) pairs."""
     reads: tuple[str, ...] = ()
-    """The streams that it may read from the beginning through temporary consumers, and whose consumers' state it may
-    read."""
+    """The streams that the node may replay through ephemeral consumers, and whose consumers it may inspect."""
     inspects: tuple[str, ...] = ()
-    """The streams whose state it may read."""
+    """The streams whose info the node may read."""
     creates: tuple[str, ...] = ()
-    """The streams that it may create and update. Nobody may purge one."""
+    """The streams that the node may create and update. No node may purge a stream."""
     deletes: tuple[str, ...] = ()
-    """The streams that it may delete, because NATS cannot move a stream from the disk to memory."""
+    """The streams that the node may delete, which is the only way to move a stream from disk to memory."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,7 +40,7 @@ class Permissions:
 
 
 def permissions_for(access: Access, inbox: str) -> Permissions:
-    """The fewest permissions for this access, with answers only under `inbox`."""
+    """Return the minimal permissions for `access`, with replies restricted to `inbox`."""
     asks = [look_at(stream) for stream in access.inspects]
     for stream in access.creates:
         asks += [create(stream), update(stream)]
@@ -51,39 +50,38 @@ def permissions_for(access: Access, inbox: str) -> Permissions:
         asks += [make_reader(stream, reader), pull(stream, reader), drop_reader(stream, reader)]
         asks += [list_consumers(stream), look_at_consumer(stream, "*")]
     for stream, durable in access.consumers:
-        # Also by the plain name, the only one that nodes of the previous release use.
+        # Also allow the plain durable name, which nodes of the previous release use.
         for name in dict.fromkeys((consumer_of(durable, inbox), durable)):
             asks += [consume(stream, name), pull(stream, name), *acknowledge(stream, name)]
     return Permissions((*access.publishes, *asks), (f"{inbox}.>",))
 
 
 def inbox_of(public_key: str) -> str:
-    """A node's own inbox. No other node may subscribe to it."""
+    """Return a node's private inbox prefix, to which no other node may subscribe."""
     return f"{INBOX}.{public_key}"
 
 
 def reader_of(inbox: str) -> str:
-    """The temporary consumer through which a node reads what a stream holds; the server deletes it later."""
+    """Return the name of the ephemeral consumer with which a node replays a stream."""
     return f"reader-{inbox.rpartition('.')[2]}"
 
 
 def consumer_of(durable: str, inbox: str) -> str:
-    """The server's name for a node's durable consumer. Only somebody who knows the node's key can derive it.
+    """Return the server-side name of a node's durable consumer. Deriving the name requires the node's public key.
 
-    An attacker who knew the name could direct the server's answers to his own requests to the subject on which that
-    consumer's messages are requested. There they would count as further requests, and take messages that then never
-    reach the node.
+    An attacker who knew the name could set the consumer's pull subject as the reply subject of a request. The server's
+    replies would then count as pull requests and divert messages from the node.
     """
     return durable if inbox == INBOX else f"{durable}-{inbox.rpartition('.')[2]}"
 
 
 def is_of(name: str, durable: str) -> bool:
-    """Is this `consumer_of` that durable consumer, for any inbox?"""
+    """Return True if `name` is the server-side name of the durable consumer, for any inbox."""
     return name == durable or name.startswith(f"{durable}-")
 
 
 def look_at(stream: str) -> str:
-    """Subject for a stream's state."""
+    """Return the subject for reading a stream's info."""
     return f"$JS.API.STREAM.INFO.{stream}"
 
 
@@ -103,22 +101,22 @@ def delete(stream: str) -> str:
 
 
 def consume(stream: str, durable: str) -> str:
-    """Subject for creating a durable consumer. Its filter is in the request, which permissions cannot restrict."""
+    """Return the subject for creating a durable consumer. Permissions cannot restrict the consumer's filter."""
     return f"$JS.API.CONSUMER.DURABLE.CREATE.{stream}.{durable}"
 
 
 def list_consumers(stream: str) -> str:
-    """Subject for the names of a stream's consumers."""
+    """Return the subject for listing a stream's consumers."""
     return f"$JS.API.CONSUMER.NAMES.{stream}"
 
 
 def look_at_consumer(stream: str, durable: str) -> str:
-    """Subject for a consumer's state."""
+    """Return the subject for reading a consumer's info."""
     return f"$JS.API.CONSUMER.INFO.{stream}.{durable}"
 
 
 def make_reader(stream: str, reader: str | None) -> str:
-    """Subject for creating a temporary consumer; None: the server names it."""
+    """Return the subject for creating an ephemeral consumer. If `reader` is None, the server chooses the name."""
     return f"$JS.API.CONSUMER.CREATE.{stream}" + ("" if reader is None else f".{reader}")
 
 
@@ -133,21 +131,24 @@ def pull(stream: str, durable: str) -> str:
 
 
 def acknowledge(stream: str, durable: str) -> tuple[str, str]:
-    """Subjects for acknowledging a consumer's messages: the form up to NATS 2.15, and the form from
-    ACKS_NAME_ACCOUNT on, which starts with the server's domain and account."""
+    """Return both acknowledgement subjects of a consumer.
+
+    The first format applies up to NATS 2.15. The second, used from `ACKS_NAME_ACCOUNT` on, starts with the server's
+    domain and account.
+    """
     return f"$JS.ACK.{stream}.{durable}.>", f"$JS.ACK.*.*.{stream}.{durable}.>"
 
 
 def names_account(subject: str) -> bool:
-    """Is this an acknowledgement in the newer form?"""
+    """Return True for an acknowledgement subject in the newer format, which includes the account."""
     return subject.startswith("$JS.ACK.") and subject.count(".") > "$JS.ACK.stream.consumer.0".count(".")
 
 
 def is_pull(subject: str) -> bool:
-    """Does this subject request a consumer's messages?"""
+    """Return True if the subject is a consumer's pull request subject."""
     return subject.startswith(f"{ASKED}CONSUMER.MSG.NEXT.")
 
 
 def from_leaf(subject: str) -> str:
-    """The subject's name on the way from a site's own server."""
+    """Return the subject under which a leaf node forwards a message to the cluster."""
     return PASSED_ON + subject.removeprefix(ASKED) if subject.startswith(ASKED) else subject

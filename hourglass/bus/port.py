@@ -1,9 +1,8 @@
-"""The bus as the rest of the system sees it: unreliable by contract.
+"""The bus interface used by the rest of the system. Delivery is best-effort.
 
-What is *not* promised: it may lose, repeat, delay and reorder deliveries, and it may forget everything it ever held
-(its store deleted, its streams gone). Nothing above may depend on more than "usually arrives soon". What is promised: a
-delivery's bytes are some publisher's bytes on that subject, unaltered by us; a broken connection heals by itself; a
-stream or consumer that vanished is created again.
+The bus may lose, duplicate, delay and reorder messages, and may lose all stored data. Callers may assume only that
+messages usually arrive soon. The bus does guarantee three things: delivered bytes were published unaltered on that
+subject, broken connections recover automatically, and lost streams and consumers are recreated.
 """
 
 from collections.abc import AsyncIterator, Callable, Mapping
@@ -20,22 +19,22 @@ Subjects = Callable[[int], tuple[str, ...]]
 
 @dataclass(frozen=True, slots=True)
 class StreamSpec:
-    """A stream as plain data. The owner of the subjects sets how long messages are kept."""
+    """The configuration of a stream: its subjects and retention limits."""
 
     name: str
     subjects: tuple[str, ...]
-    """The stream's subjects, with NATS wildcards: `*` one token, `>` the rest."""
+    """The stream's subjects, with NATS wildcards: `*` matches one token and `>` matches all remaining tokens."""
     max_age_s: int
     max_bytes: int
     max_message_bytes: int
     max_messages: int | None = None
     max_messages_per_subject: int | None = None
     in_memory: bool = False
-    """The server stores no message on its disk, so none waits for it, and a restart loses them."""
+    """Store messages in memory only. Publishing never waits for the disk, but a server restart loses the messages."""
 
 
 class Delivery(Protocol):
-    """One message as it arrived."""
+    """A message delivered to a subscriber."""
 
     @property
     def subject(self) -> str:
@@ -49,19 +48,19 @@ class Delivery(Protocol):
 
     @property
     def redelivered(self) -> bool:
-        """True if the bus says that it delivered the message before. False proves nothing."""
+        """True if the bus marks the message as redelivered. A message may be a duplicate even if this is False."""
         ...
 
     @property
     def traceparent(self) -> str | None:
-        """The publisher's position in a trace, unverified: any text, or None. Nothing may depend on it."""
+        """The publisher's W3C trace context, or None. The value is unverified, so use it only for tracing."""
         ...
 
     @property
     def backlog_age_s(self) -> float:
         """How long the message had been stored when the subscriber connected or reconnected; 0 for later messages.
 
-        It is a difference of two readings of the server's clock, so a clock that is set wrong does not affect it.
+        The age is the difference of two readings of the server's clock, so clock skew does not affect it.
         """
         ...
 
@@ -77,46 +76,48 @@ class StoredMessage:
     subject: str
     data: bytes
     at: float
-    """When the server stored it, in seconds by its own clock; a real server counts from 1970."""
+    """When the server stored the message, by the server's clock (Unix time on a real server)."""
 
 
 @dataclass(frozen=True, slots=True)
 class ConsumerState:
-    """A durable consumer's state, in seconds of the server's clock as `StoredMessage.at`."""
+    """The state of a durable consumer. Times use the server's clock, like `StoredMessage.at`."""
 
     since: float
     """When the consumer was created. If a server loses its store, the node creates it again."""
     last: float | None
-    """When the consumer last took a message; None: never."""
+    """When the consumer last received a message, or None if it never has."""
     listens: bool = True
-    """Does the node wait for messages now?"""
+    """True if the node is currently waiting for messages."""
     notes: Mapping[str, str] = field(default_factory=dict)
-    """What the node has stored about itself there."""
+    """Metadata that the node has published about itself on the consumer."""
 
 
 class StreamReader(Protocol):
     """A read-only connection to the bus."""
 
     def read(self, stream: str, subjects: tuple[str, ...]) -> AsyncIterator[StoredMessage]:
-        """The messages that the stream holds on these subjects now, oldest first; leaves nothing on the server.
+        """Yield the messages currently stored on these subjects, oldest first, without creating a durable consumer.
 
-        Empty if the stream does not exist. Raises BusError(BUS_UNREACHABLE | BUS_DENIED).
+        Yields nothing if the stream does not exist. Raises BusError(BUS_UNREACHABLE | BUS_DENIED).
         """
         ...
 
     async def last_seen(self, stream: str, durable: str) -> ConsumerState | None:
-        """State of a node's consumer; None if it does not exist. Raises BusError(BUS_UNREACHABLE | BUS_DENIED)."""
+        """Return the state of a node's consumer, or None if absent. Raises BusError(BUS_UNREACHABLE | BUS_DENIED)."""
         ...
 
     async def remembers_since(self, stream: str) -> float | None:
-        """The time, as `StoredMessage.at`, since which only expired messages are missing: when the stream was created
-        (perhaps after a loss), or the time of its oldest message if it is full. None if the stream does not exist.
-        Raises BusError(BUS_UNREACHABLE | BUS_DENIED)."""
+        """Return the server time since which the stream's history is complete, apart from expired messages.
+
+        This is the stream's creation time, or the time of its oldest message if the stream is full. Returns None if the
+        stream does not exist. Raises BusError(BUS_UNREACHABLE | BUS_DENIED).
+        """
         ...
 
 
 class Bus(Protocol):
-    """A connection. Raises BusError with a reason if a call does not succeed within its time limit."""
+    """A connection to the bus. Calls raise BusError with a reason code if they fail or time out."""
 
     @property
     def clock_ahead_s(self) -> float:
@@ -128,14 +129,13 @@ class Bus(Protocol):
         ...
 
     async def check(self, streams: tuple[StreamSpec, ...], access: Access | None = None) -> None:
-        """Raise BusError unless the streams exist, the server stores messages, and this node receives them, and has
-        this access."""
+        """Raise BusError unless the streams exist and store messages, and this node can consume and has `access`."""
         ...
 
     async def publish(self, subject: str, data: bytes, traceparent: str | None = None) -> None:
-        """Returns once the stream has stored it. Raises BusError(BUS_UNREACHABLE | BUS_DENIED | OVERSIZED).
+        """Publish a message and wait until it is stored. Raises BusError(BUS_UNREACHABLE | BUS_DENIED | OVERSIZED).
 
-        `traceparent` (W3C Trace Context) travels beside the bytes if there is room.
+        `traceparent` (W3C Trace Context) is sent as a header if it fits within the size limit.
         """
         ...
 
@@ -147,41 +147,44 @@ class Bus(Protocol):
         notes: Notes = dict,
         only: Subjects = lambda _: (),
     ) -> AbstractAsyncContextManager[AsyncIterator[Delivery]]:
-        """Deliveries on these subjects to this durable consumer, which keeps its position between connections.
+        """Subscribe through a durable consumer, which keeps its position between connections.
 
-        `notes`: what the node publishes about itself with its consumer. Changes are visible within seconds.
-        `only`: is asked again and again, with how many messages wait. While it names subjects, the server leaves out
-        messages on all others.
+        The iterator never ends. It recovers from lost connections, streams and consumers without raising. Exiting the
+        context ends the subscription, but the consumer remains on the server.
 
-        The iterator never ends, and never raises for a lost connection, stream or consumer: it recovers and goes on.
-        Leaving the context ends it; the durable stays on the server.
+        Args:
+            stream: The stream to consume.
+            durable: The consumer's name.
+            subjects: The subjects to receive.
+            notes: Returns metadata that the node publishes on its consumer. Changes are visible within seconds.
+            only: Called repeatedly with the number of pending messages. While it returns subjects, the server skips
+                messages on all other subjects.
         """
         ...
 
     async def listeners(
         self, stream: str, durable: str, subjects: tuple[str, ...], notes: Notes = dict
     ) -> int:
-        """How many connections wait for this consumer's messages now, this one included. Each message goes to one.
+        """Return the number of connections waiting on this consumer, including this one. Each message goes to only one.
 
-        The other arguments are those of `subscribe`: the consumer is created if it does not exist. A connection that is
-        processing a message may be missing, and a lost one may count for another half minute. Raises BusError.
+        The arguments match `subscribe`, and the consumer is created if it does not exist. A connection that is busy
+        with a message may be missed, and a lost connection may be counted for another 30 seconds. Raises BusError.
         """
         ...
 
     async def certified_until(self) -> float | None:
-        """When the first certificate of its servers expires, in seconds since 1970; None: they have none. Raises
-        BusError."""
+        """Return the earliest Unix expiry time of the servers' TLS certificates, or None without TLS. Raises BusError."""
         ...
 
 
 @lru_cache(maxsize=8_192)
 def matches_any(patterns: tuple[str, ...], subject: str) -> bool:
-    """Does the subject match one of these NATS patterns?"""
+    """Return True if the subject matches any of the NATS patterns."""
     return any(matches(pattern, subject) for pattern in patterns)
 
 
 def matches(pattern: str, subject: str) -> bool:
-    """`*` is one token, a final `>` is one or more."""
+    """Match a subject against a NATS pattern, where `*` matches one token and a final `>` matches one or more."""
     wanted, tokens = pattern.split("."), subject.split(".")
     for place, token in enumerate(wanted):
         if token == ">":

@@ -1,15 +1,17 @@
-"""A secured bus as a folder: the servers' settings and certificates, and each node's files for connecting.
+"""Writes the configuration folder of a secured bus: server settings, certificates and each node's connection files.
 
-    nats.conf                      the server's settings, written once
-    links.conf                     its address and its links to other servers, rewritten by each run
-    users.conf                     the users and their permissions, rewritten by each run
-    server.pem, server.key         the server's certificate, renewed in time if the authority's key is here
-    authority.pem, authority.key   sign the servers' certificates; created unless there is a server.pem
-    nodes.yaml                     the nodes' public keys, which the next run needs
-    nodes/<name>/                  a node's bus.yaml, authority.pem and, unless it made its own key, its seed: bus.nk
-    servers/<name>/                with several servers: the files for each one's host
+```
+nats.conf                      server settings, written once
+links.conf                     listen address and routes to other servers, rewritten on each run
+users.conf                     users and their permissions, rewritten on each run
+server.pem, server.key         server certificate, renewed before expiry if the CA key is present
+authority.pem, authority.key   the certificate authority (CA), created unless server.pem exists
+nodes.yaml                     the nodes' public keys, read by the next run
+nodes/<name>/                  a node's bus.yaml, authority.pem and seed (bus.nk, unless the node has its own key)
+servers/<name>/                each server's files, if there are several servers
+```
 
-Each run updates the nodes: remaining ones keep their keys, new ones get one, and removed ones can no longer connect.
+On each run, existing nodes keep their keys, new nodes get a key, and removed nodes lose access.
 """
 
 from collections.abc import Mapping, Sequence
@@ -38,19 +40,19 @@ class BusMember:
     name: str
     access: Access
     public_key: str | None = None
-    """The public half of a key that the node made itself; None: keep its present key, or create one."""
+    """The public key that the node generated itself, or None to keep the current key or generate one."""
 
 
 @dataclass(frozen=True, slots=True)
 class BusChanges:
-    """What changed for the nodes, by name."""
+    """The result of `write_bus`: the names of added, rekeyed, removed and unchanged nodes."""
 
     added: tuple[str, ...]
     rekeyed: tuple[str, ...]
     removed: tuple[str, ...]
     kept: tuple[str, ...]
     relinked: bool = False
-    """Running servers must be restarted: a reload does not apply all changes."""
+    """True if running servers must be restarted, because a reload does not apply all of the changes."""
     ending: tuple[Path, ...] = ()
     """Server certificates that expire soon and cannot be renewed without the authority's key."""
 
@@ -58,12 +60,12 @@ class BusChanges:
 def write_bus(
     folder: Path, members: Sequence[BusMember], place: Topology, now: datetime, with_former_keys: bool = False
 ) -> BusChanges:
-    """Write all files for these members, and return what changed. `with_former_keys`: replaced keys stay valid until
-    the next run, so that nodes need not change at the same moment.
+    """Write all bus configuration files for these members and return what changed.
 
-    Raises ConfigError for files that are in the way, and if no present node would remain.
+    With `with_former_keys`, replaced keys stay valid until the next run, so nodes can rotate keys at different times.
+    Servers apply the files on their next start, or after `nats-server --signal reload=<folder>/nats.pid`.
 
-    Servers apply it at their next start, or after `nats-server --signal reload=<folder>/nats.pid`.
+    Raises ConfigError if existing files conflict, or if none of the current operators and aggregators would remain.
     """
     folder = folder.resolve()
     try:
@@ -99,7 +101,7 @@ def write_bus(
 
 
 def _known(folder: Path) -> dict[str, str]:
-    """The public keys of the present nodes."""
+    """Read the current nodes' public keys from `nodes.yaml`."""
     nodes = folder / NODES
     found = yaml.safe_load(nodes.read_text("utf-8")) if nodes.exists() else {}
     if not isinstance(found, dict):
@@ -108,17 +110,19 @@ def _known(folder: Path) -> dict[str, str]:
 
 
 def _check_that_somebody_stays(folder: Path, known: Mapping[str, str], members: Sequence[BusMember]) -> None:
-    """Guards against another network's file, found by chance: it would replace all keys and lock out every node."""
+    """Reject a member list that shares no node with the folder. It is probably another network's, and would lock out
+    all nodes.
+    """
     if known and not any(one.name in known for one in members if one.access.publishes):
         detail = (
-            f"None of the operators and aggregators in {folder} would remain. Is this another network's folder? "
-            f"If the change is intended, move {folder / NODES} away."
+            f"None of the operators and aggregators in {folder} would remain, so the folder may belong to another "
+            f"network. If the change is intended, move {folder / NODES} away."
         )
         raise ConfigError(Reason.INVALID_CONFIG, detail)
 
 
 def _key(seed: Path, own: str | None, known: str | None) -> str:
-    """The node's public key. Creates a seed for a node without a key, and removes a seed that is no longer used."""
+    """Return the node's public key. Generates a seed if the node has no key, and deletes a seed that is obsolete."""
     if own is not None:
         if seed.exists() and public_key(seed) != own:
             seed.unlink()
@@ -131,11 +135,13 @@ def _key(seed: Path, own: str | None, known: str | None) -> str:
 
 
 def _check_that_keys_differ(keys: Mapping[str, str]) -> None:
-    """If two nodes share a key, the server rejects its whole configuration."""
+    """Raise ConfigError if two nodes share a key, which would make the server reject its whole configuration."""
     holders: dict[str, str] = {}
     for name, public in keys.items():
         if public in holders:
-            detail = f"{holders[public]} and {name} have the same key for the bus. Each needs its own."
+            detail = (
+                f"{holders[public]} and {name} have the same key for the bus. Give each node its own key."
+            )
             raise ConfigError(Reason.INVALID_CONFIG, detail)
         holders[public] = name
 
@@ -143,14 +149,14 @@ def _check_that_keys_differ(keys: Mapping[str, str]) -> None:
 def _write_servers(
     files: ServerFiles, keys: Mapping[str, str], former: Mapping[str, str], members: Sequence[BusMember]
 ) -> bool:
-    """True if any server must be restarted."""
+    """Write every server's files. Return True if any server must be restarted."""
     users, users_of = {}, {one.name: [one.name] for one in members}
     for one in members:
         users[one.name] = _user(one, keys[one.name])
         if one.name in former:
             users_of[one.name].append(f"{one.name}, by its former key")
             users[users_of[one.name][-1]] = _user(one, former[one.name])
-    # A node that left its set is also removed from its site's server.
+    # A node that left its operator set is also removed from its site's leaf node.
     behind = {
         leaf: {user: users[user] for name in leaf.nodes for user in users_of.get(name, ())}
         for leaf in files.place.leaves
@@ -162,12 +168,12 @@ def _write_servers(
 
 
 def _user(member: BusMember, key: str) -> User:
-    # A node that may create streams can do anything with them, so the guests' account would not restrict it.
+    # A node that may create streams controls them fully, so the guest account would not restrict it.
     return User(key, permissions_for(member.access, inbox_of(key)), is_guest=not member.access.creates)
 
 
 def _write_node(home: Path, name: str, place: Topology, files: ServerFiles) -> None:
-    """Write the files for a node's own settings."""
+    """Write a node's `bus.yaml` and CA certificate."""
     there = place.nodes_in or home
     tls = {}
     if files.authority is not None:

@@ -1,8 +1,8 @@
-"""Passes the server's refusals to the calls that wait for its answer.
+"""Routes the server's permission and authentication errors to the calls that are waiting for a reply.
 
-A NATS server reports a forbidden publish as an error of the whole connection, and the publisher waits for an answer
-that never comes. So each waiting call names its subject, and is cancelled once the server refuses that subject or the
-whole node.
+A NATS server reports a denied publish as a connection-level error, so the publisher would wait for a reply that never
+comes. Each waiting call therefore registers its subject, and fails as soon as the server denies that subject or rejects
+the node.
 """
 
 import asyncio
@@ -23,22 +23,21 @@ OUT_OF_DATE = frozenset({9, 10})
 
 
 class UnencryptedServerError(OSError):
-    """A server without TLS, where the settings require it."""
+    """Raised when the settings require TLS but the server does not support it."""
 
 
 @dataclass(slots=True)
 class Refusals:
-    """The refusals on one node's connection."""
+    """Tracks the server's rejections on one connection and propagates them to waiting calls."""
 
     shut_out: BusError | None = None
-    """Why the server refuses this node, or the node does not trust the server; None once it is admitted."""
+    """The authentication or TLS error that blocks the connection, or None once the node is connected."""
     waiting: dict[Callable[[BusError], None], str] = field(default_factory=dict)
-    """For each call that waits: the function that makes it raise a refusal, and the subject that it published on."""
+    """Maps each waiting call's failure callback to the subject on which the call published."""
 
     @asynccontextmanager
     async def raised(self, subject: str = "") -> AsyncIterator[None]:
-        """Raises BusError inside this context as soon as the server refuses the subject or the node, or the node does
-        not trust the server."""
+        """Raise BusError inside this context as soon as the subject is denied, or authentication or TLS fails."""
         limit = asyncio.timeout(None)
         refusal: BusError | None = None
 
@@ -62,12 +61,12 @@ class Refusals:
             self.waiting.pop(stop, None)
 
     def report(self, error: Exception) -> BusError | None:
-        """Cancel the calls that this connection error concerns; return the error if there are none."""
-        text = str(error).lower()  # the client already wraps some of them
+        """Fail the calls affected by a connection error. Return a permission error if no call was waiting for it."""
+        text = str(error).lower()  # nats-py has already wrapped some of these errors
         if (forbidden := FORBIDDEN.search(text)) is not None:
             deed, subject = forbidden[1], forbidden[2].replace(PASSED_ON.lower(), ASKED.lower())
             refusal = BusError(Reason.BUS_DENIED, f"No permission for {deed} to {subject}.")
-            # Without its inbox a node receives no answers, so a refused subscription concerns every call.
+            # A node without its inbox receives no replies, so a denied subscription affects every call.
             return None if self._stop(refusal, subject if deed == "publish" else None) else refusal
         if isinstance(error, ssl.SSLCertVerificationError):
             is_out_of_date = error.verify_code in OUT_OF_DATE
@@ -85,7 +84,7 @@ class Refusals:
         return None
 
     def _stop(self, refusal: BusError, subject: str | None = None) -> bool:
-        """Cancel the calls that wait; false if there are none."""
+        """Fail the calls waiting on `subject`, or all calls if it is None. Return False if there were none."""
         concerned = [stop for stop, its in self.waiting.items() if subject in (None, its.lower())]
         for stop in concerned:
             stop(refusal)

@@ -1,4 +1,4 @@
-"""A server's folder: its certificate, settings and users."""
+"""Writes each NATS server's folder: certificate, settings and users."""
 
 import stat
 from contextlib import suppress
@@ -44,22 +44,27 @@ class ServerFiles:
     place: Topology
     now: datetime
     authority: str | None
-    """The certificate that signed the servers' certificates; None: the only server has the user's own certificate,
-    and nodes trust the authorities that their machine trusts."""
+    """The CA certificate that signed the server certificates. None if a single server uses a user-supplied certificate,
+    which nodes verify against the system trust store.
+    """
     authority_key: bytes | None
-    """It may be stored elsewhere until a certificate has to be signed."""
+    """The CA's private key, or None if absent. The key may be kept offline until a certificate needs signing."""
 
     @classmethod
     def open(cls, folder: Path, place: Topology, now: datetime) -> "ServerFiles":
-        """The files with the existing authority, or a new one. Raises ConfigError for a certificate that is in the
-        way."""
+        """Load the folder's CA, or create one. Raises ConfigError if a user-supplied certificate conflicts with the
+        topology.
+        """
         certificate, key, own = folder / AUTHORITY, folder / AUTHORITY_KEY, folder / CERTIFICATE
         if not certificate.exists() and not own.exists():
             made = new_authority(now)
             write(key, made.key.decode(), secret=True)
             write(certificate, made.certificate.decode())
         if not certificate.exists() and (place.leaves or place.servers[0].name):
-            detail = f"{own} is your own certificate. Linked servers need one authority's certificates: move it away."
+            detail = (
+                f"{own} is your own certificate, but linked servers need certificates from one shared CA: move "
+                "it away."
+            )
             raise ConfigError(Reason.INVALID_CONFIG, detail)
         return cls(
             folder,
@@ -70,7 +75,7 @@ class ServerFiles:
         )
 
     def write_server(self, server: Server, users: str) -> bool:
-        """Write the only server, or one of a cluster. True if it must be restarted."""
+        """Write the files of a standalone or clustered server. Return True if the server must be restarted."""
         there = self._there(server)
         self._certify(server, in_cluster=bool(server.name))
         return self._write(
@@ -81,7 +86,7 @@ class ServerFiles:
         )
 
     def write_leaf(self, server: Server, users: str) -> bool:
-        """Write a site's own server. True if it must be restarted."""
+        """Write the files of a site's leaf node. Return True if the leaf node must be restarted."""
         there = self._there(server)
         self._certify(server, in_cluster=False)
         folder = folder_of(self.folder, server.name)
@@ -93,12 +98,15 @@ class ServerFiles:
         )
 
     def renew(self) -> tuple[Path, ...]:
-        """Sign new certificates for all servers, and return these. Raises ConfigError without the authority's key."""
+        """Issue new certificates for all servers and return their paths. Raises ConfigError without the CA key."""
         if self.authority is None:
-            detail = f"{self.folder / CERTIFICATE} is your own certificate: get a new one from its authority."
+            detail = f"{self.folder / CERTIFICATE} is your own certificate: get a new one from the CA that issued it."
             raise ConfigError(Reason.INVALID_CONFIG, detail)
         if self.authority_key is None:
-            detail = f"Bring {self.folder / AUTHORITY_KEY} back for this run: it signs the certificates."
+            detail = (
+                f"Restore {self.folder / AUTHORITY_KEY} for this run: the CA key is needed to sign the "
+                "certificates."
+            )
             raise ConfigError(Reason.INVALID_CONFIG, detail)
         for server in self.place.servers:
             self._sign(server, in_cluster=bool(server.name))
@@ -107,7 +115,7 @@ class ServerFiles:
         return self._certificates()
 
     def ending(self) -> tuple[Path, ...]:
-        """Certificates that are due for renewal, which needs the authority's missing key."""
+        """Return the paths of the server certificates that expire soon. Empty for a user-supplied certificate."""
         return tuple(
             one for one in self._certificates() if self.authority and ends_soon(one.read_bytes(), self.now)
         )
@@ -129,7 +137,10 @@ class ServerFiles:
         does = certificate.exists() and is_good_for(certificate.read_bytes(), server.hosts, self.now)
         if self.authority_key is None:
             if not does:
-                detail = f"{certificate} needs a new signature. Bring {self.folder / AUTHORITY_KEY} back for this run."
+                detail = (
+                    f"{certificate} must be reissued. Restore the CA key {self.folder / AUTHORITY_KEY} for this "
+                    "run."
+                )
                 raise ConfigError(Reason.INVALID_CONFIG, detail)
         elif not does or ends_soon(certificate.read_bytes(), self.now):
             self._sign(server, in_cluster=in_cluster)
@@ -150,7 +161,7 @@ class ServerFiles:
         write(before, links)
         if (folder / USERS).exists():
             relinked |= has_more_accounts(users, (folder / USERS).read_text("utf-8"))
-        # A node's public key is part of the subjects on which it receives, so it is for the server alone.
+        # Keep users.conf private: a node's public key is part of the subjects on which the node receives messages.
         write(folder / USERS, users, secret=True, like=folder / KEY)
         if not (folder / OWN).exists():
             write(folder / OWN, own)
@@ -158,25 +169,26 @@ class ServerFiles:
 
 
 def _settings(text: str) -> list[str]:
-    """A change of comments needs no restart."""
+    """Return the lines without comments, so that a changed comment does not require a restart."""
     return [line for line in text.splitlines() if line and not line.lstrip().startswith("#")]
 
 
 def has_monitoring_port(folder: Path, server: Server) -> bool:
-    """Return True if the server's own settings open one. Those that earlier releases wrote do not."""
+    """Return True if the server's `nats.conf` opens a monitoring port. Files from earlier releases do not."""
     own = (folder_of(folder, server.name) / OWN).read_text("utf-8", "replace")
     return MONITORING_SETTING.search(own) is not None
 
 
 def folder_of(folder: Path, server: str) -> Path:
-    """Where a server's files are written."""
+    """Return the folder of the named server's files."""
     return folder / "servers" / server if server else folder
 
 
 def write(path: Path, text: str, *, secret: bool = False, like: Path | None = None) -> None:
-    """Replace the file atomically: a server may read it at any moment.
+    """Replace a file atomically, because a server may read it at any time.
 
-    A secret file is closed to everybody but the owner and group that it had, or to whoever may not read `like`.
+    A secret file gets the owner and permissions of `like`, if given. Otherwise it keeps its previous owner and group,
+    and is closed to all other users.
     """
     path.parent.mkdir(parents=True, exist_ok=True)
     fresh = path.with_name(f".{path.name}.new")

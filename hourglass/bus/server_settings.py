@@ -1,4 +1,4 @@
-"""The settings of a secured NATS server, as text: pure. Users are in another file."""
+"""Renders the configuration files of a secured NATS server. `server_users` renders the users file."""
 
 import json
 import re
@@ -38,7 +38,9 @@ http: "127.0.0.1:{port}"
 # After `--signal ldm` the server hands over its streams, and starts to close connections after this time.
 lame_duck_grace_period: "2s"
 """
-"""Not in LINKS, which is rewritten: a running server rejects a whole reload if one of these settings has changed."""
+"""Monitoring settings. They are not in `links.conf`, which is rewritten, because a running server rejects the whole
+reload if one of them changes.
+"""
 MONITORING_SETTING = re.compile(r"^\s*(https?(_port)?|monitor_port)\b", re.MULTILINE | re.IGNORECASE)
 STORE = """\
 jetstream {{
@@ -115,7 +117,7 @@ leafnodes {{
 
 
 def own_settings(server: Server, there: Path, *, stores: bool) -> str:
-    """The file that belongs to the server's owner. `there`: the folder of the server's files."""
+    """Render `nats.conf`, which the server's owner may edit. `there` is the folder where the files are deployed."""
     return OWN.format(
         pid_file=quote(there / "nats.pid"),
         monitoring="" if server.monitor_port is None else MONITORING.format(port=server.monitor_port),
@@ -127,7 +129,7 @@ def own_settings(server: Server, there: Path, *, stores: bool) -> str:
 
 
 def links_of_server(server: Server, place: Topology, there: Path) -> str:
-    """Settings for the only server, or one of a cluster."""
+    """Render `links.conf` for a standalone or clustered server."""
     text = _listen(server)
     if server.name:
         text += NAME.format(name=quote(server.name))
@@ -147,7 +149,7 @@ def links_of_server(server: Server, place: Topology, there: Path) -> str:
 
 
 def links_of_leaf(server: Server, place: Topology, there: Path) -> str:
-    """Settings for a site's own server."""
+    """Render `links.conf` for a site's leaf node."""
     return _listen(server) + REMOTES.format(
         name=quote(server.name),
         urls=quote_list([one.url(one.leaf_port) for one in place.servers], "      "),
@@ -159,7 +161,7 @@ def links_of_leaf(server: Server, place: Topology, there: Path) -> str:
 
 
 def key_setting(seed: str) -> str:
-    """The file with the key of a site's own server. NATS takes the key only as a setting, not as a file name."""
+    """Render the file with a leaf node's NKEY seed. NATS accepts the seed only inline, not as a path."""
     return f"nkey: {seed}\n"
 
 
@@ -173,10 +175,10 @@ def _proofs(there: Path) -> dict[str, str]:
 
 
 def quote_list(texts: Sequence[str], indent: str) -> str:
-    """A list in the server's syntax, one text a line."""
+    """Format a list in NATS configuration syntax, one string per line."""
     return "[\n" + "".join(f"{indent}  {quote(one)}\n" for one in texts) + f"{indent}]"
 
 
 def quote(value: Path | str) -> str:
-    """A text in the server's syntax."""
+    """Quote a string for a NATS configuration file."""
     return json.dumps(str(value))

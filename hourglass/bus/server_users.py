@@ -1,11 +1,12 @@
-"""The users of a secured NATS server and their permissions, as text: pure.
+"""Renders the users, accounts and permissions of a secured NATS server.
 
-A permission restricts the subject that a node publishes on, not the reply subject that it names. The server publishes
-its answers there with its own rights: an empty answer would be an order to delete a stream. So only nodes that create
-streams are in the main account. All others are in a second account, which exports only what they may publish.
+A permission restricts the subject on which a node publishes, but not the reply subject. The server publishes replies
+with its own privileges, so an empty reply sent to the right subject would delete a stream. Only nodes that create
+streams are therefore in the main account. All other nodes are in a guest account, which imports only the subjects that
+they may publish on.
 
-For a site's own server permissions are not enough: NATS releases up to 2.12 at least leave it to that server to obey
-them. So each site has an account of its own.
+Permissions are not enough for a site's leaf node, because NATS (up to at least 2.12) relies on the leaf node to enforce
+them. Each site therefore has its own account.
 """
 
 import re
@@ -76,20 +77,20 @@ class User:
     public_key: str
     permissions: Permissions
     is_guest: bool = True
-    """The node does not create streams."""
+    """True if the node does not create streams, and therefore belongs to the guest account."""
 
 
 @dataclass(frozen=True, slots=True)
 class Site:
-    """A site's own server, as the cluster sees it."""
+    """A site's leaf node, as seen by the cluster."""
 
     public_key: str
     users: Mapping[str, User]
-    """The nodes behind it, by name."""
+    """The nodes that connect through the leaf node, by name."""
 
 
 def users_of_cluster(users: Mapping[str, User], sites: Mapping[str, Site]) -> str:
-    """Users of the only server, or of each in a cluster: nodes and sites, by name."""
+    """Render `users.conf` for a standalone or clustered server, given the nodes and sites by name."""
     guests = {name: _asking(one) for name, one in users.items() if one.is_guest}
     says = {GUESTS: _all_of(users[name].permissions.publish for name in guests)}
     says |= {
@@ -113,23 +114,26 @@ def users_of_cluster(users: Mapping[str, User], sites: Mapping[str, Site]) -> st
 
 
 def has_more_accounts(users: str, before: str) -> bool:
-    """Does this text have accounts that the file lacked? With nats-server 2.15.1, messages of an account added by a
-    reload go nowhere until the next reload."""
+    """Return True if `users` defines an account that `before` lacks.
+
+    This requires a restart: nats-server 2.15.1 drops the messages of an account added by a reload until the next
+    reload.
+    """
     return not set(ACCOUNT.findall(users)) <= set(ACCOUNT.findall(before))
 
 
 def _all_of(subjects: Iterable[Iterable[str]]) -> tuple[str, ...]:
-    """All subjects, each once."""
+    """Flatten the subject lists and remove duplicates, preserving order."""
     return tuple(dict.fromkeys(chain.from_iterable(subjects)))
 
 
 def users_of_leaf(users: Mapping[str, User]) -> str:
-    """Users of a site's own server: the nodes behind it, by name."""
+    """Render `users.conf` for a leaf node, given the nodes that connect through it."""
     return LEAF.format(users=_users({name: _asking(one) for name, one in users.items()}, "    "))
 
 
 def _asking(user: User) -> User:
-    """The same user, with its JetStream requests permitted under the name by which they are passed on."""
+    """Return a copy of the user whose JetStream permissions use the forwarded subject prefix."""
     publish = tuple(map(from_leaf, user.permissions.publish))
     return replace(user, permissions=replace(user.permissions, publish=publish))
 
@@ -150,7 +154,7 @@ def _users(users: Mapping[str, User], indent: str) -> str:
 
 
 def _user(user: User, indent: str) -> str:
-    """A node's key may not link servers, whose permissions not every NATS release checks."""
+    """Render one user. Leaf connections are disallowed for it, because some NATS releases skip their permissions."""
     more = indent + "    "
     return (
         f"{indent}{{ nkey: {user.public_key}, allowed_connection_types: [STANDARD], permissions: {{\n"
