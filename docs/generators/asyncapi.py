@@ -61,9 +61,11 @@ def description() -> str:
         "components": {
             "messages": {kind: _message(kind) for kind in TABLES},
             "schemas": {
-                NAMED[id(one)]: _plain(one.schema) for one in vars(fields).values() if id(one) in NAMED
+                NAMED[id(shape)]: _plain(shape.schema)
+                for shape in vars(fields).values()
+                if id(shape) in NAMED
             },
-            "parameters": {name: {"description": words} for name, words in PARAMETERS.items()},
+            "parameters": {name: {"description": text} for name, text in PARAMETERS.items()},
         },
     }
     return NOTE + yaml.safe_dump(document, sort_keys=False, allow_unicode=True, width=110)
@@ -90,20 +92,20 @@ def _operation(verb: str, kinds: list[str]) -> dict[str, Any]:
 
 
 def _message(kind: str) -> dict[str, Any]:
-    made, shapes = TABLES[kind]
-    words = attribute_words(made)
+    message_class, shapes = TABLES[kind]
+    descriptions = attribute_words(message_class)
     body = {
         "type": "object",
         "required": [name for name, shape in shapes.items() if not shape.optional],
         "properties": {
-            name: _part(shape) | ({"description": words[name]} if name in words else {})
+            name: _part(shape) | ({"description": descriptions[name]} if name in descriptions else {})
             for name, shape in shapes.items()
         },
     }
     return {
         "name": kind,
-        "title": made.__name__,
-        "summary": one_line(made.__doc__),
+        "title": message_class.__name__,
+        "summary": one_line(message_class.__doc__),
         "headers": {
             "type": "object",
             "properties": {"traceparent": {"type": "string", "description": TRACEPARENT}},
@@ -134,8 +136,8 @@ def _plain(schema: Any) -> Any:
             name = NAMED.get(id(schema))
             return _plain(schema.schema) if name is None else {"$ref": f"#/components/schemas/{name}"}
         case Mapping():
-            return {name: _plain(one) for name, one in schema.items()}
+            return {name: _plain(value) for name, value in schema.items()}
         case list():
-            return [_plain(one) for one in schema]
+            return [_plain(item) for item in schema]
         case plain:
             return plain

@@ -40,7 +40,7 @@ class Section:
         Raises LookupError if an error has no description.
         """
         seen: set[str] = set()
-        for error in (one for source in self.sources for one in errors_in(SOURCES / source)):
+        for error in (declared for source in self.sources for declared in errors_in(SOURCES / source)):
             if error.signature in seen:
                 continue
             seen.add(error.signature)
@@ -173,16 +173,16 @@ data. *Reason* is the [reason code](../reasons.md) that commands, logs and statu
 
 def page() -> str:
     """Return the contents of docs/reference/errors.md."""
-    earlier = python_rules()
+    files_by_rule = python_rules()
     lines = [NOTE + "# Custom errors of the contracts\n", INTRODUCTION]
     for section in SECTIONS:
         lines += [f"## {section.title}\n", section.words + "\n"]
-        for group, errors in groupby(section.errors(), lambda one: one.group):
+        for group, errors in groupby(section.errors(), lambda error: error.group):
             if group:
                 lines.append(f"### {group}\n")
-            lines += _table(errors, earlier)
+            lines += _table(errors, files_by_rule)
     lines += ["## OpenZeppelin\n", "Errors inherited from the OpenZeppelin libraries.\n"]
-    lines += _table(open_zeppelin(), earlier)
+    lines += _table(open_zeppelin(), files_by_rule)
     return "\n".join(lines)
 
 
@@ -197,21 +197,23 @@ def open_zeppelin() -> Iterator[CustomError]:
     """Yield the OpenZeppelin errors, sorted by name."""
     for declaration, notice in sorted(notices.OPEN_ZEPPELIN.items()):
         name, _, inside = declaration.removesuffix(")").partition("(")
-        parts = (one.partition(" ") for one in filter(None, inside.split(", ")))
-        yield CustomError(name, tuple(Parameter(kind, said) for kind, _, said in parts), "", notice)
+        parts = (parameter.partition(" ") for parameter in filter(None, inside.split(", ")))
+        yield CustomError(
+            name, tuple(Parameter(kind, parameter_name) for kind, _, parameter_name in parts), "", notice
+        )
 
 
-def _table(errors: Iterable[CustomError], earlier: dict[str, list[str]]) -> list[str]:
+def _table(errors: Iterable[CustomError], files_by_rule: dict[str, list[str]]) -> list[str]:
     return table(
         ("error", "error", "reason", "earlier"),
         (
             (
-                f"`{one.declaration}`<br>`{one.selector}`",
-                _meaning(one),
-                _reasons(one),
-                ", ".join(map(linked, earlier.get(one.name, ()))) or "–",
+                f"`{error.declaration}`<br>`{error.selector}`",
+                _meaning(error),
+                _reasons(error),
+                ", ".join(map(linked, files_by_rule.get(error.name, ()))) or "–",
             )
-            for one in errors
+            for error in errors
         ),
     )
 
@@ -219,17 +221,22 @@ def _table(errors: Iterable[CustomError], earlier: dict[str, list[str]]) -> list
 def _reasons(error: CustomError) -> str:
     """Format the error's default reason code, followed by any status-specific reason codes."""
     usual = reason_of(error.name)
-    words = [f"`{usual.code}`"]
+    lines = [f"`{usual.code}`"]
     for parameter in error.parameters:
         for status in STATUSES.get(parameter.type, ()):
             reason = reason_of(error.name, [status])
             if reason is not usual:
-                words.append(f"{status.name}: `{reason.code}`")
-    return "<br>".join(words)
+                lines.append(f"{status.name}: `{reason.code}`")
+    return "<br>".join(lines)
 
 
 def _meaning(error: CustomError) -> str:
-    return " ".join([error.notice, *(f"`{one.name}`: {one.words}" for one in error.parameters if one.words)])
+    return " ".join(
+        [
+            error.notice,
+            *(f"`{parameter.name}`: {parameter.words}" for parameter in error.parameters if parameter.words),
+        ]
+    )
 
 
 def python_rules() -> dict[str, list[str]]:
@@ -240,7 +247,7 @@ def python_rules() -> dict[str, list[str]]:
         if "DefinitionError" not in source and "TriggerError" not in source:
             continue
         calls = (node for node in ast.walk(ast.parse(source)) if isinstance(node, ast.Call))
-        for argument in (one for call in calls for one in call.args):
+        for argument in (argument for call in calls for argument in call.args):
             if isinstance(argument, ast.Constant) and RULE.fullmatch(str(argument.value)):
                 found[str(argument.value)].add(path.relative_to(ROOT).as_posix())
     return {rule: sorted(files) for rule, files in found.items()}

@@ -30,15 +30,21 @@ and the signed digests, and [asyncapi.yaml](asyncapi.yaml) for a machine-readabl
 def page() -> str:
     """Return the contents of docs/reference/messages.md."""
     lines = [NOTE + "# Messages\n", INTRODUCTION]
-    for kind, (made, shapes) in TABLES.items():
-        words = attribute_words(made)
-        rows = [(f"`{name}`", _type(shape), words.get(name, "")) for name, shape in shapes.items()]
-        lines += [f"## `{kind}`\n", one_line(made.__doc__) + "\n", *table(("field", "type", "meaning"), rows)]
+    for kind, (message_class, shapes) in TABLES.items():
+        descriptions = attribute_words(message_class)
+        rows = [(f"`{name}`", _type(shape), descriptions.get(name, "")) for name, shape in shapes.items()]
+        lines += [
+            f"## `{kind}`\n",
+            one_line(message_class.__doc__) + "\n",
+            *table(("field", "type", "meaning"), rows),
+        ]
     lines += [
         "## Composite values\n",
         "Each composite value is encoded as a list of exactly the following items.\n",
     ]
-    lines += table(("value", "items"), ((name, ", ".join(_items(one))) for name, one in COMPOSITE.items()))
+    lines += table(
+        ("value", "items"), ((name, ", ".join(_items(composite))) for name, composite in COMPOSITE.items())
+    )
     return "\n".join(lines)
 
 
@@ -56,14 +62,14 @@ def _in_words(schema: Shape | Mapping[str, Any]) -> str:
             return " or ".join(map(_in_words, parts))
         case {"type": "null"}:
             return "nil"
-        case {"type": "integer", "maximum": most}:
-            return {UINT32: "uint32", MSGPACK_UINT: "uint64"}.get(most, f"integer up to {most:,}")
-        case {"format": "binary", "minLength": least, "maxLength": most}:
-            return f"{most} bytes" if least == most else f"up to {most:,} bytes"
-        case {"type": "string", "maxLength": most}:
-            return f"text of up to {most} characters"
-        case {"items": Shape() as one, "maxItems": most}:
-            return f"list of up to {most:,}: {_type(one)}"
+        case {"type": "integer", "maximum": maximum}:
+            return {UINT32: "uint32", MSGPACK_UINT: "uint64"}.get(maximum, f"integer up to {maximum:,}")
+        case {"format": "binary", "minLength": minimum, "maxLength": maximum}:
+            return f"{maximum} bytes" if minimum == maximum else f"up to {maximum:,} bytes"
+        case {"type": "string", "maxLength": maximum}:
+            return f"text of up to {maximum} characters"
+        case {"items": Shape() as item, "maxItems": maximum}:
+            return f"list of up to {maximum:,}: {_type(item)}"
         case {"items": list() as parts}:
             return f"[{', '.join(_item(one) for one in parts)}]"
     raise ValueError(f"cannot describe the schema {schema}: add a case for it")

@@ -37,9 +37,9 @@ class MclBackend:
     def __init__(self) -> None:
         """Raises ImportError if the library fails its self-test."""
         self._library = LIBRARY
-        one = ctypes.create_string_buffer(FP_BYTES)
-        self._library.mclBnFp_setInt(one, 1)
-        self._one = one.raw
+        field_one = ctypes.create_string_buffer(FP_BYTES)
+        self._library.mclBnFp_setInt(field_one, 1)
+        self._one = field_one.raw
         # Cache conversions: keys recur often, and so do signatures during a search for invalid ones.
         self._struct_g1 = lru_cache(MAX_STRUCTS)(self._make_g1)
         self._struct_g2 = lru_cache(MAX_STRUCTS)(self._make_g2)
@@ -141,9 +141,9 @@ class MclBackend:
     def _pack_scalars(self, scalars: Sequence[int]) -> Buffer:
         packed = ctypes.create_string_buffer(max(1, len(scalars)) * FP_BYTES)
         address = ctypes.addressof(packed)
-        for place, scalar in enumerate(scalars):
+        for index, scalar in enumerate(scalars):
             self._library.mclBnFr_setLittleEndianMod(
-                ctypes.c_void_p(address + place * FP_BYTES),
+                ctypes.c_void_p(address + index * FP_BYTES),
                 scalar.to_bytes(COORDINATE_BYTES, "little"),
                 ctypes.c_size_t(COORDINATE_BYTES),
             )
@@ -152,17 +152,17 @@ class MclBackend:
     def _montgomery(self, *words: int) -> bytes:
         out = ctypes.create_string_buffer(len(words) * FP_BYTES)
         address = ctypes.addressof(out)
-        for place, word in enumerate(words):
+        for index, word in enumerate(words):
             self._library.mclBnFp_setLittleEndian(
-                ctypes.c_void_p(address + place * FP_BYTES),
+                ctypes.c_void_p(address + index * FP_BYTES),
                 word.to_bytes(COORDINATE_BYTES, "little"),
                 ctypes.c_size_t(COORDINATE_BYTES),
             )
         return out.raw
 
-    def _load(self, struct: Buffer, place: int) -> int:
+    def _load(self, struct: Buffer, index: int) -> int:
         out = ctypes.create_string_buffer(FP_BYTES)
-        source = ctypes.c_void_p(ctypes.addressof(struct) + place * FP_BYTES)
+        source = ctypes.c_void_p(ctypes.addressof(struct) + index * FP_BYTES)
         self._library.mclBnFp_getLittleEndian(out, ctypes.c_size_t(FP_BYTES), source)
         return int.from_bytes(out.raw, "little")
 

@@ -138,8 +138,8 @@ def verify_all(entries: Sequence[tuple[G2Point, bytes, G1Point]], backend: Backe
         return True
     # An odd coefficient is never zero.
     coefficients = [
-        int.from_bytes(entropy[place * COEFFICIENT_BYTES : (place + 1) * COEFFICIENT_BYTES], "big") | 1
-        for place in range(len(entries))
+        int.from_bytes(entropy[index * COEFFICIENT_BYTES : (index + 1) * COEFFICIENT_BYTES], "big") | 1
+        for index in range(len(entries))
     ]
     by_key: dict[G2Point, tuple[list[G1Point], list[int]]] = {}
     for (key, digest, _), coefficient in zip(entries, coefficients, strict=True):
@@ -237,10 +237,10 @@ def find_invalid(
     aggregate key and its valid signature. Batches therefore use `equation_holds`, under which a batch's error is
     exactly the sum of its members' errors. Otherwise a valid signature could be reported as invalid.
     """
-    everything = range(len(entries))
+    all_indices = range(len(entries))
     plain = _Batch(backend, digest, entries, None)
-    bad = set(plain.invalid(everything))
-    rest = [index for index in everything if index not in bad]
-    coefficients = [1 + int.from_bytes(entropy(COEFFICIENT_BYTES), "big") for _ in everything]
+    bad = set(plain.invalid(all_indices))
+    rest = [index for index in all_indices if index not in bad]
+    coefficients = [1 + int.from_bytes(entropy(COEFFICIENT_BYTES), "big") for _ in all_indices]
     bad.update(_Batch(backend, digest, entries, coefficients).invalid(rest))
     return tuple(sorted(bad))

@@ -68,11 +68,11 @@ class FullServer:
     async def _keep_note(self, stream: str, is_full: bool) -> bool:
         """Set or clear the "storage full" marker. Return False if this node may not update the stream."""
         try:
-            seen = await self.bus.ask(look_at(stream), b"")
-            config, metadata = seen["config"], dict(seen["config"].get("metadata") or {})
+            stream_info = await self.bus.ask(look_at(stream), b"")
+            config, metadata = stream_info["config"], dict(stream_info["config"].get("metadata") or {})
             metadata.pop(NOTE, None)
             if is_full:
-                metadata[NOTE] = seen["ts"]
+                metadata[NOTE] = stream_info["ts"]
             # With a full disk the server returns an error, but still reports the marker.
             await self.bus.ask(update(stream), json.dumps({**config, "metadata": metadata}).encode())
         except Error as error:
@@ -89,7 +89,7 @@ class FullServer:
 def is_noted(stream: Mapping[str, Any]) -> bool:
     """Return True if the stream info, as reported by the server, has an unexpired "storage full" marker."""
     try:
-        at = datetime.fromisoformat(stream["config"]["metadata"][NOTE])
-        return (datetime.fromisoformat(stream["ts"]) - at).total_seconds() < NOTE_LASTS_S
+        marked_at = datetime.fromisoformat(stream["config"]["metadata"][NOTE])
+        return (datetime.fromisoformat(stream["ts"]) - marked_at).total_seconds() < NOTE_LASTS_S
     except (KeyError, TypeError, ValueError):
         return False

@@ -118,27 +118,31 @@ class NatsBus(NatsConnection):
                 f"The message on {subject} has {len(data)} bytes, which exceeds the server's payload limit.",
             )
         headers = {TRACEPARENT: traceparent} if traceparent is not None and self._has_room(data) else None
-        began = asyncio.get_running_loop().time()
+        started_at = asyncio.get_running_loop().time()
         if self.publisher is not None and self.client.takes_at_once(data):
             # Fast path: the first attempt nearly always succeeds, so skip the retry timers.
             with suppress(*Error):
                 first_s = min(FIRST_PATIENCE_S, self.config.publish_timeout_s)
                 await self.publisher.publish(subject, data, headers, first_s)
                 return
-        await self._publish_with_retries(subject, data, headers, began)
+        await self._publish_with_retries(subject, data, headers, started_at)
 
     def _has_room(self, data: bytes) -> bool:
         """Return True if the message still fits the size limit with a `traceparent` header, which counts towards it."""
-        limits = (one.max_message_bytes for one in self.streams.wanted.values())
+        limits = (spec.max_message_bytes for spec in self.streams.wanted.values())
         return len(data) + TRACEPARENT_BYTES <= min([self.client.max_payload, *limits])
 
     async def _publish_with_retries(
-        self, subject: str, data: bytes, headers: Mapping[str, str] | None, began: float
+        self, subject: str, data: bytes, headers: Mapping[str, str] | None, started_at: float
     ) -> None:
-        tries, stored = itertools.count(1), self._stored
+        attempt_numbers, stored = itertools.count(1), self._stored
 
         async def attempt() -> None:
-            if next(tries) == DOUBTFUL_TRY and self._stored == stored and await self._discards(subject, data):
+            if (
+                next(attempt_numbers) == DOUBTFUL_TRY
+                and self._stored == stored
+                and await self._discards(subject, data)
+            ):
                 self.full.noticed(unconfirmed, subject, data)
             try:
                 await self._publish(subject, data, headers, self.config.publish_timeout_s)
@@ -149,7 +153,7 @@ class NatsBus(NatsConnection):
 
         unconfirmed = f"{mask(self.config.url)} accepts messages, but neither stores nor rejects them."
         try:
-            await self.retry(attempt, began)
+            await self.retry(attempt, started_at)
         except BusError as error:
             # A server that is merely slow would have acknowledged other messages.
             is_silent = error.reason is Reason.BUS_UNREACHABLE and self._stored == stored
@@ -220,7 +224,7 @@ class NatsBus(NatsConnection):
         After a connection failure the read resumes, unless no message has arrived for `bus.publish_timeout_s`.
         """
         clock = asyncio.get_running_loop().time
-        last, heard_at = 0, clock()
+        last, last_received_at = 0, clock()
         while True:
             try:
                 consumer = await self.retry(partial(self._make_reader, stream, subjects, last + 1))
@@ -228,13 +232,16 @@ class NatsBus(NatsConnection):
                     return
                 pulls = await Pulls.open(self.client, stream, consumer.name)
                 async with aclosing(_all_of(pulls, consumer.num_pending or 0)) as messages:
-                    async for message, at in messages:
-                        last = at.sequence.stream
-                        yield StoredMessage(message.subject, message.data, at.timestamp.timestamp())
-                        heard_at = clock()
+                    async for message, metadata in messages:
+                        last = metadata.sequence.stream
+                        yield StoredMessage(message.subject, message.data, metadata.timestamp.timestamp())
+                        last_received_at = clock()
                 return
             except Error as error:
-                if reason_of(error) not in PASSING or clock() - heard_at > self.config.publish_timeout_s:
+                if (
+                    reason_of(error) not in PASSING
+                    or clock() - last_received_at > self.config.publish_timeout_s
+                ):
                     raise failure(self.config, error) from error
                 await asyncio.sleep(RETRY_S)
 
@@ -266,22 +273,22 @@ class NatsBus(NatsConnection):
     async def last_seen(self, stream: str, durable: str) -> ConsumerState | None:
         """Return the state of a node's consumer, or None. If key rotation left several, use the most recently active."""
 
-        async def ask() -> ConsumerState | None:
+        async def fetch_state() -> ConsumerState | None:
             try:
                 names = [name async for name in self._consumers(stream) if is_of(name, durable)]
                 found = [await self._seen(stream, name) for name in names]
             except nats.js.errors.NotFoundError:
                 return None
-            return max(found, key=lambda one: one.last or one.since, default=None)
+            return max(found, key=lambda state: state.last or state.since, default=None)
 
-        return await self.retry(ask)
+        return await self.retry(fetch_state)
 
     async def _consumers(self, stream: str) -> AsyncIterator[str]:
         """Yield the names of the stream's consumers, following the server's pagination."""
-        asked, count = list_consumers(stream), 0
+        subject, count = list_consumers(stream), 0
         while True:
-            answer = await self.ask(asked, json.dumps({"offset": count}).encode())
-            names = answer.get("consumers") or ()
+            reply = await self.ask(subject, json.dumps({"offset": count}).encode())
+            names = reply.get("consumers") or ()
             for name in names:
                 yield name
             if not names:
@@ -302,15 +309,15 @@ class NatsBus(NatsConnection):
 
     async def remembers_since(self, stream: str) -> float | None:
         """Return the stream's creation time, or the time of its oldest message if the stream is full."""
-        answer = await self.retry(partial(self.stream_seen, stream))
-        if answer is None:
+        reply = await self.retry(partial(self.stream_seen, stream))
+        if reply is None:
             return None
-        config, state = answer["config"], answer["state"]
+        config, state = reply["config"], reply["state"]
         is_full = (
             state["bytes"] + config["max_msg_size"] > config["max_bytes"] > 0
             or state["messages"] >= config["max_msgs"] > 0
         )
-        return datetime.fromisoformat(state["first_ts"] if is_full else answer["created"]).timestamp()
+        return datetime.fromisoformat(state["first_ts"] if is_full else reply["created"]).timestamp()
 
 
 async def _all_of(pulls: Pulls, left: int) -> AsyncGenerator[tuple[NatsDelivery, Msg.Metadata], None]:
@@ -324,12 +331,12 @@ async def _all_of(pulls: Pulls, left: int) -> AsyncGenerator[tuple[NatsDelivery,
         while left > 0:
             before = left
             async for message in pulls.next(READ_S):
-                at, count = message.metadata, count + 1
-                if at.sequence.consumer != count:
+                metadata, count = message.metadata, count + 1
+                if metadata.sequence.consumer != count:
                     raise nats.js.errors.ServiceUnavailableError(description="messages were lost in transit")
-                yield message, at
+                yield message, metadata
                 # Do not wait for messages that expire meanwhile, and do not read new ones.
-                left = min(left - 1, at.num_pending)
+                left = min(left - 1, metadata.num_pending)
                 if left <= 0:
                     return
             if left == before:

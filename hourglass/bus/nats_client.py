@@ -60,9 +60,9 @@ class MessageParser(parser.Parser):
 
     async def parse(self, data: bytes = b"") -> None:
         """Parse the bytes received from the socket."""
-        at = 0
+        offset = 0
         is_between_messages = not self.buf and self.state == parser.AWAITING_CONTROL_LINE
-        while is_between_messages and (found := parser.MSG_RE.match(data, at)) is not None:
+        while is_between_messages and (found := parser.MSG_RE.match(data, offset)) is not None:
             subject, subscription, _, reply, size = found.groups()
             start = found.end()
             end = start + int(size)
@@ -72,9 +72,9 @@ class MessageParser(parser.Parser):
             ):
                 break
             on_message(subject, reply or b"", data[start:end], b"")
-            at = end + parser.CRLF_SIZE
-        if at < len(data):
-            await super().parse(data[at:])
+            offset = end + parser.CRLF_SIZE
+        if offset < len(data):
+            await super().parse(data[offset:])
 
 
 def status_of(headers: bytes) -> tuple[str, str]:
@@ -209,8 +209,8 @@ class NodeClient(Client):
             if not info.get("tls_required") and not info.get("tls_available"):
                 assert self._transport is not None
                 self._transport.close()  # type: ignore[no-untyped-call]
-                where = self._current_server.uri.netloc.rpartition("@")[2]
-                raise UnencryptedServerError(f"{where} does not support TLS, but the settings require TLS")
+                address = self._current_server.uri.netloc.rpartition("@")[2]
+                raise UnencryptedServerError(f"{address} does not support TLS, but the settings require TLS")
             info["tls_required"] = True
         await super()._process_info(info, initial_connection)
 
@@ -307,27 +307,27 @@ async def open_client(config: BusConfig, refusals: Refusals) -> NodeClient:
 
 
 async def _open(config: BusConfig, refusals: Refusals, servers: list[str]) -> NodeClient:
-    async def hear(error: Exception) -> None:
+    async def on_error(error: Exception) -> None:
         log.debug("bus", error=describe(error))
         if (refusal := refusals.report(error)) is not None:
             log.warning("the bus refuses", reason=refusal.reason.code, detail=refusal.detail)
 
-    async def lose() -> None:
+    async def on_disconnect() -> None:
         if not client.leaving:
             log.warning("bus connection lost", reason=Reason.BUS_UNREACHABLE.code)
 
-    async def welcome() -> None:
+    async def on_reconnect() -> None:
         refusals.shut_out = None
         log.info("bus connection back")
 
-    def choose(servers: list[Server], _: dict[str, Any]) -> tuple[Server, float]:
+    def choose_server(servers: list[Server], _: dict[str, Any]) -> tuple[Server, float]:
         server = min(servers, key=lambda server: server.reconnects)
         refused = refusals.shut_out is not None and server.reconnects > 0
         return server, REFUSED_RETRY_S if refused else RECONNECT_WAIT_S
 
     refusals.shut_out = None
     # Load credentials before creating the client, because a client that never connected cannot be closed.
-    proofs = _proofs(config)
+    auth_options = _proofs(config)
     client = NodeClient()
     if config.credentials_file is not None:
         client.credentials = Credentials.read(config.credentials_file)
@@ -339,16 +339,16 @@ async def _open(config: BusConfig, refusals: Refusals, servers: list[str]) -> No
                     servers=servers,
                     dont_randomize=True,
                     inbox_prefix=inbox_prefix(config),
-                    error_cb=hear,
-                    disconnected_cb=lose,
-                    reconnected_cb=welcome,
+                    error_cb=on_error,
+                    disconnected_cb=on_disconnect,
+                    reconnected_cb=on_reconnect,
                     max_reconnect_attempts=-1,
                     reconnect_time_wait=RECONNECT_WAIT_S,
                     ping_interval=PING_S,
                     max_outstanding_pings=MAX_UNANSWERED,
-                    reconnect_to_server_handler=choose,
+                    reconnect_to_server_handler=choose_server,
                     allow_reconnect=True,
-                    **proofs,
+                    **auth_options,
                 )
         except Error as error:
             raise failure(config, error) from error
@@ -391,7 +391,9 @@ def reason_of(error: BaseException | None) -> Reason:
             return error.reason
         case nats.js.errors.APIError(err_code=code) if code in NO_ROOM:
             return Reason.BUS_FULL
-        case nats.js.errors.APIError(description=str(words)) if any(one in words for one in NOT_WRITTEN):
+        case nats.js.errors.APIError(description=str(description)) if any(
+            marker in description for marker in NOT_WRITTEN
+        ):
             return Reason.BUS_FULL
         case nats.js.errors.APIError(err_code=code) if code == TOO_LARGE:
             return Reason.OVERSIZED

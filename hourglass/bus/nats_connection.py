@@ -85,18 +85,18 @@ class NatsConnection:
         except nats.js.errors.NotFoundError:
             return None
 
-    async def ask(self, subject: str, question: bytes = b"", timeout_s: float = SILENCE_S) -> dict[str, Any]:
+    async def ask(self, subject: str, payload: bytes = b"", timeout_s: float = SILENCE_S) -> dict[str, Any]:
         """Send a JetStream API request and return the parsed reply.
 
         Raises a nats-py error on failure, including an error reply: a cluster without a leader cannot report whether a
         stream exists.
         """
         async with self.refusals.raised(subject):
-            message = await self.client.request(subject, question, timeout_s)
-        answer: dict[str, Any] = json.loads(message.data)
-        if "error" in answer:
-            raise nats.js.errors.APIError.from_error(answer["error"])
-        return answer
+            message = await self.client.request(subject, payload, timeout_s)
+        reply: dict[str, Any] = json.loads(message.data)
+        if "error" in reply:
+            raise nats.js.errors.APIError.from_error(reply["error"])
+        return reply
 
     async def retry(
         self, attempt: Callable[[], Awaitable[T]], began: float | None = None, limit_s: float | None = None
@@ -112,30 +112,32 @@ class NatsConnection:
             limit_s: Overall timeout. Default: `bus.publish_timeout_s`.
         """
         clock = asyncio.get_running_loop().time
-        last: BaseException | None = None
+        last_error: BaseException | None = None
         limit_s = self.config.publish_timeout_s if limit_s is None else limit_s
-        ends, patience_s = (began or clock()) + limit_s, FIRST_PATIENCE_S
+        deadline, attempt_timeout_s = (began or clock()) + limit_s, FIRST_PATIENCE_S
         while True:
             try:
                 if self.client.is_closed:
-                    async with asyncio.timeout_at(ends):
+                    async with asyncio.timeout_at(deadline):
                         await self.open_again()
-                async with asyncio.timeout_at(min(ends, clock() + patience_s)):
+                async with asyncio.timeout_at(min(deadline, clock() + attempt_timeout_s)):
                     return await attempt()
             except (nats.js.errors.NoStreamResponseError, nats.js.errors.NotFoundError) as error:
-                last = error
+                last_error = error
                 with suppress(TimeoutError):
-                    async with asyncio.timeout_at(min(ends, clock() + patience_s)):
+                    async with asyncio.timeout_at(min(deadline, clock() + attempt_timeout_s)):
                         await self.try_making_streams()
             except TimeoutError:
-                patience_s *= 2
+                attempt_timeout_s *= 2
             except Error as error:
-                last = error
+                last_error = error
                 if reason_of(error) not in PASSING:
                     raise BusError(reason_of(error), describe(error)) from error
-            if clock() + RETRY_S >= ends:
-                detail = f"{mask(self.config.url)}: {describe(last) if last else 'no answer in time'}"
-                raise BusError(reason_of(last), detail) from last
+            if clock() + RETRY_S >= deadline:
+                detail = (
+                    f"{mask(self.config.url)}: {describe(last_error) if last_error else 'no answer in time'}"
+                )
+                raise BusError(reason_of(last_error), detail) from last_error
             await asyncio.sleep(RETRY_S)
 
     async def open_again(self) -> None:

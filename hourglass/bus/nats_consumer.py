@@ -86,24 +86,24 @@ class Pulls:
             self._news.set_result(None)
 
     async def next(
-        self, stands_s: float = PULL_S, is_enough: Callable[[], bool] = lambda: False
+        self, expires_s: float = PULL_S, is_enough: Callable[[], bool] = lambda: False
     ) -> AsyncIterator[NatsDelivery]:
         """Yield the messages of one pull request until its batch is complete, it expires, or `is_enough` returns True.
 
         Raises an error if heartbeats stop. The final status of an earlier pull may arrive late and must not end this
         pull. Status messages are recognized by their inbox subject, because publishers can forge any header.
         """
-        asked_at = asyncio.get_running_loop().time()
-        inbox = await self._ask(stands_s)
-        ours = self.subscription.subject.removesuffix("*")
+        requested_at = asyncio.get_running_loop().time()
+        inbox = await self._ask(expires_s)
+        inbox_prefix = self.subscription.subject.removesuffix("*")
         for number in range(BATCH):
             while True:
                 if not self._arrived:
                     self._news = asyncio.get_running_loop().create_future()
                     await self.client.time_limits.wait(self._news, SILENCE_S)
                 message = self._arrived.popleft()
-                if not message.subject.startswith(ours):
-                    self.served_at = asked_at
+                if not message.subject.startswith(inbox_prefix):
+                    self.served_at = requested_at
                     yield message
                     break
                 status, description = status_of(message.headers)
@@ -113,18 +113,18 @@ class Pulls:
                     return
                 if status != HEARTBEAT:
                     raise nats.js.errors.ServiceUnavailableError(description=f"{status} {description}")
-                self.served_at = asked_at
+                self.served_at = requested_at
                 if is_enough():
                     return  # The next pull receives this pull's remaining messages.
 
-    async def _ask(self, stands_s: float) -> str:
+    async def _ask(self, expires_s: float) -> str:
         """Send a pull request and return the subject on which the server reports its status."""
         self.count += 1
         inbox = f"{self.subscription.subject.removesuffix('*')}{self.count}"
         request = {
             "batch": BATCH,
             "max_bytes": BATCH_BYTES,
-            "expires": int(stands_s * NANOSECONDS),
+            "expires": int(expires_s * NANOSECONDS),
             "idle_heartbeat": int(HEARTBEAT_S * NANOSECONDS),
         }
         await self.client.publish(pull(self.stream, self.consumer), json.dumps(request).encode(), reply=inbox)
@@ -210,8 +210,8 @@ class DurableConsumer:
                     raise asyncio.CancelledError from error
                 reason = reason_of(error)
                 if reason is not self._trouble:
-                    tell = log.info if reason is Reason.BUS_UNREACHABLE else log.error
-                    tell(
+                    log_method = log.info if reason is Reason.BUS_UNREACHABLE else log.error
+                    log_method(
                         "the consumer is created again",
                         durable=self.durable,
                         reason=reason.code,
@@ -225,9 +225,9 @@ class DurableConsumer:
 
     async def _make(self) -> Pulls:
         await self.bus.open_again()
-        found = await self.add()
-        self._backlog = await self._read_backlog() if found.num_pending or found.num_ack_pending else None
-        self.pulls = await Pulls.open(self.bus.client, self.stream, found.name)
+        info = await self.add()
+        self._backlog = await self._read_backlog() if info.num_pending or info.num_ack_pending else None
+        self.pulls = await Pulls.open(self.bus.client, self.stream, info.name)
         self._trouble = None
         return self.pulls
 
@@ -284,9 +284,9 @@ class DurableConsumer:
             filter_subjects=list(subjects),
         )
         async with self.bus.refusals.raised(consume(self.stream, name)):
-            found = await self.bus.jetstream.add_consumer(self.stream, config)
+            info = await self.bus.jetstream.add_consumer(self.stream, config)
         self._set = wanted
-        return found
+        return info
 
     async def close(self) -> None:
         """End the subscription. The durable consumer remains on the server."""

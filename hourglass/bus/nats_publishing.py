@@ -67,17 +67,17 @@ class Publisher:
             await self.client.publish(
                 subject, data, reply=inbox, headers=None if headers is None else {**headers}
             )
-            answer, status = await self.client.time_limits.wait(confirmed, limit_s)
+            reply_data, status = await self.client.time_limits.wait(confirmed, limit_s)
         finally:
             del self._waiting[key], self.refusals.waiting[stop]
         if status_of(status)[0] == NO_RESPONDERS:
             raise nats.js.errors.NoStreamResponseError
-        if b'"error"' in answer:
-            if _error_code(answer) == NO_RESOURCES:
+        if b'"error"' in reply_data:
+            if _error_code(reply_data) == NO_RESOURCES:
                 raise BusError(
                     Reason.BUS_FULL, "The server has reached `max_file_store` or `max_memory_store`."
                 )
-            raise nats.js.errors.APIError.from_error(json.loads(answer)["error"])
+            raise nats.js.errors.APIError.from_error(json.loads(reply_data)["error"])
         self.stored += 1
 
     async def is_discarded(self, subject: str, data: bytes, limit_s: float) -> bool:

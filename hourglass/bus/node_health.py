@@ -52,16 +52,16 @@ class NodeHealth:
         for consumer in tuple(self.consumers.values()):
             await consumer.check(CHECK_S)
         for stream in streams:
-            seen = await bus.retry(partial(bus.stream_seen, stream.name), limit_s=CHECK_S)
-            if seen is None:
+            stream_info = await bus.retry(partial(bus.stream_seen, stream.name), limit_s=CHECK_S)
+            if stream_info is None:
                 continue
-            self.clock_ahead_s = time.time() - datetime.fromisoformat(seen["ts"]).timestamp()
-            if is_noted(seen):
+            self.clock_ahead_s = time.time() - datetime.fromisoformat(stream_info["ts"]).timestamp()
+            if is_noted(stream_info):
                 raise BusError(
                     Reason.BUS_FULL,
                     f"Another node reports that the stream {stream.name} is not storing messages.",
                 )
-            if is_leaderless(seen):
+            if is_leaderless(stream_info):
                 raise BusError(Reason.BUS_UNREACHABLE, f"The stream {stream.name} has no leader.")
         if access is not None:
             await self._check_permissions(access)
@@ -74,7 +74,9 @@ class NodeHealth:
         # Only newer server releases require the newer acknowledgement subject format.
         needs_both = (server.major, server.minor) >= ACKS_NAME_ACCOUNT
         if refused := [
-            one for one in await forbidden(self.bus, access) if needs_both or not names_account(one)
+            subject
+            for subject in await forbidden(self.bus, access)
+            if needs_both or not names_account(subject)
         ]:
             raise BusError(Reason.BUS_DENIED, f"The server forbids {', '.join(refused)}.")
         self._permitted_until = clock() + PERMITTED_S
@@ -106,17 +108,17 @@ async def look_at_server(bus: NatsConnection, streams: tuple[str, ...]) -> Serve
     """Query the server without creating anything. Raises BusError."""
     try:
         latency_s = min([await bus.client.rtt() for _ in range(TRIES)])
-        answers = {name: await bus.stream_seen(name, ANSWER_S) or {} for name in streams}
+        infos = {name: await bus.stream_seen(name, ANSWER_S) or {} for name in streams}
     except Error as error:
         raise failure(bus.config, error) from error
-    times = [datetime.fromisoformat(one["ts"]).timestamp() for one in answers.values() if "ts" in one]
-    lacks = tuple(name for name, answer in answers.items() if "config" not in answer)
+    times = [datetime.fromisoformat(info["ts"]).timestamp() for info in infos.values() if "ts" in info]
+    missing = tuple(name for name, stream_info in infos.items() if "config" not in stream_info)
     on_disk = tuple(
-        name for name, answer in answers.items() if answer.get("config", {}).get("storage") == "file"
+        name for name, stream_info in infos.items() if stream_info.get("config", {}).get("storage") == "file"
     )
-    full = tuple(name for name, answer in answers.items() if is_noted(answer))
-    leaderless = tuple(name for name, answer in answers.items() if is_leaderless(answer))
-    return ServerSeen(latency_s, max(times, default=None), lacks, on_disk, full, leaderless)
+    full = tuple(name for name, stream_info in infos.items() if is_noted(stream_info))
+    leaderless = tuple(name for name, stream_info in infos.items() if is_leaderless(stream_info))
+    return ServerSeen(latency_s, max(times, default=None), missing, on_disk, full, leaderless)
 
 
 NO_JSON = b"{"
@@ -132,26 +134,26 @@ async def forbidden(bus: NatsConnection, access: Access) -> tuple[str, ...]:
     """Return the subjects that `access` needs but the server denies. Raises BusError if the server does not reply."""
     inbox = inbox_prefix(bus.config)
     subjects = [_example(subject) for subject in permissions_for(access, inbox).publish]
-    asked = {subject: asyncio.create_task(_may_publish(bus, subject)) for subject in subjects}
+    probes = {subject: asyncio.create_task(_may_publish(bus, subject)) for subject in subjects}
     try:
-        await asyncio.wait(asked.values(), return_when=asyncio.FIRST_COMPLETED)
-        await asyncio.wait(asked.values(), timeout=REFUSALS_S)
-        refused = [subject for subject, may in asked.items() if may.done() and not may.result()]
+        await asyncio.wait(probes.values(), return_when=asyncio.FIRST_COMPLETED)
+        await asyncio.wait(probes.values(), timeout=REFUSALS_S)
+        refused = [subject for subject, probe in probes.items() if probe.done() and not probe.result()]
     finally:
-        for may in asked.values():
-            may.cancel()
-        await asyncio.gather(*asked.values(), return_exceptions=True)
+        for probe in probes.values():
+            probe.cancel()
+        await asyncio.gather(*probes.values(), return_exceptions=True)
     return tuple(subject for subject in refused if _by_its_other_name(subject, access, inbox) in refused)
 
 
 def _by_its_other_name(subject: str, access: Access, inbox: str) -> str:
     """Return the equivalent subject for the consumer's alternative name. A node needs only one of the two."""
     for _, durable in access.consumers:
-        own = consumer_of(durable, inbox)
-        if own in subject:
-            return subject.replace(own, durable)
+        keyed_name = consumer_of(durable, inbox)
+        if keyed_name in subject:
+            return subject.replace(keyed_name, durable)
         if durable in subject:
-            return subject.replace(durable, own)
+            return subject.replace(durable, keyed_name)
     return subject
 
 

@@ -96,8 +96,8 @@ class Credentials:
     def renew(self) -> None:
         """Read the file again, and use it if it is complete."""
         with suppress(ConfigError):
-            newest = Credentials.read(self.file)
-            self.jwt, self.seed = newest.jwt, newest.seed
+            latest = Credentials.read(self.file)
+            self.jwt, self.seed = latest.jwt, latest.seed
 
 
 def check_public_key(text: str) -> str:

@@ -41,19 +41,19 @@ class Permissions:
 
 def permissions_for(access: Access, inbox: str) -> Permissions:
     """Return the minimal permissions for `access`, with replies restricted to `inbox`."""
-    asks = [look_at(stream) for stream in access.inspects]
+    api_subjects = [look_at(stream) for stream in access.inspects]
     for stream in access.creates:
-        asks += [create(stream), update(stream)]
-    asks += [delete(stream) for stream in access.deletes]
+        api_subjects += [create(stream), update(stream)]
+    api_subjects += [delete(stream) for stream in access.deletes]
     reader = reader_of(inbox)
     for stream in access.reads:
-        asks += [make_reader(stream, reader), pull(stream, reader), drop_reader(stream, reader)]
-        asks += [list_consumers(stream), look_at_consumer(stream, "*")]
+        api_subjects += [make_reader(stream, reader), pull(stream, reader), drop_reader(stream, reader)]
+        api_subjects += [list_consumers(stream), look_at_consumer(stream, "*")]
     for stream, durable in access.consumers:
         # Also allow the plain durable name, which nodes of the previous release use.
         for name in dict.fromkeys((consumer_of(durable, inbox), durable)):
-            asks += [consume(stream, name), pull(stream, name), *acknowledge(stream, name)]
-    return Permissions((*access.publishes, *asks), (f"{inbox}.>",))
+            api_subjects += [consume(stream, name), pull(stream, name), *acknowledge(stream, name)]
+    return Permissions((*access.publishes, *api_subjects), (f"{inbox}.>",))
 
 
 def inbox_of(public_key: str) -> str:

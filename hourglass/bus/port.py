@@ -185,10 +185,10 @@ def matches_any(patterns: tuple[str, ...], subject: str) -> bool:
 
 def matches(pattern: str, subject: str) -> bool:
     """Match a subject against a NATS pattern, where `*` matches one token and a final `>` matches one or more."""
-    wanted, tokens = pattern.split("."), subject.split(".")
-    for place, token in enumerate(wanted):
+    pattern_tokens, tokens = pattern.split("."), subject.split(".")
+    for index, token in enumerate(pattern_tokens):
         if token == ">":
-            return len(tokens) > place
-        if place >= len(tokens) or token not in ("*", tokens[place]):
+            return len(tokens) > index
+        if index >= len(tokens) or token not in ("*", tokens[index]):
             return False
-    return len(wanted) == len(tokens)
+    return len(pattern_tokens) == len(tokens)

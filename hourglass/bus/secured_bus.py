@@ -58,7 +58,11 @@ class BusChanges:
 
 
 def write_bus(
-    folder: Path, members: Sequence[BusMember], place: Topology, now: datetime, with_former_keys: bool = False
+    folder: Path,
+    members: Sequence[BusMember],
+    topology: Topology,
+    now: datetime,
+    with_former_keys: bool = False,
 ) -> BusChanges:
     """Write all bus configuration files for these members and return what changed.
 
@@ -72,17 +76,20 @@ def write_bus(
         folder.mkdir(parents=True, exist_ok=True)
         known = _known(folder)
         _check_that_somebody_stays(folder, known, members)
-        files = ServerFiles.open(folder, place, now)
-        homes = {member.name: folder / "nodes" / member.name for member in members}
-        homes |= {leaf.node: folder_of(folder, leaf.server.name) for leaf in place.leaves}
-        own = {member.name: member.public_key for member in members}
-        keys = {name: _key(home / SEED, own.get(name), known.get(name)) for name, home in homes.items()}
+        files = ServerFiles.open(folder, topology, now)
+        node_folders = {member.name: folder / "nodes" / member.name for member in members}
+        node_folders |= {leaf.node: folder_of(folder, leaf.server.name) for leaf in topology.leaves}
+        supplied_keys = {member.name: member.public_key for member in members}
+        keys = {
+            name: _key(node_folder / SEED, supplied_keys.get(name), known.get(name))
+            for name, node_folder in node_folders.items()
+        }
         _check_that_keys_differ(keys)
         for member in members:
-            _write_node(homes[member.name], member.name, place, files)
+            _write_node(node_folders[member.name], member.name, topology, files)
         changed = {name for name, key in keys.items() if known.get(name, key) != key}
         former = {name: known[name] for name in changed} if with_former_keys else {}
-        relinked = _write_servers(files, keys, former, members)
+        needs_restart = _write_servers(files, keys, former, members)
         write(folder / NODES, yaml.safe_dump(keys), secret=True)
         removed = tuple(sorted(known.keys() - keys.keys()))
         for name in removed:
@@ -95,7 +102,7 @@ def write_bus(
         rekeyed=tuple(sorted(changed)),
         removed=removed,
         kept=tuple(sorted((keys.keys() & known.keys()) - changed)),
-        relinked=relinked,
+        relinked=needs_restart,
         ending=files.ending(),
     )
 
@@ -113,7 +120,7 @@ def _check_that_somebody_stays(folder: Path, known: Mapping[str, str], members: 
     """Reject a member list that shares no node with the folder. It is probably another network's, and would lock out
     all nodes.
     """
-    if known and not any(one.name in known for one in members if one.access.publishes):
+    if known and not any(member.name in known for member in members if member.access.publishes):
         detail = (
             f"None of the operators and aggregators in {folder} would remain, so the folder may belong to another "
             f"network. If the change is intended, move {folder / NODES} away."
@@ -121,14 +128,14 @@ def _check_that_somebody_stays(folder: Path, known: Mapping[str, str], members: 
         raise ConfigError(Reason.INVALID_CONFIG, detail)
 
 
-def _key(seed: Path, own: str | None, known: str | None) -> str:
+def _key(seed: Path, supplied_key: str | None, current_key: str | None) -> str:
     """Return the node's public key. Generates a seed if the node has no key, and deletes a seed that is obsolete."""
-    if own is not None:
-        if seed.exists() and public_key(seed) != own:
+    if supplied_key is not None:
+        if seed.exists() and public_key(seed) != supplied_key:
             seed.unlink()
-        return own
-    if known is not None:
-        return known
+        return supplied_key
+    if current_key is not None:
+        return current_key
     if not seed.exists():
         write(seed, new_seed() + "\n", secret=True)
     return public_key(seed)
@@ -150,21 +157,25 @@ def _write_servers(
     files: ServerFiles, keys: Mapping[str, str], former: Mapping[str, str], members: Sequence[BusMember]
 ) -> bool:
     """Write every server's files. Return True if any server must be restarted."""
-    users, users_of = {}, {one.name: [one.name] for one in members}
-    for one in members:
-        users[one.name] = _user(one, keys[one.name])
-        if one.name in former:
-            users_of[one.name].append(f"{one.name}, by its former key")
-            users[users_of[one.name][-1]] = _user(one, former[one.name])
+    users, users_of = {}, {member.name: [member.name] for member in members}
+    for member in members:
+        users[member.name] = _user(member, keys[member.name])
+        if member.name in former:
+            users_of[member.name].append(f"{member.name}, by its former key")
+            users[users_of[member.name][-1]] = _user(member, former[member.name])
     # A node that left its operator set is also removed from its site's leaf node.
-    behind = {
+    users_by_leaf = {
         leaf: {user: users[user] for name in leaf.nodes for user in users_of.get(name, ())}
         for leaf in files.place.leaves
     }
-    sites = {leaf.node: Site(keys[leaf.node], its) for leaf, its in behind.items()}
-    relinked = [files.write_server(one, users_of_cluster(users, sites)) for one in files.place.servers]
-    relinked += [files.write_leaf(leaf.server, users_of_leaf(its)) for leaf, its in behind.items()]
-    return any(relinked)
+    sites = {leaf.node: Site(keys[leaf.node], leaf_users) for leaf, leaf_users in users_by_leaf.items()}
+    needs_restart = [
+        files.write_server(server, users_of_cluster(users, sites)) for server in files.place.servers
+    ]
+    needs_restart += [
+        files.write_leaf(leaf.server, users_of_leaf(leaf_users)) for leaf, leaf_users in users_by_leaf.items()
+    ]
+    return any(needs_restart)
 
 
 def _user(member: BusMember, key: str) -> User:
@@ -172,15 +183,15 @@ def _user(member: BusMember, key: str) -> User:
     return User(key, permissions_for(member.access, inbox_of(key)), is_guest=not member.access.creates)
 
 
-def _write_node(home: Path, name: str, place: Topology, files: ServerFiles) -> None:
+def _write_node(node_folder: Path, name: str, topology: Topology, files: ServerFiles) -> None:
     """Write a node's `bus.yaml` and CA certificate."""
-    there = place.nodes_in or home
+    deployed_folder = topology.nodes_in or node_folder
     tls = {}
     if files.authority is not None:
-        write(home / AUTHORITY, files.authority)
-        tls = {"ca_file": str(there / AUTHORITY)}
-    bus = {"url": place.urls(name), "nkey_seed_file": str(there / SEED), "tls": tls}
-    write(home / SETTINGS, yaml.safe_dump({"bus": bus}, sort_keys=False))
+        write(node_folder / AUTHORITY, files.authority)
+        tls = {"ca_file": str(deployed_folder / AUTHORITY)}
+    bus = {"url": topology.urls(name), "nkey_seed_file": str(deployed_folder / SEED), "tls": tls}
+    write(node_folder / SETTINGS, yaml.safe_dump({"bus": bus}, sort_keys=False))
 
 
 def _forget(folder: Path) -> None:

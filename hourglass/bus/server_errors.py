@@ -64,10 +64,10 @@ class Refusals:
         """Fail the calls affected by a connection error. Return a permission error if no call was waiting for it."""
         text = str(error).lower()  # nats-py has already wrapped some of these errors
         if (forbidden := FORBIDDEN.search(text)) is not None:
-            deed, subject = forbidden[1], forbidden[2].replace(PASSED_ON.lower(), ASKED.lower())
-            refusal = BusError(Reason.BUS_DENIED, f"No permission for {deed} to {subject}.")
+            operation, subject = forbidden[1], forbidden[2].replace(PASSED_ON.lower(), ASKED.lower())
+            refusal = BusError(Reason.BUS_DENIED, f"No permission for {operation} to {subject}.")
             # A node without its inbox receives no replies, so a denied subscription affects every call.
-            return None if self._stop(refusal, subject if deed == "publish" else None) else refusal
+            return None if self._stop(refusal, subject if operation == "publish" else None) else refusal
         if isinstance(error, ssl.SSLCertVerificationError):
             is_out_of_date = error.verify_code in OUT_OF_DATE
             reason = Reason.BUS_CERTIFICATE_EXPIRED if is_out_of_date else Reason.BUS_UNTRUSTED
@@ -85,7 +85,11 @@ class Refusals:
 
     def _stop(self, refusal: BusError, subject: str | None = None) -> bool:
         """Fail the calls waiting on `subject`, or all calls if it is None. Return False if there were none."""
-        concerned = [stop for stop, its in self.waiting.items() if subject in (None, its.lower())]
-        for stop in concerned:
+        affected = [
+            stop
+            for stop, waiting_subject in self.waiting.items()
+            if subject in (None, waiting_subject.lower())
+        ]
+        for stop in affected:
             stop(refusal)
-        return bool(concerned)
+        return bool(affected)

@@ -55,14 +55,18 @@ class ServerFiles:
         """Load the folder's CA, or create one. Raises ConfigError if a user-supplied certificate conflicts with the
         topology.
         """
-        certificate, key, own = folder / AUTHORITY, folder / AUTHORITY_KEY, folder / CERTIFICATE
-        if not certificate.exists() and not own.exists():
-            made = new_authority(now)
-            write(key, made.key.decode(), secret=True)
-            write(certificate, made.certificate.decode())
+        certificate, key, server_certificate = (
+            folder / AUTHORITY,
+            folder / AUTHORITY_KEY,
+            folder / CERTIFICATE,
+        )
+        if not certificate.exists() and not server_certificate.exists():
+            issued = new_authority(now)
+            write(key, issued.key.decode(), secret=True)
+            write(certificate, issued.certificate.decode())
         if not certificate.exists() and (place.leaves or place.servers[0].name):
             detail = (
-                f"{own} is your own certificate, but linked servers need certificates from one shared CA: move "
+                f"{server_certificate} is your own certificate, but linked servers need certificates from one shared CA: move "
                 "it away."
             )
             raise ConfigError(Reason.INVALID_CONFIG, detail)
@@ -76,25 +80,28 @@ class ServerFiles:
 
     def write_server(self, server: Server, users: str) -> bool:
         """Write the files of a standalone or clustered server. Return True if the server must be restarted."""
-        there = self._there(server)
+        deployed_folder = self._there(server)
         self._certify(server, in_cluster=bool(server.name))
         return self._write(
             server,
-            own_settings(server, there, stores=True),
-            links_of_server(server, self.place, there),
+            own_settings(server, deployed_folder, stores=True),
+            links_of_server(server, self.place, deployed_folder),
             users,
         )
 
     def write_leaf(self, server: Server, users: str) -> bool:
         """Write the files of a site's leaf node. Return True if the leaf node must be restarted."""
-        there = self._there(server)
+        deployed_folder = self._there(server)
         self._certify(server, in_cluster=False)
         folder = folder_of(self.folder, server.name)
         if (folder / SEED).exists():
             write(folder / LEAF_KEY, key_setting(read_seed(folder / SEED)), secret=True)
             (folder / SEED).unlink()
         return self._write(
-            server, own_settings(server, there, stores=False), links_of_leaf(server, self.place, there), users
+            server,
+            own_settings(server, deployed_folder, stores=False),
+            links_of_leaf(server, self.place, deployed_folder),
+            users,
         )
 
     def renew(self) -> tuple[Path, ...]:
@@ -117,7 +124,7 @@ class ServerFiles:
     def ending(self) -> tuple[Path, ...]:
         """Return the paths of the server certificates that expire soon. Empty for a user-supplied certificate."""
         return tuple(
-            one for one in self._certificates() if self.authority and ends_soon(one.read_bytes(), self.now)
+            path for path in self._certificates() if self.authority and ends_soon(path.read_bytes(), self.now)
         )
 
     def _certificates(self) -> tuple[Path, ...]:
@@ -134,38 +141,38 @@ class ServerFiles:
             write(folder / AUTHORITY, self.authority)
         if self.authority is None:
             return
-        does = certificate.exists() and is_good_for(certificate.read_bytes(), server.hosts, self.now)
+        is_valid = certificate.exists() and is_good_for(certificate.read_bytes(), server.hosts, self.now)
         if self.authority_key is None:
-            if not does:
+            if not is_valid:
                 detail = (
                     f"{certificate} must be reissued. Restore the CA key {self.folder / AUTHORITY_KEY} for this "
                     "run."
                 )
                 raise ConfigError(Reason.INVALID_CONFIG, detail)
-        elif not does or ends_soon(certificate.read_bytes(), self.now):
+        elif not is_valid or ends_soon(certificate.read_bytes(), self.now):
             self._sign(server, in_cluster=in_cluster)
 
     def _sign(self, server: Server, *, in_cluster: bool) -> None:
         assert self.authority is not None
         assert self.authority_key is not None
         authority = IssuedCertificate(self.authority.encode(), self.authority_key)
-        made = certify_server(authority, server.hosts, self.now, in_cluster=in_cluster)
+        issued = certify_server(authority, server.hosts, self.now, in_cluster=in_cluster)
         folder = folder_of(self.folder, server.name)
-        write(folder / KEY, made.key.decode(), secret=True)
-        write(folder / CERTIFICATE, made.certificate.decode())
+        write(folder / KEY, issued.key.decode(), secret=True)
+        write(folder / CERTIFICATE, issued.certificate.decode())
 
-    def _write(self, server: Server, own: str, links: str, users: str) -> bool:
+    def _write(self, server: Server, main_settings: str, links: str, users: str) -> bool:
         folder = folder_of(self.folder, server.name)
-        before = folder / LINKS
-        relinked = before.exists() and _settings(before.read_text("utf-8")) != _settings(links)
-        write(before, links)
+        links_file = folder / LINKS
+        needs_restart = links_file.exists() and _settings(links_file.read_text("utf-8")) != _settings(links)
+        write(links_file, links)
         if (folder / USERS).exists():
-            relinked |= has_more_accounts(users, (folder / USERS).read_text("utf-8"))
+            needs_restart |= has_more_accounts(users, (folder / USERS).read_text("utf-8"))
         # Keep users.conf private: a node's public key is part of the subjects on which the node receives messages.
         write(folder / USERS, users, secret=True, like=folder / KEY)
         if not (folder / OWN).exists():
-            write(folder / OWN, own)
-        return relinked
+            write(folder / OWN, main_settings)
+        return needs_restart
 
 
 def _settings(text: str) -> list[str]:
@@ -175,8 +182,8 @@ def _settings(text: str) -> list[str]:
 
 def has_monitoring_port(folder: Path, server: Server) -> bool:
     """Return True if the server's `nats.conf` opens a monitoring port. Files from earlier releases do not."""
-    own = (folder_of(folder, server.name) / OWN).read_text("utf-8", "replace")
-    return MONITORING_SETTING.search(own) is not None
+    main_settings = (folder_of(folder, server.name) / OWN).read_text("utf-8", "replace")
+    return MONITORING_SETTING.search(main_settings) is not None
 
 
 def folder_of(folder: Path, server: str) -> Path:
@@ -191,13 +198,13 @@ def write(path: Path, text: str, *, secret: bool = False, like: Path | None = No
     and is closed to all other users.
     """
     path.parent.mkdir(parents=True, exist_ok=True)
-    fresh = path.with_name(f".{path.name}.new")
-    fresh.unlink(missing_ok=True)
-    fresh.touch(mode=0o600 if secret else 0o644, exist_ok=False)
-    fresh.write_text(text, "utf-8")
+    temporary = path.with_name(f".{path.name}.new")
+    temporary.unlink(missing_ok=True)
+    temporary.touch(mode=0o600 if secret else 0o644, exist_ok=False)
+    temporary.write_text(text, "utf-8")
     if secret and like is not None and like.exists():
-        share_as(fresh, like)
+        share_as(temporary, like)
     elif secret and path.exists():
         with suppress(ConfigError):  # another user wrote it, and this one needs it now
-            share_as(fresh, path, but=stat.S_IRWXO)
-    fresh.replace(path)
+            share_as(temporary, path, but=stat.S_IRWXO)
+    temporary.replace(path)

@@ -128,12 +128,12 @@ def own_settings(server: Server, there: Path, *, stores: bool) -> str:
     )
 
 
-def links_of_server(server: Server, place: Topology, there: Path) -> str:
+def links_of_server(server: Server, topology: Topology, there: Path) -> str:
     """Render `links.conf` for a standalone or clustered server."""
     text = _listen(server)
     if server.name:
         text += NAME.format(name=quote(server.name))
-    others = [one.url(one.cluster_port) for one in place.servers if one != server]
+    others = [peer.url(peer.cluster_port) for peer in topology.servers if peer != server]
     # JetStream does not start in a cluster of one.
     if others:
         text += CLUSTER.format(
@@ -143,16 +143,16 @@ def links_of_server(server: Server, place: Topology, there: Path) -> str:
             authority=quote(there / AUTHORITY),
             **_proofs(there),
         )
-    if place.leaves:
+    if topology.leaves:
         text += LEAVES.format(port=server.leaf_port, **_proofs(there))
     return text
 
 
-def links_of_leaf(server: Server, place: Topology, there: Path) -> str:
+def links_of_leaf(server: Server, topology: Topology, there: Path) -> str:
     """Render `links.conf` for a site's leaf node."""
     return _listen(server) + REMOTES.format(
         name=quote(server.name),
-        urls=quote_list([one.url(one.leaf_port) for one in place.servers], "      "),
+        urls=quote_list([peer.url(peer.leaf_port) for peer in topology.servers], "      "),
         key=LEAF_KEY,
         asked=ASKED,
         passed=PASSED_ON,
@@ -176,7 +176,7 @@ def _proofs(there: Path) -> dict[str, str]:
 
 def quote_list(texts: Sequence[str], indent: str) -> str:
     """Format a list in NATS configuration syntax, one string per line."""
-    return "[\n" + "".join(f"{indent}  {quote(one)}\n" for one in texts) + f"{indent}]"
+    return "[\n" + "".join(f"{indent}  {quote(text)}\n" for text in texts) + f"{indent}]"
 
 
 def quote(value: Path | str) -> str:

@@ -91,23 +91,31 @@ class Site:
 
 def users_of_cluster(users: Mapping[str, User], sites: Mapping[str, Site]) -> str:
     """Render `users.conf` for a standalone or clustered server, given the nodes and sites by name."""
-    guests = {name: _asking(one) for name, one in users.items() if one.is_guest}
-    says = {GUESTS: _all_of(users[name].permissions.publish for name in guests)}
-    says |= {
-        name: _all_of(one.permissions.publish for one in site.users.values()) for name, site in sites.items()
+    guests = {name: _asking(user) for name, user in users.items() if user.is_guest}
+    subjects_by_account = {GUESTS: _all_of(users[name].permissions.publish for name in guests)}
+    subjects_by_account |= {
+        name: _all_of(user.permissions.publish for user in site.users.values())
+        for name, site in sites.items()
     }
-    heard_from = {
-        subject: [name for name, its in says.items() if subject in its] for subject in _all_of(says.values())
+    accounts_by_subject = {
+        subject: [
+            name for name, account_subjects in subjects_by_account.items() if subject in account_subjects
+        ]
+        for subject in _all_of(subjects_by_account.values())
     }
     return CLUSTER.format(
-        hosts=_users({name: one for name, one in users.items() if name not in guests}, "      "),
-        exports="\n".join(_export(*one) for one in heard_from.items()),
+        hosts=_users({name: user for name, user in users.items() if name not in guests}, "      "),
+        exports="\n".join(_export(*entry) for entry in accounts_by_subject.items()),
         guests=_users(guests, "      "),
         asked=ASKED,
         passed=PASSED_ON,
-        imports="\n".join(map(_import, says[GUESTS])),
+        imports="\n".join(map(_import, subjects_by_account[GUESTS])),
         sites="".join(
-            SITE.format(name=quote(name), key=site.public_key, imports="\n".join(map(_import, says[name])))
+            SITE.format(
+                name=quote(name),
+                key=site.public_key,
+                imports="\n".join(map(_import, subjects_by_account[name])),
+            )
             for name, site in sorted(sites.items())
         ),
     )
@@ -129,7 +137,7 @@ def _all_of(subjects: Iterable[Iterable[str]]) -> tuple[str, ...]:
 
 def users_of_leaf(users: Mapping[str, User]) -> str:
     """Render `users.conf` for a leaf node, given the nodes that connect through it."""
-    return LEAF.format(users=_users({name: _asking(one) for name, one in users.items()}, "    "))
+    return LEAF.format(users=_users({name: _asking(user) for name, user in users.items()}, "    "))
 
 
 def _asking(user: User) -> User:
@@ -138,10 +146,10 @@ def _asking(user: User) -> User:
     return replace(user, permissions=replace(user.permissions, publish=publish))
 
 
-def _export(subject: str, whose: Iterable[str]) -> str:
-    answers = "stream" if is_pull(subject) else "singleton"
-    accounts = ", ".join(map(quote, whose))
-    return f"      {{ service: {quote(subject)}, response_type: {answers}, accounts: [{accounts}] }}"
+def _export(subject: str, account_names: Iterable[str]) -> str:
+    response_type = "stream" if is_pull(subject) else "singleton"
+    accounts = ", ".join(map(quote, account_names))
+    return f"      {{ service: {quote(subject)}, response_type: {response_type}, accounts: [{accounts}] }}"
 
 
 def _import(subject: str) -> str:
@@ -150,14 +158,14 @@ def _import(subject: str) -> str:
 
 
 def _users(users: Mapping[str, User], indent: str) -> str:
-    return "\n".join(f"{indent}# {name}\n{_user(one, indent)}" for name, one in sorted(users.items()))
+    return "\n".join(f"{indent}# {name}\n{_user(user, indent)}" for name, user in sorted(users.items()))
 
 
 def _user(user: User, indent: str) -> str:
     """Render one user. Leaf connections are disallowed for it, because some NATS releases skip their permissions."""
-    more = indent + "    "
+    inner_indent = indent + "    "
     return (
         f"{indent}{{ nkey: {user.public_key}, allowed_connection_types: [STANDARD], permissions: {{\n"
-        f"{more}publish: {{ allow: {quote_list(user.permissions.publish, more)} }}\n"
-        f"{more}subscribe: {{ allow: {quote_list(user.permissions.subscribe, more)} }} }} }}"
+        f"{inner_indent}publish: {{ allow: {quote_list(user.permissions.publish, inner_indent)} }}\n"
+        f"{inner_indent}subscribe: {{ allow: {quote_list(user.permissions.subscribe, inner_indent)} }} }} }}"
     )
