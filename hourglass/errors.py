@@ -1,31 +1,33 @@
-"""The error tree.
+"""The exception hierarchy.
 
-    HourglassError
-    ├── DefinitionError (ValueError)    the author's: a workflow that cannot be
-    ├── ConfigError (ValueError)        the user's: a setting or key that cannot be used
-    ├── DecodeError (ValueError)        a peer's: bytes that are no message
-    ├── RefusedError                    a peer's: a request or answer that must not be followed
-    ├── PointError (ValueError)         whoever sent the point
-    ├── ChainError (ConnectionError)    the world's: the chain does not answer
-    │   └── RevertedError               the contract's answer is no
-    ├── BusError (ConnectionError)      the world's: the bus does not answer
-    ├── WebhookError (ConnectionError)  the world's: nobody hears of an alert
-    ├── HandlerError (RuntimeError)     the author's: a handler that failed
-    ├── ExecutionError (RuntimeError)   a run of a workflow that failed or was cancelled
-    └── SignerError (RuntimeError)      ours to stop at: the signer must not or cannot sign
+```
+HourglassError
+├── DefinitionError (ValueError)    a workflow definition is invalid
+├── ConfigError (ValueError)        a setting or key cannot be used
+├── DecodeError (ValueError)        received bytes are not a valid message
+├── RefusedError                    a peer's request or response failed verification
+├── PointError (ValueError)         a curve point is invalid
+├── ChainError (ConnectionError)    an RPC request failed
+│   └── RevertedError               a contract call reverted
+├── BusError (ConnectionError)      a bus operation failed
+├── WebhookError (ConnectionError)  an alert could not be delivered
+├── HandlerError (RuntimeError)     a handler failed
+├── ExecutionError (RuntimeError)   an execution failed or was cancelled
+└── SignerError (RuntimeError)      the signer refuses or is unable to sign
+```
 
-Expected outcomes (duplicate, late, not a member) are values, not exceptions. An exception is for a caller
-that can do nothing locally.
+Expected outcomes (duplicate, late, not a member) are return values. Exceptions are for failures that the caller cannot
+handle locally.
 """
 
 from hourglass.reasons import Reason
 
 
 class HourglassError(Exception):
-    """Anything this project raises on purpose.
+    """Base class of all errors that Hourglass raises deliberately.
 
-    `reason` is from the closed list; `detail` holds this case's particulars and no secrets. The text is
-    one sentence of what happened, the particulars, and what to do next.
+    `reason` is the reason code, and `detail` describes the specific case without secrets. The string form consists of
+    the reason's summary, the detail and the remedy.
     """
 
     def __init__(self, reason: Reason, detail: str = "") -> None:
@@ -41,9 +43,9 @@ class HourglassError(Exception):
 
 
 class DefinitionError(HourglassError, ValueError):
-    """A workflow definition that can never run. `detail` names the phase and what is wrong with it.
+    """Raised for an invalid workflow definition. `detail` names the phase and the problem.
 
-    `rule` is the contract's custom error for the same, empty where only Python could see it.
+    `rule` is the name of the contract's equivalent custom error, or empty if only Python checks the rule.
     """
 
     def __init__(self, detail: str, rule: str = "") -> None:
@@ -52,33 +54,36 @@ class DefinitionError(HourglassError, ValueError):
 
 
 class ConfigError(HourglassError, ValueError):
-    """A configuration or key that cannot be used."""
+    """Raised when a configuration or key cannot be used."""
 
 
 class DecodeError(HourglassError, ValueError):
-    """Bytes from outside that are no message of ours."""
+    """Raised when received bytes are not a valid message."""
 
 
 class RefusedError(HourglassError):
-    """A request or answer that must not be followed."""
+    """Raised when a peer's request or response fails verification."""
 
 
 class PointError(HourglassError, ValueError):
-    """A curve point from outside that is invalid."""
+    """Raised when a received curve point is invalid."""
 
     def __init__(self, detail: str) -> None:
         super().__init__(Reason.INVALID_POINT, detail)
 
 
 class ChainError(HourglassError, ConnectionError):
-    """The chain did not answer, or its answer cannot be believed."""
+    """Raised when an RPC request fails or its response cannot be trusted."""
 
 
 class RevertedError(ChainError):
-    """A call or transaction that the contract refuses. `error_name` is its custom error, if known.
+    """Raised when a contract call or transaction reverts.
 
-    `is_foretold`: it would, once what waits in the pool is mined, which may never be. `was_mined`: its transaction has
-    cost gas for nothing. `data`: the contract's answer, where only the caller knows what it means.
+    Attributes:
+        error_name: The name of the contract's custom error, if known.
+        is_foretold: True if the revert is only predicted from pending transactions, which may never be mined.
+        was_mined: True if the transaction was mined, so its gas was spent.
+        data: The raw revert data, for errors that only the caller can decode.
     """
 
     def __init__(self, reason: Reason, error_name: str, detail: str = "", data: bytes = b"") -> None:
@@ -89,23 +94,23 @@ class RevertedError(ChainError):
 
 
 class BusError(HourglassError, ConnectionError):
-    """The bus did not take or give a message."""
+    """Raised when a bus operation, such as publishing or reading a message, fails."""
 
 
 class WebhookError(HourglassError, ConnectionError):
-    """The webhook did not take an alert."""
+    """Raised when an alert cannot be delivered to the webhook."""
 
 
 class HandlerError(HourglassError, RuntimeError):
-    """A handler that raised, hung, crashed or returned the wrong thing."""
+    """Raised when a handler raises an exception, times out, crashes or returns an invalid value."""
 
 
 class ExecutionError(HourglassError, RuntimeError):
-    """An execution that failed or was cancelled. `detail` is the sentence that `hourglass why` gives."""
+    """Raised when an execution failed or was cancelled. `detail` is the explanation that `hourglass why` prints."""
 
     def __str__(self) -> str:
         return f"{self.detail} → {self.advice}"
 
 
 class SignerError(HourglassError, RuntimeError):
-    """The signer refuses, or its journal or key is unavailable."""
+    """Raised when the signer refuses to sign, or its journal or key is unavailable."""

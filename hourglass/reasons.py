@@ -1,29 +1,36 @@
-"""The one closed list of reasons: why anything was refused, missed, or failed.
+"""The complete list of reason codes for refusals, missed phases and failures.
 
-Every refusal, miss and failure in every node carries exactly one of these. Log fields, messages, the status API,
-`hourglass status` and `docs/reasons.md` all take theirs from this file, so a reason that is not here cannot be
-reported, and one that is here is documented.
+Every refusal, miss and failure in a node carries exactly one reason. Log fields, messages, the status API, `hourglass
+status` and `docs/reasons.md` all use this list, so every reason that can be reported is documented.
 
-A reason says *whose fault* it is, because that is the operator's first question.
+Each reason also names the party that has to act on it.
 """
 
 from enum import Enum
 
 
 class Fault(Enum):
-    """Who has to act when a reason appears."""
+    """The party that has to act on a reason."""
 
     AUTHOR = "the workflow's author"
     OPERATOR = "this operator"
     AGGREGATOR = "the aggregator"
     PEER = "the sender"
     USER = "the user"
-    WORLD = "whoever runs the bus, the chain endpoint or the network"
+    WORLD = "the administrator of the bus, the RPC endpoint or the network"
     NOBODY = "nobody"
 
 
 class Reason(Enum):
-    """One cause. `code` is its stable name in metrics, logs and messages."""
+    """A reason code with its explanation.
+
+    Attributes:
+        code: The stable name used in metrics, logs and messages.
+        fault: The party that has to act.
+        summary: One sentence that says what happened.
+        cause: The likely causes.
+        advice: The remedy.
+    """
 
     code: str
     fault: Fault
@@ -32,7 +39,7 @@ class Reason(Enum):
     advice: str
 
     def __new__(cls, code: str, fault: Fault, summary: str, cause: str, advice: str) -> "Reason":
-        """One row of the table below."""
+        """Create an enum member whose value is its code."""
         reason = object.__new__(cls)
         reason._value_ = code
         reason.code = code
@@ -50,202 +57,218 @@ class Reason(Enum):
     OVERSIZED = (
         "oversized", Fault.PEER,
         "The message is larger than the protocol allows.",
-        "Its bytes, or one of its fields, exceed the limits in docs/reference/messages.md.",
-        "Ask the sender to upgrade. If many arrive, find out who floods its subject.",
+        "The message or one of its fields exceeds a size limit in docs/reference/messages.md.",
+        "Ask the sender to upgrade. If many such messages arrive, find out which node is flooding the subject.",
     )
     MALFORMED = (
         "malformed", Fault.PEER,
         "The message cannot be decoded.",
-        "It is not msgpack, or a field is missing or has the wrong type.",
-        "Ignore a rare one. Otherwise ask the sender for its release; if that is current, treat it as hostile.",
+        "The message is not valid msgpack, or a field is missing or has the wrong type.",
+        "Ignore isolated cases. If it recurs, check the sender's release; treat an up-to-date sender as malicious.",
     )
     UNSUPPORTED_VERSION = (
         "unsupported_version", Fault.PEER,
-        "The message speaks a newer protocol version.",
+        "The message uses a newer protocol version.",
         "The sender runs a later release, whose messages this node cannot read.",
         "Upgrade this node.",
     )
     UNKNOWN_MESSAGE = (
         "unknown_message", Fault.PEER,
-        "The message is of an unknown kind.",
-        "A later release added it, or the sender is not a Hourglass node.",
-        "Upgrade this node if the sender is newer. Otherwise ignore a rare one.",
+        "The message type is unknown.",
+        "A later release added this message type, or the sender is not a Hourglass node.",
+        "Upgrade this node if the sender runs a newer release. Otherwise ignore isolated cases.",
     )
     SUBJECT_MISMATCH = (
         "subject_mismatch", Fault.PEER,
-        "The message's content contradicts its subject.",
+        "The message's content does not match its bus subject.",
         "A message for one operator, phase or execution was published on the subject of another.",
         "Check the bus permissions: each operator may publish only on its own subjects.",
     )
 
-    # ── Requests that an agent does not follow ────────────────────────────────────────────────────
+    # ── Requests that an agent refuses ────────────────────────────────────────────────────────────
     WRONG_CHAIN = (
         "wrong_chain", Fault.PEER,
         "The request or the endpoint is for another chain.",
-        "Its chain id is not the one in this node's settings.",
-        "Compare `chain.chain_id` with the endpoint's. If both are right, two networks share a bus account.",
+        "The chain ID of the request or RPC endpoint differs from the one in this node's settings.",
+        (
+"Compare `chain.chain_id` with the endpoint's chain ID. If both are right, two networks share a bus "
+            "account."
+),
     )
     WRONG_CONTRACT = (
         "wrong_contract", Fault.PEER,
         "The request is for another contract.",
-        "Its state machine or task mailbox is not the one in this node's settings.",
+        "The request names a state machine or task mailbox other than the one in this node's settings.",
         "Compare `chain.state_machine` and `chain.task_mailbox` in the settings of both nodes.",
     )
     WRONG_OPERATOR_SET = (
         "wrong_operator_set", Fault.PEER,
-        "The message names another operator set than the phase's.",
+        "The message names the wrong operator set for the phase.",
         "The contract assigned this phase to another operator set.",
-        "Ignore a rare one. Otherwise find out who publishes it.",
+        "Ignore isolated cases. If it recurs, find out which node publishes these messages.",
     )
     WRONG_ATTEMPT = (
         "wrong_attempt", Fault.PEER,
         "The message belongs to another attempt or tick of the phase.",
-        "It is a replay, or was delayed until a new attempt had started.",
+        "The message is a replay, or was delayed until a new attempt had started.",
         "Nothing to do.",
     )
     UNKNOWN_WORKFLOW = (
         "unknown_workflow", Fault.OPERATOR,
         "This agent has no handlers for the workflow.",
         "None of the agent's `workflows` compiles to the definition that is registered on the chain.",
-        "Deploy the registered version of the workflow's code, name it under `workflows`, and restart the agent.",
+        "Deploy the registered version of the workflow's code, list it under `workflows`, and restart the agent.",
     )
     UNKNOWN_EXECUTION = (
         "unknown_execution", Fault.PEER,
-        "The chain does not know the execution or phase.",
-        "This node's chain endpoint lags, a reorg removed the execution, or it never started.",
-        "Ignore a rare one. Otherwise compare the endpoint's newest block with a block explorer's.",
+        "The execution or phase was not found on-chain.",
+        "This node's RPC endpoint lags, a reorg removed the execution, or the execution never started.",
+        "Ignore isolated cases. If it recurs, compare the endpoint's head block with a block explorer's.",
     )
     PHASE_NOT_OPEN = (
         "phase_not_open", Fault.NOBODY,
         "The phase is not open.",
-        "It has ended, or still waits for its dependencies or its trigger.",
-        "Nothing to do. If it is frequent, compare the chain endpoint's newest block with a block explorer's.",
+        "The phase has ended, or is still waiting for its dependencies or its trigger.",
+        "Nothing to do. If this is frequent, compare the RPC endpoint's head block with a block explorer's.",
     )
     DEADLINE_PASSED = (
         "deadline_passed", Fault.NOBODY,
         "The phase's deadline has passed.",
-        "Its time, fixed when the phase started, was over before the work was done.",
-        "Nothing to do if it is rare. Otherwise raise the phase's timeout in the workflow.",
+        "The deadline, which is fixed when the phase starts, passed before the work was finished.",
+        "Nothing to do if this is rare. Otherwise raise the phase's timeout in the workflow.",
     )
     INPUTS_MISMATCH = (
         "inputs_mismatch", Fault.AGGREGATOR,
-        "The request's inputs are not those that the contract fixed.",
-        "The hash of the payload, a dependency's result or a trigger's data is not the phase's inputsHash.",
-        "Report the aggregator that sent it to the AVS. The agent was right to refuse.",
+        "The request's inputs do not match the inputs hash stored on-chain.",
+        "The payload, dependency results and trigger data in the request do not hash to the phase's `inputsHash`.",
+        "Report the sending aggregator to the AVS. The agent's refusal was correct.",
     )
     WRONG_REFERENCE_TIMESTAMP = (
         "wrong_reference_timestamp", Fault.AGGREGATOR,
-        "The message names another operator table than the contract.",
-        "Its reference timestamp is not the one that the contract stored when the phase started.",
-        "Report the aggregator that sent it to the AVS. The agent was right to refuse.",
+        "The message names the wrong operator table for the phase.",
+        "The message's reference timestamp differs from the one that the contract stored when the phase started.",
+        "Report the sending aggregator to the AVS. The agent's refusal was correct.",
     )
     NOT_A_MEMBER = (
         "not_a_member", Fault.PEER,
         "The operator is not in the operator set's table at the reference timestamp.",
-        "The operator registered later, left, or has no stake or key in that table.",
+        "The operator registered later, deregistered, or has no stake or key in that operator table.",
         (
-            "If it is your operator, check its registration and allocation, then wait for the next table: later "
-            "phases use it."
+            "If this is your operator, check its registration and allocation, then wait for the next operator "
+                "table, which later phases will use."
         ),
     )
     TABLE_UNAVAILABLE = (
         "table_unavailable", Fault.WORLD,
         "The operator table could not be read.",
-        "The chain has no table for this set and timestamp, or the endpoint did not answer.",
-        "Check the chain endpoint, and that the set's stake table was published. The node tries again by itself.",
+        "The chain has no table for this operator set and reference timestamp, or the RPC endpoint did not respond.",
+        "Check the RPC endpoint, and that the set's operator table was published. The node retries automatically.",
     )
     TABLE_DISABLED = (
         "table_disabled", Fault.WORLD,
         "The operator table's root has been disabled.",
-        "EigenLayer withdrew the stake table that the phase uses. No certificate that refers to it is accepted.",
-        "Wait for the next stake table: the phase's next attempt, or a new task, uses that one.",
+        (
+"EigenLayer disabled the operator table that the phase uses, so the verifier rejects all certificates for "
+            "it."
+),
+        "Wait for the next operator table. The phase's next attempt, or a new task, will use the new table.",
     )
     TABLE_MISMATCH = (
         "table_mismatch", Fault.WORLD,
         "The operator table does not match the verifier's root.",
-        "The endpoint answered from another block, or lies; or the table has a new format.",
-        "Use another chain endpoint. Nothing is signed with such a table.",
+        "The RPC endpoint returned data from another block or incorrect data, or the table has a new format.",
+        "Use another RPC endpoint. Nothing is signed with a table that fails this check.",
     )
     TABLE_STALE = (
         "table_stale", Fault.WORLD,
         "The operator table is too old for the phase to finish.",
-        "The set's maximum staleness ends before the phase's deadline.",
-        "Publish a new stake table for the operator set.",
+        "The operator table will exceed the operator set's maximum staleness before the phase's deadline.",
+        "Publish a new operator table for the operator set.",
     )
 
     # ── Proposals ─────────────────────────────────────────────────────────────────────────────────
     WRONG_ROUND = (
         "wrong_round", Fault.PEER,
         "The proposal is for another round.",
-        "It arrived too early, or after its round had ended.",
+        "The proposal arrived before its round began or after its round ended.",
         "Nothing to do: the next round's proposer takes over.",
     )
     WRONG_PROPOSER = (
         "wrong_proposer", Fault.AGGREGATOR,
-        "The proposal is not from the aggregator whose turn it is.",
-        "Its signature is not by the aggregator that the round belongs to.",
+        "The proposal is not from the round's leader.",
+        "The proposal was not signed by the aggregator that leader rotation assigns to this round.",
         "Compare the contract's list of aggregators with the aggregators' keys.",
     )
     AGGREGATOR_UNLISTED = (
         "aggregator_unlisted", Fault.OPERATOR,
-        "The contract does not list this aggregator.",
-        "Its account is not in the state machine's `aggregators()`: agents refuse its proposals, and it earns nothing.",
-        "Ask the contract's admin to list it, or use the listed account. Until then it submits what others leave.",
+        "This aggregator is not on the contract's allowlist.",
+        (
+"The account is not in the state machine's `aggregators()`, so agents refuse its proposals and it earns no "
+            "fees."
+),
+        (
+"Ask the contract's admin to allowlist the account, or use an allowlisted one. Until then the node submits "
+            "only results that other aggregators have not."
+),
     )
     SECOND_PROPOSAL = (
         "second_proposal", Fault.AGGREGATOR,
         "The proposer sent two different proposals for one round.",
-        "The proposer is faulty or hostile. Only its first proposal counts.",
-        "Keep both messages and report them to the AVS: together they are proof.",
+        "The proposer is faulty or malicious. Only its first proposal counts.",
+        "Keep both proposals and report them to the AVS: together they prove equivocation.",
     )
     NOT_ENOUGH_OBSERVATIONS = (
         "not_enough_observations", Fault.AGGREGATOR,
-        "The proposal has observations of less stake than needed.",
-        "The proposer left observations out, or proposed too early.",
-        "Nothing to do: the next round begins soon. If it is frequent, tell the AVS.",
+        "The proposal's observations represent less stake than the threshold.",
+        "The proposer omitted observations, or proposed too early.",
+        "Nothing to do: the next round begins soon. If this is frequent, notify the AVS.",
     )
     DUPLICATE_OBSERVATION = (
         "duplicate_observation", Fault.AGGREGATOR,
         "The proposal counts one operator's observation twice.",
-        "The proposer gave an operator more weight than its stake.",
-        "Report the aggregator that sent it to the AVS. The agent was right to refuse.",
+        "The proposer included an operator twice, which would give the operator more weight than its stake.",
+        "Report the sending aggregator to the AVS. The agent's refusal was correct.",
     )
     FORGED_OBSERVATION = (
         "forged_observation", Fault.PEER,
-        "An observation's signature is not its operator's.",
-        "It was invented, altered on the way, or signed with another key than the registered one.",
-        "If it is your operator, compare `operator_key` with the registered address. Otherwise tell the AVS.",
+        "An observation was not signed by its operator.",
+        "The observation was forged, altered in transit, or signed with a key other than the operator's.",
+        "If this is your operator, compare `operator_key` with the registered address. Otherwise notify the AVS.",
     )
     REDUCER_FAILED = (
         "reducer_failed", Fault.AUTHOR,
         "The reducer cannot reduce these observations.",
-        "It raised an exception: values are out of range, of the wrong type, or do not agree.",
+        (
+"The reducer raised an exception, for example because values are out of range, of the wrong type, or "
+            "disagree."
+),
         "See the agent's log for the traceback, and test the reducer with the recorded observations.",
     )
     REDUCER_UNKNOWN = (
         "reducer_unknown", Fault.AUTHOR,
         "The agent does not have the phase's reducer.",
         (
-            "For gRPC performers the agent reduces, but the workflow names a custom reducer or one that needs the "
-            "values' type."
+            "With a gRPC performer the agent runs the reducer itself, but the workflow uses a custom reducer or "
+                "one that needs the values' type."
         ),
-        "Use a reducer of docs/developers/performers.md, or give the agent the Python workflow.",
+        "Use a reducer listed in docs/developers/performers.md, or give the agent the Python workflow.",
     )
 
     NOT_AHEAD = (
         "not_ahead", Fault.NOBODY,
-        "The phase is worked once the chain has started it.",
+        "The phase cannot be executed speculatively, so it runs after it starts on-chain.",
         (
-            "Its code reads the chain or the deadline, its condition looks at more than results, or the operator's "
-            "release, performer, endpoint or state machine takes no phase ahead of its start."
+            "The handler reads the chain or the deadline, the condition depends on more than earlier results, or "
+                "the operator's release, performer, RPC endpoint or state machine does not support speculative "
+                "execution."
         ),
-        "Nothing to do: it takes a block longer than phases that need nothing but earlier results.",
+        "Nothing to do: the phase takes one block longer than a phase that is executed speculatively.",
     )
     BUILT_ON_ANOTHER = (
         "built_on_another", Fault.NOBODY,
-        "The operator has worked a later phase on another result of this one.",
-        "That result has its quorum's certificate, which the chain has not taken yet.",
-        "Nothing to do: whoever collects signatures finds the earlier ones.",
+        "The operator has already executed a later phase on a different result of this phase.",
+        "The other result already has a quorum certificate, which has not been mined yet.",
+        "Nothing to do: the aggregator will collect the signatures of the earlier result.",
     )
 
     # ── Ticks and series ──────────────────────────────────────────────────────────────────────────
@@ -253,221 +276,270 @@ class Reason(Enum):
         "wrong_tick", Fault.PEER,
         "The phase has no such tick.",
         "The message names a tick after the last one, or the phase has no ticks.",
-        "Ask the sender to upgrade. If its release is current, it is faulty or hostile.",
+        "Ask the sender to upgrade. A sender that is already up to date is faulty or malicious.",
     )
     TICK_NOT_DUE = (
         "tick_not_due", Fault.PEER,
         "The tick is not due yet.",
-        "The sender's clock is ahead of this node's, or this node is of an earlier release and waits for a block.",
-        "Nothing to do: it is asked for again. If it is frequent, have both machines set their clocks by NTP.",
+        "The sender's clock is ahead of this node's, or this node runs an earlier release that waits for a block.",
+        "Nothing to do: the request is resent. If this is frequent, synchronize both machines' clocks with NTP.",
     )
     TICK_MISSED = (
         "tick_missed", Fault.WORLD,
         "The tick ended without a quorum.",
         (
-            "Too few operators answered before the next tick was due. An operator that says so itself was down, or "
-            "its handler is slower than the interval."
+            "Too few operators responded before the next tick was due. If an operator reports this reason itself, "
+                "its agent was down or its handler is slower than the tick interval."
         ),
-        "Ignore a rare one: the phase goes on with a gap. Otherwise see who did not answer, or lengthen the interval.",
+        (
+"Ignore isolated cases: the phase continues with a gap. Otherwise check which operators did not respond, "
+            "or lengthen the interval."
+),
     )
     TICK_SIGNED = (
         "tick_signed", Fault.WORLD,
         "The signer refused to sign a second value for one tick.",
-        "Too few operators signed an earlier round's proposal, and a later one has other observations.",
-        "Ignore a rare one: the phase goes on, at worst with a gap. If it is frequent, compare the machines' clocks.",
+        "Too few operators signed an earlier round's proposal, and a later proposal has different observations.",
+        (
+"Ignore isolated cases: the phase continues, at worst with a gap. If this is frequent, check the nodes' "
+            "clocks."
+),
     )
     RESULT_SIGNED = (
         "result_signed", Fault.WORLD,
         "The signer refused to sign a second result for a phase that it had signed speculatively.",
-        "A speculative result was not mined, and the handler or the next proposal now gives another one.",
-        "Ignore a rare one: the agent repeats its first result, or signs the next round's proposal.",
+        "A speculative result was not mined, and the handler or the next proposal produced a different result.",
+        "Ignore isolated cases: the agent resends its first result, or signs the next round's proposal.",
     )
     TICK_NOT_CERTIFIED = (
         "tick_not_certified", Fault.AGGREGATOR,
-        "The proposal calls a tick certified that is not.",
-        "Its signers have too little stake, or their joint signature is invalid.",
-        "Report the aggregator that sent it to the AVS. The agent was right to refuse.",
+        "The proposal includes a tick without a valid certificate.",
+        "The tick's signers hold too little stake, or their aggregate signature is invalid.",
+        "Report the sending aggregator to the AVS. The agent's refusal was correct.",
     )
     TICK_LEFT_OUT = (
         "tick_left_out", Fault.AGGREGATOR,
-        "The proposed series leaves out a tick that has its quorum.",
-        "The proposer did not know the tick, or hides it.",
-        "Nothing to do: the next round's proposer takes over. If it is frequent, tell the AVS.",
+        "The proposed series omits a certified tick.",
+        "The proposer did not receive the tick's certificate, or is censoring the tick.",
+        "Nothing to do: the next round's proposer takes over. If this is frequent, notify the AVS.",
     )
     SERIES_NOT_OVER = (
         "series_not_over", Fault.AGGREGATOR,
         "The proposed series is not over yet.",
-        "Ticks are still due, or one may still be certified. The proposer's clock may be ahead of this node's.",
-        "Nothing to do: it is proposed again. If it is frequent, have both machines set their clocks by NTP.",
+        "More ticks are due, or a tick may still be certified. The proposer's clock may be ahead of this node's.",
+        (
+"Nothing to do: the series is proposed again. If this is frequent, synchronize both machines' clocks with "
+            "NTP."
+),
     )
     WRONG_SERIES = (
         "wrong_series", Fault.AGGREGATOR,
-        "The proposed series does not follow from its ticks.",
-        "Its ticks are out of order or lack a value, or it ends too early or too late.",
-        "Report the aggregator that sent it to the AVS. The agent was right to refuse.",
+        "The proposed series is inconsistent with its ticks.",
+        "The ticks are out of order or lack a value, or the series ends too early or too late.",
+        "Report the sending aggregator to the AVS. The agent's refusal was correct.",
     )
     RESULT_NOT_FINAL = (
         "result_not_final", Fault.NOBODY,
-        "This operator's endpoint does not hold the result as finally as another chain needs it.",
-        "Its block is not finalized or lacks confirmations, a reorg removed it, or its consumer was changed.",
-        "Nothing to do: the agent is asked again. If other operators see it, replace this node's chain endpoint.",
+        "The result is not final enough for a cross-chain report, according to this operator's endpoint.",
+        (
+"The result's block is not finalized or lacks confirmations, a reorg removed it, or the consumer was "
+            "changed."
+),
+        (
+"Nothing to do: the request is resent. If other operators see the result as final, replace this node's RPC "
+            "endpoint."
+),
     )
     REPORT_EXPIRED = (
         "report_expired", Fault.WORLD,
-        "The report to another chain has expired.",
-        "A signed report is valid for an hour at most, and is renewed for 30 days after its phase started.",
-        "Aggregators renew it; by hand, request a new report. After 30 days, execute the workflow again.",
+        "The cross-chain report has expired.",
+        "A signed report is valid for at most an hour, and can be renewed until 30 days after its phase started.",
+        (
+"Aggregators renew reports automatically. If you relay manually, request a new report. After 30 days, "
+            "execute the workflow again."
+),
     )
     EVENT_UNSEEN = (
         "event_unseen", Fault.WORLD,
         "This operator does not see the event that started the execution.",
-        "This node's endpoint lags, a reorg removed the event, it never happened, or it is older than the schedule.",
-        "Nothing to do: the agent looks again. If other operators see the event, replace this node's chain endpoint.",
+        "This node's RPC endpoint lags, or the event was reorged out, never happened, or predates the schedule.",
+        "Nothing to do: the agent checks again. If other operators see the event, replace this node's RPC endpoint.",
     )
     STARTED_BEFORE_EVENT = (
         "started_before_event", Fault.USER,
-        "The execution started before its event.",
-        "Its starter knew the transaction's hash in advance, or a reorg moved the event to a later block.",
-        "Nothing to do if a schedule started it: aggregators start another. Otherwise execute the workflow again.",
+        "The execution started before its triggering event.",
+        "The initiator knew the transaction hash in advance, or a reorg moved the event to a later block.",
+        (
+"Nothing to do if a schedule started the execution: aggregators start a new one. Otherwise execute the "
+            "workflow again."
+),
     )
     EVENT_TOO_OLD = (
         "event_too_old", Fault.USER,
         "The execution started more than a day after its event.",
-        "Consumers would take the result for an old event as the latest one.",
-        "To act on the event anyway, have the workflow's creator execute the workflow with the same payload.",
+        "Consumer contracts would mistake the result for an old event for the latest result.",
+        "To process the event anyway, the workflow's creator must execute the workflow with the same payload.",
     )
     CONDITION_UNMET = (
         "condition_unmet", Fault.NOBODY,
         "The phase's condition does not hold.",
-        "This operator checks it, and signs only once it holds.",
-        "Nothing to do: operators check again. If a source triggers the phase: `hourglass workflow trigger`.",
+        "The operator evaluates the phase's condition, and signs only once the condition is true.",
+        (
+"Nothing to do: operators check again. If the phase waits for a trigger source, run `hourglass workflow "
+            "trigger`."
+),
     )
     CONDITION_RULED_OUT = (
         "condition_ruled_out", Fault.NOBODY,
         "Earlier results rule out the phase's condition.",
-        "The condition depends on certified results, so the contract decided it before the phase started.",
+        "The condition depends only on certified results, so the contract evaluated it before the phase started.",
         "Nothing to do if that was intended. `skip_if_unmet=True` lets the workflow continue without the phase.",
     )
     START_UNAUTHORIZED = (
         "start_unauthorized", Fault.NOBODY,
         "The workflow's creator did not authorize this execution.",
-        "A third party started this stream, or the upstream execution whose result started this one through `after`.",
         (
-            "To accept an account's executions, the creator names it with `Deliveries.setStarter`. If the creator's "
-            "own schedule is rejected, compare the agent's `chain.deliveries` and `chain.schedules` with the network's."
+"A third party started this stream, or started the upstream execution that triggered this one through "
+            "`after`."
+),
+        (
+            "To accept an account's executions, the creator authorizes it with `Deliveries.setStarter`. If the "
+                "creator's own schedule is rejected, compare the agent's `chain.deliveries` and `chain.schedules` with "
+                "the network file."
         ),
     )
     STARTERS_UNKNOWN = (
         "starters_unknown", Fault.OPERATOR,
-        "This agent cannot see whom the workflow's creator has authorized.",
+        "This agent cannot check which accounts the workflow's creator has authorized.",
         (
             "An account other than the creator started this stream, or an execution upstream of `after`. The agent's "
             "settings lack the contracts that record the creator's schedules and starters."
         ),
-        "Set `chain.deliveries` and `chain.schedules` to what the network's file says, and restart the agent.",
+        "Set `chain.deliveries` and `chain.schedules` to the values in the network file, and restart the agent.",
     )
     DELIVERIES_UNKNOWN = (
         "deliveries_unknown", Fault.OPERATOR,
-        "This agent cannot see whether a result was delivered.",
-        "The phase waits for a delivery, and the agent's settings lack the `Deliveries` contract, or the other chain.",
-        "Set `chain.deliveries`, or `chains`, to what the network's file says, and restart the agent.",
+        "This agent cannot check whether a result was delivered.",
+        (
+"The phase waits for a delivery, but the agent's settings lack the `Deliveries` contract or the "
+            "destination chain."
+),
+        "Set `chain.deliveries` or `chains` to the values in the network file, and restart the agent.",
     )
 
     # ── Signing ───────────────────────────────────────────────────────────────────────────────────
     WOULD_EQUIVOCATE = (
         "would_equivocate", Fault.OPERATOR,
         "The signer refused to sign a second result for one slot.",
-        "The handler returned another result than before, or somebody asks for two.",
-        "Nothing is lost. Make the handler deterministic. Never delete the journal: it protects your stake.",
+        "The handler returned a different result than before, or an aggregator requested a conflicting signature.",
+        (
+"No stake is at risk. Make the handler deterministic. Never delete the journal: it is your slashing "
+            "protection."
+),
     )
     BELOW_WATERMARK = (
         "below_watermark", Fault.OPERATOR,
-        "The signer refused: the attempt began before the journal is known to be complete.",
-        "The journal is new, was restored from a copy, or was unused for longer than `journal_trusted_s`.",
-        "Nothing to do: the agent signs whatever begins from now on.",
+        "The signer refused: the attempt began before the period that the journal covers.",
+        "The journal is new, was restored from a backup, or was unused for longer than `journal_trusted_s`.",
+        "Nothing to do: the agent signs attempts that begin from now on.",
     )
     EQUIVOCATED = (
         "equivocated", Fault.OPERATOR,
         "An operator signed two results for one slot, or for rounds that share one result.",
-        "It runs twice with one key and two journals, its journal was lost or restored, or it is hostile.",
-        "Anybody with the evidence can submit it: `hourglass evidence submit`.",
+        (
+"Two agents run with one key and separate journals, the journal was lost or restored, or the operator is "
+            "malicious."
+),
+        "Anyone who has the evidence can submit it with `hourglass evidence submit`.",
     )
     EVIDENCE_VOID = (
         "evidence_void", Fault.PEER,
         "The evidence does not prove that an operator double-signed.",
-        "A field was altered, a key is wrong, the statements do not conflict, or the operator had not committed.",
-        "See which check failed. Nobody can be slashed for it.",
+        (
+"A field was altered, a key is wrong, the statements do not conflict, or the operator had not committed to "
+            "the `EquivocationJudge` contract."
+),
+        "See the error detail for the check that failed. This evidence cannot be used for slashing.",
     )
     KEY_IN_USE = (
         "key_in_use", Fault.OPERATOR,
         "Another process on this host already signs with this key.",
         "An agent was started twice, perhaps with two journals.",
-        "Stop one of them, and keep its journal: two agents with one key get the operator slashed.",
+        "Stop one of the agents and keep its journal: running two agents with one key can get the operator slashed.",
     )
     BUS_KEY_SHARED = (
         "bus_key_shared", Fault.OPERATOR,
-        "Another process takes this agent's requests from the bus.",
-        "A second agent runs with the same keys, perhaps on another host; or somebody else has the bus key.",
-        "Stop one of them, and keep its journal: two agents with one key get the operator slashed.",
+        "Another process is consuming this agent's requests from the bus.",
+        "A second agent runs with the same keys, possibly on another host, or someone else has the bus key.",
+        "Stop one of the agents and keep its journal: running two agents with one key can get the operator slashed.",
     )
     KEY_MISSING = (
         "key_missing", Fault.OPERATOR,
         "This operator has no key for the phase's operator set.",
-        "The agent's settings have no key for this set, or one on the wrong curve.",
-        "Give the set its `bls_key` or `ecdsa_key` under `operator_sets`.",
+        "The agent's settings have no key for this operator set, or the key is for the wrong curve.",
+        "Configure a `bls_key` or `ecdsa_key` for the set under `operator_sets`.",
     )
     KEY_UNREGISTERED = (
         "key_unregistered", Fault.OPERATOR,
         "The agent's key is not the one registered for the operator set.",
-        "The settings have another set's key. Or the key was changed: phases that began before still need the old one.",
-        "Compare `hourglass keys show` with the registration, and give the set its own key under `operator_sets`.",
+        (
+"The settings contain another set's key, or the key was rotated and phases that began earlier need the old "
+            "key."
+),
+        "Compare `hourglass keys show` with the registered key, and configure the set's key under `operator_sets`.",
     )
     JOURNAL_UNAVAILABLE = (
         "journal_unavailable", Fault.OPERATOR,
         "The signer's journal cannot be read or written.",
         (
-            "The disk is full or fails, another agent has locked the journal, or it is damaged, older than its mark "
-            "or another operator's."
+            "The disk is full or failing, another agent has locked the journal, or the journal is corrupt, is "
+                "older than its high-water mark, or belongs to another operator."
         ),
-        "Correct what the detail names. The agent signs nothing until then. Never start with an empty journal instead.",
+        (
+"Fix the problem named in the error detail. The agent signs nothing until then. Never work around this "
+            "with an empty journal."
+),
     )
     SIGNER_UNREACHABLE = (
         "signer_unreachable", Fault.OPERATOR,
-        "The remote signer does not answer.",
-        "It is down, its address or authority is wrong, or its time limit is too short.",
-        "Start it or correct its settings. Nothing was signed; the aggregator asks again.",
+        "The remote signer does not respond.",
+        "The remote signer is down, its address or CA certificate is wrong, or the timeout is too short.",
+        (
+"Start the remote signer or correct its settings. Nothing was signed, and the aggregator resends the "
+            "request."
+),
     )
     SIGNER_REFUSED = (
         "signer_refused", Fault.OPERATOR,
         "The remote signer refuses to sign.",
-        "It does not have the key, the key is locked, or the API key or password is wrong.",
-        "Check that the signer has this key, and that the credentials belong to it.",
+        "The remote signer does not have the key, the key is locked, or the API key or password is wrong.",
+        "Check that the remote signer has this key, and that the credentials are valid for the key.",
     )
     SIGNER_FALSE = (
         "signer_false", Fault.OPERATOR,
-        "The remote signer's answer is not a signature by this key, and was discarded.",
-        "The settings name another key, or the signer is damaged or hostile.",
-        "Compare the key in the settings with the signer's.",
+        "The remote signer returned an invalid signature, which was discarded.",
+        "The settings name a different key, or the remote signer is faulty or compromised.",
+        "Compare the public key in the settings with the remote signer's key.",
     )
 
     # ── Handlers ──────────────────────────────────────────────────────────────────────────────────
     HANDLER_FAILED = (
         "handler_failed", Fault.AUTHOR,
         "The handler raised an exception.",
-        "The workflow's code has a bug, or a source that it reads was unavailable.",
+        "The workflow's code has a bug, or a data source that it reads was unavailable.",
         "See the agent's log for the traceback.",
     )
     HANDLER_TIMED_OUT = (
         "handler_timed_out", Fault.AUTHOR,
         "The handler did not return in time.",
-        "It waits for a slow source, or needs longer than the phase's timeout or `handler_timeout_s`.",
-        "Limit the time for each source in the handler, or raise the timeout that is too short.",
+        "The handler waits for a slow data source, or needs longer than the phase's timeout or `handler_timeout_s`.",
+        "Set a timeout for each data source in the handler, or raise the phase's timeout or `handler_timeout_s`.",
     )
     HANDLER_WRONG_TYPE = (
         "handler_wrong_type", Fault.AUTHOR,
         "The handler returned a value of the wrong type.",
         "The value is out of range, or not of the type in the handler's annotation.",
-        "Return what the annotation says.",
+        "Return a value that matches the handler's return annotation.",
     )
     RESULT_TOO_LARGE = (
         "result_too_large", Fault.AUTHOR,
@@ -479,387 +551,459 @@ class Reason(Enum):
         "secret_in_result", Fault.AUTHOR,
         "The value contains one of the operator's secrets, so it was neither signed nor published.",
         "A handler or reducer returned a key, password or token from the operator's settings.",
-        "Keep it out of the value. If it is not secret, the operator repeats it in a variable named `PUBLIC_…`.",
+        (
+"Remove the secret from the value. If it is not secret, the operator can declare it public by also setting "
+            "it in a variable named `PUBLIC_…`."
+),
     )
     NO_CHAIN = (
         "no_chain", Fault.USER,
-        "The handler reads the chain, and none is available here.",
+        "The handler reads the chain, but no chain is available here.",
         (
-            "It runs in a gRPC performer, in another process, in a test without contracts, or in a replay without a "
-            "network."
+            "The handler runs in a gRPC performer, in another process, in a test without contracts, or in a replay "
+                "without a network."
         ),
-        "Have agents run the workflow (`workflows`); give a test `chain={…}`, and a replay `--network`.",
+        (
+"List the workflow under the agent's `workflows`. In a test, pass `chain={…}`. For a replay, pass "
+            "`--network`."
+),
     )
     STATE_UNAVAILABLE = (
         "state_unavailable", Fault.OPERATOR,
         "The chain endpoint no longer has the state that the handler reads.",
-        "A phase reads the state at one block, and many endpoints keep only the last 128 blocks.",
-        "Use an archive node, or read in a phase that starts later.",
+        "A phase reads state at a fixed block, and many RPC endpoints keep state for only the last 128 blocks.",
+        "Use an archive node, or move the read to a phase that starts later.",
     )
     BLOCK_REPLACED = (
         "block_replaced", Fault.NOBODY,
         "A reorg replaced the block that the handler reads.",
-        "The handler began on a block that no longer belongs to the chain.",
-        "Nothing to do: it runs again with the new block. `chain.confirmations` makes this rarer.",
+        "The handler started on a block that is no longer in the canonical chain.",
+        "Nothing to do: the handler reruns on the new block. A higher `chain.confirmations` makes this rarer.",
     )
     TOO_MANY_READS = (
         "too_many_reads", Fault.AUTHOR,
-        "The handler reads more from the chain than one call may.",
-        "It exceeds a limit in docs/developers/write-a-workflow.md: reads, bytes or blocks.",
-        "Read less, spread it over several phases, or let a contract sum it up in one call.",
+        "The handler exceeded its limit on chain reads.",
+        "The handler exceeded a limit on reads, bytes or blocks. See docs/developers/write-a-workflow.md.",
+        "Read less, spread the reads over several phases, or aggregate the data in one contract call.",
     )
     PERFORMER_CRASHED = (
         "performer_crashed", Fault.OPERATOR,
         "The process that runs the handlers died.",
-        "It ran out of memory, was killed, or the code ended the interpreter.",
-        "It restarts for the next request. See the agent's log for its last output.",
+        "The process ran out of memory or was killed, or a handler exited the interpreter.",
+        "The agent restarts the process for the next request. See the agent's log for the process's last output.",
     )
     PERFORMER_UNREACHABLE = (
         "performer_unreachable", Fault.OPERATOR,
-        "The performer does not answer.",
-        "Nothing listens at its address, its health check is not SERVING, or it is restarting.",
+        "The performer does not respond.",
+        "Nothing listens at the performer's address, its health check is not SERVING, or it is restarting.",
         (
-            "See the performer's own log, and check `performer` in the agent's settings. The agent restarts what it "
-            "started."
+            "See the performer's log, and check `performer` in the agent's settings. The agent restarts a "
+                "performer that it launched itself."
         ),
     )
     PERFORMER_WRONG_ANSWER = (
         "performer_wrong_answer", Fault.AUTHOR,
-        "The performer's answer does not fit the request.",
-        "It has another task id, or its result does not have the format of the phase's type.",
-        "Answer with the request's task id, and in the format of docs/developers/performers.md.",
+        "The performer's response does not match the request.",
+        "The response has a different task ID, or its result has the wrong format for the phase type.",
+        "Respond with the request's task ID, in the format described in docs/developers/performers.md.",
     )
     PERFORMER_UNSUITED = (
         "performer_unsuited", Fault.OPERATOR,
-        "The server at the performer's address cannot do this work.",
-        "It is another service, requires credentials, or is too old for the phase's payload.",
+        "The server at the performer's address cannot handle this request.",
+        "The server is a different service, requires credentials, or is too old for the phase's payload.",
         "Check the address and the performer's release.",
     )
     TASK_POSES_AS_PHASE = (
         "task_poses_as_phase", Fault.PEER,
-        "A plain task's payload imitates a phase's.",
-        "Its creator used the prefix of phases, so that the performer would mistake the task for one.",
-        "Nothing to do: the performer never got it.",
+        "A TaskMailbox task's payload imitates a phase payload.",
+        "The task's creator used the prefix of phase payloads, so the performer would mistake the task for a phase.",
+        "Nothing to do: the task was not sent to the performer.",
     )
 
-    # ── Answers an aggregator does not count ──────────────────────────────────────────────────────
+    # ── Responses that an aggregator does not count ───────────────────────────────────────────────
     DUPLICATE = (
         "duplicate", Fault.NOBODY,
-        "The same answer was already counted.",
-        "The bus delivered it twice, or the agent answered a repeated request.",
+        "The same response was already counted.",
+        "The bus delivered the response twice, or the agent responded to a repeated request.",
         "Nothing to do.",
     )
     CONFLICTING = (
         "conflicting", Fault.PEER,
-        "The operator gave two different answers for one slot.",
-        "Two agents run with one key and separate journals, or the operator is hostile.",
-        "If it is your operator, stop the second agent now: this is slashable. Otherwise tell the AVS.",
+        "The operator sent two different responses for one slot.",
+        "Two agents run with one key and separate journals, or the operator is malicious.",
+        (
+"If this is your operator, stop the second agent now: double-signing is slashable. Otherwise notify the "
+            "AVS."
+),
     )
     LATE = (
         "late", Fault.PEER,
-        "The answer arrived after the phase was decided.",
-        "The operator was slower than the quorum. Its answer counts as in time if it came before the result was mined.",
-        "Nothing to do if it is rare. Otherwise compare the agent's latency with the others'.",
+        "The response arrived after the phase was decided.",
+        (
+"The operator was slower than the quorum. A response that arrives before the result is mined still counts "
+            "as on time."
+),
+        "Nothing to do if this is rare. Otherwise compare the agent's latency with that of other operators.",
     )
     FLOODING = (
         "flooding", Fault.PEER,
-        "The operator sent too many different answers.",
-        "It is faulty or hostile. Further answers for this slot are dropped.",
-        "If it is your operator, look for a loop or a stolen key.",
+        "The operator sent too many different responses.",
+        "The operator is faulty or malicious. Its further responses for this slot are dropped.",
+        "If this is your operator, check for a resend loop or a stolen key.",
     )
     OUTVOTED = (
         "outvoted", Fault.PEER,
-        "The operator signed another value than the quorum.",
-        "Its data source or workflow version differs from the others', or it lies.",
-        "Compare its result with the certified one, and its workflow with the registered version.",
+        "The operator signed a different value than the quorum.",
+        (
+"The operator's data source or workflow version differs from the other operators', or the operator is "
+            "dishonest."
+),
+        (
+"Compare the operator's result with the certified result, and its workflow code with the registered "
+            "version."
+),
     )
     INVALID_POINT = (
         "invalid_point", Fault.PEER,
         "A curve point is invalid.",
-        "It is not on the curve, not in the subgroup, out of range, or the identity.",
+        "The point is not on the curve, not in the subgroup, out of range, or the identity.",
         "Check the sender's key and library: correct code never produces such a point.",
     )
     INVALID_SIGNATURE = (
         "invalid_signature", Fault.PEER,
         "The BLS signature does not verify.",
-        "It was made with another key than the registered one, or for another digest.",
-        "If it is your operator, compare the agent's BLS key with the registered one.",
+        "The signature was made with a key other than the registered one, or over a different digest.",
+        "If this is your operator, compare the agent's BLS key with the registered key.",
     )
     NO_ANSWER = (
         "no_answer", Fault.OPERATOR,
-        "The operator did not answer.",
-        "Its agent is down, cut off from the bus, or still working.",
+        "The operator did not respond.",
+        "The operator's agent is down, disconnected from the bus, or still running the handler.",
         (
-            "Check that the agent runs and reaches the bus. If no operator answers, check the aggregator's bus "
-            "permissions."
+            "Check that the agent is running and connected to the bus. If no operator responds, check the "
+                "aggregator's bus permissions."
         ),
     )
     NOT_RECEIVED = (
         "not_received", Fault.OPERATOR,
         "The operator's agent never received the request.",
-        "It is down, cannot reach the bus, or the bus does not admit it.",
-        "Check that the agent runs, and see what its log says about the bus.",
+        "The agent is down, cannot reach the bus, or is rejected by the bus server.",
+        "Check that the agent is running, and look for bus errors in its log.",
     )
     STILL_WORKING = (
         "still_working", Fault.AUTHOR,
-        "The operator is still working on its answer.",
-        "Its handler takes long, or waits for a slow source or performer.",
-        "If it misses phases, look for the slow source, or give the phase more time.",
+        "The operator is still working on its response.",
+        "The handler is slow, or is waiting for a slow data source or performer.",
+        "If the operator misses phases, find the slow data source, or raise the phase's timeout.",
     )
     DISAGREED = (
         "disagreed", Fault.AUTHOR,
-        "The operator signed another value than most, and none has a quorum.",
-        "The handler is not deterministic, or its sources, version or settings differ between operators.",
+        "The operator signed a different value than most, and no value has a quorum.",
+        "The handler is not deterministic, or its data sources, version or settings differ between operators.",
         "Make the handler deterministic, or let operators agree first in a `coordination` phase with a reducer.",
     )
     QUORUM_NOT_REACHED = (
         "quorum_not_reached", Fault.NOBODY,
         "Too little stake signed one result before the deadline.",
-        "Operators did not answer, refused or disagreed.",
-        "See each operator's own reason beside it.",
+        "Operators did not respond, refused to sign, or signed different results.",
+        "See the reason code reported for each operator.",
     )
     TASK_EXPIRED = (
         "task_expired", Fault.OPERATOR,
-        "The task ended before enough stake had signed one result.",
-        "Too few operators answered, or their answers differ. The mailbox accepts no result any more.",
-        "See `operators` in the aggregator's status for who did not sign. The refund collector may reclaim the fee.",
+        "The task expired before enough stake had signed one result.",
+        "Too few operators responded, or their results differ. The mailbox no longer accepts a result for the task.",
+        (
+"See `operators` in the aggregator's status for those that did not sign. The refund collector can reclaim "
+            "the fee."
+),
     )
     TASK_TOO_NEW = (
         "task_too_new", Fault.NOBODY,
-        "The task cannot take a result in the block that created it.",
-        "Operators were faster than the next block.",
-        "Nothing to do: the result is sent again.",
+        "A task's result cannot be submitted in the block that created the task.",
+        "Operators reached a quorum before the next block was mined.",
+        "Nothing to do: the aggregator resubmits the result.",
     )
     MAILBOX_UNSUITED = (
         "mailbox_unsuited", Fault.OPERATOR,
         "The task mailbox uses a format that this release does not sign.",
-        "It is EigenLayer's mailbox from before v1.8.1, whose message hash omits the task, or another contract.",
-        "Set `chain.task_mailbox` to a mailbox of v1.8.1 or later. Answers to an earlier one can be replayed.",
+        (
+"The address holds an EigenLayer mailbox older than v1.8.1, whose message hash omits the task, or another "
+            "contract."
+),
+        (
+"Set `chain.task_mailbox` to a mailbox of v1.8.1 or later. Signatures for an earlier mailbox can be "
+            "replayed."
+),
     )
     TASK_UNKNOWN = (
         "task_unknown", Fault.PEER,
         "The mailbox does not have this task.",
-        "This node's endpoint lags, a reorg removed the task, or somebody invented it.",
-        "Ignore a rare one. Otherwise check that all nodes name the same mailbox and chain.",
+        "This node's RPC endpoint lags, a reorg removed the task, or the task never existed.",
+        "Ignore isolated cases. If it recurs, check that all nodes are configured with the same mailbox and chain.",
     )
     INBOX_FULL = (
         "inbox_full", Fault.WORLD,
         "A node dropped a message because its inbox was full.",
-        "Messages arrive faster than the node handles them: a flood, or too little CPU.",
-        "Nothing to do if it is rare: they are asked for again. Otherwise add capacity, or find out who floods.",
+        "Messages arrive faster than the node can process them, because of a flood or too little CPU.",
+        (
+"Nothing to do if this is rare: dropped messages are requested again. Otherwise add capacity, or find the "
+            "node that is flooding the bus."
+),
     )
 
-    # ── Phases that no operator kept from their result ────────────────────────────────────────────
+    # ── Phase failures not caused by operators ────────────────────────────────────────────────────
     NOT_ASKED = (
         "not_asked", Fault.AGGREGATOR,
-        "No aggregator asked the operators about the phase.",
-        "All aggregators are down, cut off from the bus or the chain, or serve another contract.",
-        "Start an aggregator: it takes up every open phase.",
+        "No aggregator sent a request for the phase to the operators.",
+        "All aggregators are down, disconnected from the bus or the chain, or configured for another contract.",
+        "Start an aggregator. It resumes all open phases.",
     )
     NOT_PROPOSED = (
         "not_proposed", Fault.AGGREGATOR,
-        "Enough stake observed, and operators got no proposal that they could sign.",
-        "The aggregators whose turn it was are down, or their proposals were lost or refused.",
-        "Check that every aggregator on the contract's list runs, and what its log says about the phase.",
+        "Enough stake sent observations, but operators received no valid proposal.",
+        "The leaders of the phase's rounds are down, or their proposals were lost or refused.",
+        "Check that every allowlisted aggregator is running, and search its log for the phase.",
     )
     NOT_MINED = (
         "not_mined", Fault.AGGREGATOR,
-        "Enough stake signed, and no certificate was mined in time.",
-        "The quorum came in the last seconds, or the aggregators' transactions were late.",
+        "Enough stake signed, but no certificate was mined in time.",
+        "The quorum was reached just before the deadline, or the aggregators' transactions were delayed.",
         "See the aggregators' logs for their transactions. If the quorum came late, raise the phase's timeout.",
     )
     FORGOTTEN = (
         "forgotten", Fault.NOBODY,
-        "Nobody remembers who answered.",
-        "The chain keeps results and deadlines. Aggregators forget answers when they restart, and the bus after a day.",
-        "Name another aggregator or the bus in the network's file, or read the operators' logs with `--log`.",
+        "No record of the operators' responses is left.",
+        (
+"The chain stores only results and deadlines. Aggregators lose responses on restart, and the bus keeps "
+            "them for a day at most."
+),
+        "Add another aggregator or the bus to the network file, or read the operators' logs with `--log`.",
     )
 
     # ── Transactions ──────────────────────────────────────────────────────────────────────────────
     ALREADY_DECIDED = (
         "already_decided", Fault.NOBODY,
         "The contract already has this phase's result.",
-        "Another aggregator was first.",
+        "Another aggregator submitted the result first.",
         "Nothing to do.",
     )
     CERTIFICATE_REJECTED = (
         "certificate_rejected", Fault.AGGREGATOR,
-        "The contract refuses the certificate.",
-        "Its signature, witnesses or reference timestamp do not match the verifier's.",
-        "Report it with the execution's id: this aggregator has a bug.",
+        "The contract rejects the certificate.",
+        "The certificate's signature, non-signer witnesses or reference timestamp failed verification.",
+        "Report this as an aggregator bug, and include the execution ID.",
     )
     TOO_MUCH_GAS = (
         "too_much_gas", Fault.WORLD,
         "The call needs more gas than the chain allows in one transaction.",
-        "The certificate needs a proof for each missing operator, or a long result or large workflow must be stored.",
-        "Bring missing operators back: each that signs makes the certificate cheaper. Or store less on the chain.",
+        "The certificate needs a proof for each non-signer, or the call stores a large result or workflow.",
+        (
+"Bring offline operators back, since each additional signer makes the certificate cheaper, or store less "
+            "on-chain."
+),
     )
     THRESHOLD_NOT_MET = (
         "threshold_not_met", Fault.AGGREGATOR,
         "The certificate carries less stake than the phase's threshold.",
-        "The aggregator submitted it before enough operators had signed.",
-        "Report it with the execution's id: this aggregator has a bug.",
+        "The aggregator submitted the certificate before enough operators had signed.",
+        "Report this as an aggregator bug, and include the execution ID.",
     )
     CALL_REFUSED = (
         "call_refused", Fault.USER,
-        "The contract refuses the call.",
-        "The call breaks one of its rules. The error's name says which.",
+        "The contract rejects the call.",
+        "The call violates one of the contract's rules. The name of the custom error identifies the rule.",
         "Correct the call. docs/reference/errors.md explains each error.",
     )
     CONSUMER_FAILED = (
         "consumer_failed", Fault.AUTHOR,
         "The consumer contract did not accept the result.",
-        "It reverts, uses up its gas limit or does not exist. Its own error says more. The phase itself is complete.",
         (
-            "Correct the contract, or set another one with `setConsumer`. `hourglass workflow deliver` sends the "
-            "result by hand."
+"The consumer reverted, ran out of gas or does not exist; see its error for details. The phase itself is "
+            "complete."
+),
+        (
+            "Fix the consumer contract, or set another one with `setConsumer`. To deliver the result manually, run "
+                "`hourglass workflow deliver`."
         ),
     )
     NOT_DUE = (
         "not_due", Fault.NOBODY,
-        "The schedule has nothing to start now.",
-        "Its next start is later, it is paused, or it waits for the previous execution.",
-        "Nothing to do: `hourglass schedule show` says what comes next.",
+        "The schedule is not due.",
+        (
+"The schedule's next start is in the future, the schedule is paused, or it is waiting for the previous "
+            "execution."
+),
+        "Nothing to do. `hourglass schedule show` prints the schedule's next start.",
     )
     SCHEDULE_UNPAID = (
         "schedule_unpaid", Fault.USER,
         "The schedule cannot pay for a start.",
-        "Its deposit is used up, it has reached its daily limit, or gas costs more than it pays.",
-        "Its owner adds ether with `hourglass schedule deposit`, or raises the limit with `hourglass schedule limit`.",
+        "The schedule's deposit is used up, its daily limit is reached, or gas costs more than the schedule pays.",
+        (
+"The schedule's owner can add ether with `hourglass schedule deposit`, or raise the limit with `hourglass "
+            "schedule limit`."
+),
     )
     SCHEDULE_RUNS_DRY = (
         "schedule_runs_dry", Fault.USER,
-        "The schedule's deposit lasts only a few days.",
-        "At its present rate of starts the deposit is soon used up.",
-        "Its owner adds ether with `hourglass schedule deposit`.",
+        "The schedule's deposit will run out in a few days.",
+        "At the schedule's current rate of executions, the deposit will soon be used up.",
+        "The schedule's owner can add ether with `hourglass schedule deposit`.",
     )
     SCHEDULE_UNSERVED = (
         "schedule_unserved", Fault.AGGREGATOR,
-        "Nobody starts the schedule's due execution.",
+        "The schedule is due, but no aggregator has started it.",
         "All aggregators are down, or their settings lack `chain.schedules`.",
-        "Start an aggregator with `chain.schedules`. Until then anybody can call the schedule's `start()`.",
+        "Start an aggregator with `chain.schedules` set. Until then, anyone can call the schedule's `start()`.",
     )
     DELIVERY_UNPAID = (
         "delivery_unpaid", Fault.AUTHOR,
-        "Nobody pays for the delivery of this result.",
-        "The workflow's creator provides too little for today, and this aggregator delivers only if it is paid.",
-        "Provide more with `hourglass fees deposit` and `fees allow`, or set the aggregator's `deliver_unpaid: true`.",
+        "The delivery of this result is not funded.",
+        (
+"The creator's deposit or daily allowance is too low, and this aggregator sends only deliveries that are "
+            "reimbursed."
+),
+        "Add funds with `hourglass fees deposit` and `fees allow`, or set the aggregator's `deliver_unpaid: true`.",
     )
     FEED_UNPAID = (
         "feed_unpaid", Fault.AUTHOR,
         "The aggregator does not pay for this feed's updates.",
-        "Nobody pays their gas back, so an aggregator updates only the feeds of creators that its settings name.",
-        "Have the workflow's creator named in an aggregator's `feeds_of`, or run `hourglass stream --feed` yourself.",
+        (
+"Feed updates are not reimbursed, so an aggregator pushes them only for creators in its `feeds_of` "
+            "allowlist."
+),
+        "Add the workflow's creator to an aggregator's `feeds_of`, or run `hourglass stream --feed` yourself.",
     )
     PAUSED = (
         "paused", Fault.WORLD,
         "The state machine is paused.",
-        "One of its pausers stopped registrations, starts, triggers and submissions. Deadlines go on.",
-        "Wait, and ask the contract's admin.",
+        "A pauser has suspended registrations, new executions, triggers and submissions. Deadlines keep running.",
+        "Wait until the contract is unpaused, or contact its admin.",
     )
     FEE_NOT_MET = (
         "fee_not_met", Fault.USER,
-        "The call does not pay its exact fee.",
-        "The fee vault's price has changed, or ether was sent although there is no vault.",
-        "Ask for the price again, and pay that.",
+        "The call does not pay the exact fee.",
+        "The fee vault's price has changed, or ether was sent although there is no fee vault.",
+        "Query the current price, and pay exactly that amount.",
     )
     TRIGGER_DATA_INVALID = (
         "trigger_data_invalid", Fault.USER,
-        "The trigger's data does not fit its condition.",
-        "It is too long, or not encoded as the condition's type requires.",
-        "Encode it as docs/reference/triggers.md says.",
+        "The trigger data does not match the phase's condition.",
+        "The trigger data is too long, or is not encoded as the condition type requires.",
+        "Encode the data as described in docs/reference/triggers.md.",
     )
     NOT_WAITING = (
         "not_waiting", Fault.NOBODY,
-        "The phase does not wait for a trigger.",
-        "It was triggered already, has ended, or its operators check the condition themselves.",
+        "The phase is not waiting for a trigger.",
+        "The phase was already triggered or has ended, or operators evaluate its condition themselves.",
         "Nothing to do.",
     )
     EXECUTION_CANCELLED = (
         "execution_cancelled", Fault.USER,
         "The execution was cancelled by its initiator.",
-        "No further result is accepted. What was paid for the remaining phases goes back to the payer's credit.",
-        "Start another execution if the work is still wanted.",
+        "The contract accepts no further results. Fees for the remaining phases are refunded to the payer's credit.",
+        "Start a new execution if you still need the result.",
     )
     DEADLINE_NOT_PASSED = (
         "deadline_not_passed", Fault.NOBODY,
         "The phase's deadline has not passed yet.",
-        "Somebody tried to end the phase before its deadline by the chain's clock.",
-        "Nothing to do: it is tried again after the deadline.",
+        "A call tried to time out the phase before the block timestamp had passed its deadline.",
+        "Nothing to do: the call is retried after the deadline.",
     )
     REQUIRED_STAKE_NOT_MET = (
         "required_stake_not_met", Fault.AUTHOR,
         "The operator set has less stake than the phase requires.",
-        "The stake in its newest table is zero, or below the workflow's required stake.",
+        "The total stake in the latest operator table is zero, or below the phase's required stake.",
         "Lower the phase's required stake, or wait for more operators.",
     )
     BN254_ENDED = (
         "bn254_ended", Fault.AUTHOR,
         "The contract no longer accepts signatures by BN254 keys.",
-        "The phase's operator set uses BN254 keys, and the admin's last second for them has passed.",
-        "Register the workflow for an operator set with ECDSA keys: docs/operators/leave-bn254.md.",
+        "The phase's operator set uses BN254 keys, and the admin's cutoff time for BN254 signatures has passed.",
+        "Register the workflow for an operator set with ECDSA keys. See docs/operators/leave-bn254.md.",
     )
     TRANSACTION_REVERTED = (
         "transaction_reverted", Fault.WORLD,
         "The transaction was mined and reverted.",
-        "The chain's state changed between simulation and inclusion, most often because another node was first.",
-        "See the revert reason beside it. `hourglass status` shows what the contract has now.",
+        "The chain's state changed between simulation and inclusion, usually because another node submitted first.",
+        "See the revert reason in the error detail. `hourglass status` shows the current on-chain state.",
     )
     TRANSACTION_FAILED = (
         "transaction_failed", Fault.WORLD,
         "The transaction could not be sent or was not mined in time.",
-        "The endpoint refused it, the fee was too low, or the account lacks ether.",
+        "The RPC endpoint rejected the transaction, the gas fee was too low, or the account lacks ether.",
         (
-            "Check the account's balance and the endpoint. The node goes on with the same transaction, and never pays"
-            " twice."
+            "Check the account's balance and the RPC endpoint. The node keeps retrying the same transaction, so it "
+                "never pays twice."
         ),
     )
     NONCE_USED = (
         "nonce_used", Fault.WORLD,
         "The account's nonce was already used.",
-        "Another program uses the same key, or the endpoint lags.",
-        "Give every node an account of its own. The node sends again with the next nonce if that is still needed.",
+        "Another program uses the same key, or the RPC endpoint lags.",
+        "Give every node its own account. The node resends with the next nonce if the call is still needed.",
     )
     REPLACEMENT_UNDERPRICED = (
         "replacement_underpriced", Fault.WORLD,
-        "The transaction offers too little to replace the pending one with its nonce.",
-        "Nodes require a tenth more, and another program or an earlier run offered nearly as much.",
-        "Nothing to do: the node offers more, up to `chain.max_fee_gwei`.",
+        "The transaction's fee is too low to replace the pending transaction with the same nonce.",
+        (
+"A replacement needs a 10% higher fee, and another program or an earlier run sent a transaction with a "
+            "similar fee."
+),
+        "Nothing to do: the node raises the fee, up to `chain.max_fee_gwei`.",
     )
     INSUFFICIENT_FUNDS = (
         "insufficient_funds", Fault.OPERATOR,
-        "The account's ether does not cover the transaction.",
-        "Its balance is below the gas limit times the offered fee, plus the call's own payment.",
-        "Send ether to the account. The node then continues by itself.",
+        "The account has too little ether for the transaction.",
+        "The balance is below the gas limit times the maximum fee per gas, plus the call's value.",
+        "Send ether to the account. The node then continues automatically.",
     )
     FEE_TOO_LOW = (
         "fee_too_low", Fault.WORLD,
         "The chain's base fee is above this node's limit.",
-        "The base fee exceeds `chain.max_fee_gwei`, or has risen above the offered fee.",
-        "Wait until it falls, or raise `chain.max_fee_gwei`.",
+        "The base fee exceeds `chain.max_fee_gwei`, or has risen above the transaction's maximum fee.",
+        "Wait until the base fee falls, or raise `chain.max_fee_gwei`.",
     )
     SPEND_CAPPED = (
         "spend_capped", Fault.OPERATOR,
         "The daily budget for gas is used up.",
-        "Transactions of the last 24 hours, pending ones included, reach `chain.budget_ether_per_day`.",
-        "Wait: the node continues once older costs are 24 hours old. Or raise the budget and restart.",
+        (
+"The cost of the last 24 hours' transactions, including pending ones, has reached "
+            "`chain.budget_ether_per_day`."
+),
+        "Wait until older costs leave the 24-hour window, or raise the budget and restart the node.",
     )
     STRANGERS_CAPPED = (
         "strangers_capped", Fault.NOBODY,
-        "Strangers have used up what this aggregator pays for them in a day.",
-        "Gas for free executions that neither the creator nor a trusted account started reaches its daily limit.",
-        "Wait: it goes on within 24 hours. Or see docs/operators/run-an-aggregator.md#what-strangers-can-cost.",
+        "This aggregator's daily gas budget for unsponsored executions is used up.",
+        (
+"Gas for fee-less executions that neither the creator nor a trusted account started has reached its daily "
+            "limit."
+),
+        (
+"Wait: these executions resume within 24 hours. To change the limit, see "
+            "docs/operators/run-an-aggregator.md#what-strangers-can-cost."
+),
     )
     STREAM_DECLINED = (
         "stream_declined", Fault.NOBODY,
-        "Nobody answers for this stream, so operators are not asked to work it.",
-        "Neither the workflow's creator nor an account that they trust has started it, and it takes work for days.",
-        "Start it by the creator's account or schedule, or have the creator trust the account (`setStarter`).",
+        "This stream has no sponsor, so the aggregator does not send it to operators.",
+        (
+"Neither the workflow's creator nor a trusted account started the stream, which could occupy operators for "
+            "days."
+),
+        (
+"Start the stream from the creator's account or schedule, or ask the creator to trust your account "
+            "(`setStarter`)."
+),
     )
     FEE_CAPPED = (
         "fee_capped", Fault.OPERATOR,
-        "The chain endpoint refuses so high a fee.",
-        "The gas limit times the offered fee exceeds the endpoint's own cap, 1 ether in geth.",
+        "The transaction's fee exceeds the chain endpoint's cap.",
+        (
+"The gas limit times the maximum fee per gas exceeds the RPC endpoint's fee cap (1 ether by default in "
+            "geth)."
+),
         "Raise the cap (geth: `--rpc.txfeecap`), use another endpoint, or lower `chain.max_fee_gwei`.",
     )
 
@@ -867,166 +1011,187 @@ class Reason(Enum):
     STARTING = (
         "starting", Fault.NOBODY,
         "The node is still starting.",
-        "It waits for the bus or the chain, or reads the chain's history.",
-        "Wait. If it takes long, see the node's log.",
+        "The node is waiting for the bus or the chain, or is reading past events.",
+        "Wait. If startup takes long, see the node's log.",
     )
     STOPPING = (
         "stopping", Fault.NOBODY,
-        "The node is stopping, and takes no new work.",
-        "It finishes its work for at most `stop_grace_s`.",
-        "Nothing to do: its successor or another node takes over.",
+        "The node is shutting down and accepts no new work.",
+        "The node drains its in-flight work for at most `stop_grace_s`.",
+        "Nothing to do: the restarted node or another node takes over.",
     )
     CLOCK_WRONG = (
         "clock_wrong", Fault.OPERATOR,
         "This machine's clock is wrong.",
-        "It differs from the bus server's clock, or the newest block is from its future.",
-        "Set it, and use NTP. If every node says so, set the bus server's.",
+        "The local clock differs from the bus server's clock, or the head block's timestamp is in the future.",
+        "Synchronize the clock with NTP. If every node reports this, correct the bus server's clock.",
     )
     BUSY = (
         "busy", Fault.OPERATOR,
-        "The node takes no new work until it has finished some.",
-        "Requests arrive faster than handlers, chain and bus can serve them.",
-        "Look for a slow handler or endpoint. If there is none, add capacity.",
+        "The node is overloaded and temporarily accepts no new work.",
+        "Requests arrive faster than the handlers, the RPC endpoint and the bus can serve them.",
+        "Check for a slow handler or RPC endpoint. If there is none, add capacity.",
     )
 
-    # ── The edges ─────────────────────────────────────────────────────────────────────────────────
+    # ── External services ─────────────────────────────────────────────────────────────────────────
     CHAIN_UNREACHABLE = (
         "chain_unreachable", Fault.WORLD,
-        "The chain endpoint does not answer.",
-        "It is down, refuses the connection, or is too slow.",
+        "The chain endpoint does not respond.",
+        "The RPC endpoint is down, refuses the connection, or is too slow.",
         "Check `chain.rpc_url`, and that the endpoint is up. The node misses phases until then.",
     )
     RATE_LIMITED = (
         "rate_limited", Fault.OPERATOR,
-        "The chain endpoint takes no more requests for now.",
-        "This node, or others with the same key, have asked more than the provider allows.",
-        "Raise the limit with the provider, or add another one's endpoint to `chain.fallback_rpc_urls`.",
+        "The chain endpoint is rate-limiting requests.",
+        "This node, or others with the same API key, sent more requests than the provider allows.",
+        "Raise the limit with the provider, or add another provider's endpoint to `chain.fallback_rpc_urls`.",
     )
     ENDPOINT_REFUSED = (
         "endpoint_refused", Fault.WORLD,
-        "The chain endpoint refuses the request.",
-        "It limits ranges, lacks the method, or does not have the block.",
-        "See the endpoint's message. If it continues, use another endpoint.",
+        "The chain endpoint rejects the request.",
+        "The RPC endpoint limits block ranges, does not support the method, or does not have the block.",
+        "See the endpoint's error message. If the error persists, use another endpoint.",
     )
     ENDPOINTS_DISAGREE = (
         "endpoints_disagree", Fault.WORLD,
-        "Two chain endpoints give different answers about one block.",
-        "One of them lies, is damaged, or follows another fork.",
+        "Two chain endpoints return different data for the same block.",
+        "One of the RPC endpoints is malicious or faulty, or follows another fork.",
         (
-            "Find out which one is wrong (the log names it), and replace it. Nothing is signed without a quorum of "
-            "endpoints."
+            "Find the incorrect endpoint in the log, and replace it. Nothing is signed without a quorum of "
+                "endpoints."
         ),
     )
     ENDPOINT_LAGS = (
         "endpoint_lags", Fault.WORLD,
-        "The chain endpoint lacks the newest blocks.",
+        "The chain endpoint lags behind the chain head.",
         (
-            "It is still synchronising, has stopped, or is cut off from its peers. Or the chain itself has stopped, or "
-            "this machine's clock is ahead."
+            "The RPC endpoint is still syncing, has stalled, or has lost its peers. Alternatively, the chain "
+                "itself has halted, or this machine's clock is ahead."
         ),
-        "Nothing to do if there is a fallback endpoint. Otherwise replace it if a block explorer has newer blocks.",
+        (
+"Nothing to do if there is a fallback endpoint. Otherwise replace the endpoint if a block explorer shows "
+            "newer blocks."
+),
     )
     CONTRACT_MISSING = (
         "contract_missing", Fault.USER,
-        "There is no such contract at the configured address.",
-        "The address or the chain is wrong.",
+        "The expected contract was not found at the configured address.",
+        "The configured address is wrong, or the RPC endpoint serves another chain.",
         "Check `chain.state_machine`, and the endpoint's chain id.",
     )
     CONTRACT_OUTDATED = (
         "contract_outdated", Fault.USER,
-        "The state machine is of an older release, and lacks a function.",
-        "The workflow uses a feature that only later contracts have.",
-        "Upgrade the state machine as docs/contracts.md says, or do without the feature.",
+        "The state machine is from an older release and lacks a required function.",
+        "The workflow uses a feature that only later contract releases support.",
+        "Upgrade the state machine as described in docs/contracts.md, or avoid the feature.",
     )
     NO_FEE_VAULT = (
         "no_fee_vault", Fault.USER,
         "There are no fees to pay, claim or withdraw.",
         "The state machine has no fee vault, which is optional.",
         (
-            "Nothing to do: executions cost gas only. Name an earlier vault with `--vault`, or add one as "
-            "docs/contracts.md says."
+            "Nothing to do: executions cost only gas. To use an earlier vault, pass `--vault`. To add one, see "
+                "docs/contracts.md."
         ),
     )
     BUS_UNREACHABLE = (
         "bus_unreachable", Fault.WORLD,
-        "The bus does not answer.",
+        "The bus does not respond.",
         (
-            "NATS is down, restarting or too slow, a stream has no leader, the network is cut, or no aggregator has "
-            "created the streams yet."
+            "NATS is down, restarting or too slow, a stream has no leader, the network is partitioned, or no "
+                "aggregator has created the streams yet."
         ),
-        "Check `bus.url`, and that the server runs with JetStream. In a cluster, ask each server's `/healthz`.",
+        "Check `bus.url`, and that the server runs with JetStream. In a cluster, query each server's `/healthz`.",
     )
     BUS_DENIED = (
         "bus_denied", Fault.OPERATOR,
         "The bus refused the operation.",
-        "The server does not know this node's key, or the key has no permission for the subject that the detail names.",
-        "Send the public key that `hourglass bus key` prints to whoever runs the bus. `hourglass bus init` admits it.",
+        "The server does not know this node's key, or the key has no permission for the subject named in the error.",
+        (
+"Send the public key from `hourglass bus key` to the bus administrator, who adds it with `hourglass bus "
+            "init`."
+),
     )
     BUS_UNTRUSTED = (
         "bus_untrusted", Fault.USER,
         "The bus server's certificate is not valid, or it offers no TLS.",
-        "`bus.tls.ca_file` is another authority's, the certificate is for another host name, or TLS is off.",
-        "Get the authority's file from whoever runs the bus, and use the certificate's host name in `bus.url`.",
+        (
+"`bus.tls.ca_file` contains the wrong CA, the certificate is for another host name, or the server has TLS "
+            "disabled."
+),
+        (
+"Get the CA certificate from the bus administrator, and use the server certificate's host name in "
+            "`bus.url`."
+),
     )
     BUS_CERTIFICATE_EXPIRED = (
         "bus_certificate_expired", Fault.WORLD,
         "The bus server's certificate has expired, or is not valid yet.",
-        "Nobody has renewed it, or this machine's clock is wrong.",
-        "Whoever runs the bus renews it with `hourglass bus renew`. If other nodes connect, set this machine's clock.",
+        "The certificate was not renewed, or this machine's clock is wrong.",
+        (
+"Ask the bus administrator to run `hourglass bus renew`. If other nodes can connect, correct this "
+            "machine's clock."
+),
     )
     BUS_FULL = (
         "bus_full", Fault.WORLD,
-        "The bus stores no more messages.",
+        "The bus has run out of storage.",
         "The server's disk is full, or has reached `max_file_store`.",
         (
-            "Make room or raise `max_file_store`, then restart the server: after a failed write it stores nothing "
-            "until then."
+            "Free disk space or raise `max_file_store`, then restart the server. After a failed write, the server "
+                "stores nothing until it is restarted."
         ),
     )
     COLLECTOR_UNREACHABLE = (
         "collector_unreachable", Fault.WORLD,
         "The collector does not accept traces.",
-        "It is down, requires a token, or does not accept OTLP over HTTP at this address.",
-        "Check `tracing.endpoint` and `tracing.headers_file`. The node works on, and keeps its latest spans.",
+        "The trace collector is down, requires a token, or does not accept OTLP over HTTP at this address.",
+        "Check `tracing.endpoint` and `tracing.headers_file`. The node keeps working and buffers its latest spans.",
     )
 
     WEBHOOK_UNREACHABLE = (
         "webhook_unreachable", Fault.WORLD,
-        "The webhook for alerts does not answer.",
-        "It is down, overloaded or too slow, or this node may not reach it.",
-        "Check `alerts.url`, and that the node may connect to it. Alerts are sent once it answers; all else works on.",
+        "The alert webhook does not respond.",
+        "The webhook is down, overloaded or too slow, or a firewall blocks this node.",
+        (
+"Check `alerts.url`, and that the node can connect to it. The node keeps working, and sends alerts once "
+            "the webhook responds."
+),
     )
     WEBHOOK_REFUSED = (
         "webhook_refused", Fault.USER,
-        "The webhook refuses alerts.",
-        "The token or path is wrong, or it does not accept the format of Prometheus' Alertmanager.",
-        "Check `alerts.url` and `alerts.token_file`. `hourglass alerts test` sends another alert.",
+        "The webhook rejects alerts.",
+        "The token or path is wrong, or the webhook does not accept the Prometheus Alertmanager format.",
+        "Check `alerts.url` and `alerts.token_file`. Run `hourglass alerts test` to send a test alert.",
     )
 
     # ── Definitions, configuration, keys, commands ────────────────────────────────────────────────
     INVALID_DEFINITION = (
         "invalid_definition", Fault.AUTHOR,
         "The workflow definition is invalid.",
-        "It breaks a rule. The message names the phase and the rule.",
+        "The definition violates a validation rule. The error message names the phase and the rule.",
         "Correct the definition. docs/reference/errors.md explains every rule.",
     )
     CODE_DOES_NOT_LOAD = (
         "code_does_not_load", Fault.AUTHOR,
         "The workflow's code does not load.",
-        "Importing it raised an exception: it has a mistake, or lacks a module or a variable.",
-        "Correct the named line, or supply what it needs. Handlers see only variables in the agent's `environment`.",
+        "Importing the code raised an exception, because of a bug or a missing module or environment variable.",
+        (
+"Fix the reported line, or supply the missing module or variable. Handlers see only variables in the "
+            "agent's `environment`."
+),
     )
     STORY_FAILED = (
         "story_failed", Fault.AUTHOR,
         "The project's story failed.",
         "`prepare` or `play` in story.py raised an exception on the local network.",
-        "Check the named line. If it timed out, `hourglass status` shows what it was waiting for.",
+        "Check the reported line. If the story timed out, `hourglass status` shows what it was waiting for.",
     )
     COVER_TOO_LATE = (
         "cover_too_late", Fault.USER,
         "An execution that has started cannot be insured.",
-        "Cover is sold only in the transaction that starts an execution, before anyone can know how it ends.",
-        "Buy cover as you start the execution, with `hourglass workflow execute --cover`.",
+        "Insurance is sold only in the transaction that starts an execution, before the outcome can be known.",
+        "Buy insurance when you start the execution, with `hourglass workflow execute --cover`.",
     )
     INVALID_CONFIG = (
         "invalid_config", Fault.USER,
@@ -1042,33 +1207,39 @@ class Reason(Enum):
     )
     UNAUTHORIZED = (
         "unauthorized", Fault.USER,
-        "The account may not do this.",
-        "It lacks the required role, is not a trigger source of the workflow, or did not start the execution.",
+        "The account is not authorized for this call.",
+        (
+"The account lacks the required role, is not a trigger source of the workflow, or did not start the "
+            "execution."
+),
         "Ask the contract's admin for the role, or use another account.",
     )
     RECORDING_UNUSABLE = (
         "recording_unusable", Fault.USER,
         "The recording cannot be replayed.",
-        "The file is not a recording, was written by a later release, or was altered or cut off.",
+        "The file is not a recording, was written by a later release, or was altered or truncated.",
         "Record the execution again: `hourglass export EXECUTION`.",
     )
     UNKNOWN_NAME = (
         "unknown_name", Fault.USER,
-        "Nothing has this name.",
-        "It was never registered, or by another creator.",
+        "The name or ID was not found.",
+        "The name or ID is misspelled, was never registered, or was registered by another creator.",
         "Check the spelling.",
     )
     UNTRUSTED_FILE = (
         "untrusted_file", Fault.USER,
-        "A file that was found, not named, may not be used.",
-        "It belongs to another user, or its settings name secrets outside its own folder. Its author could act as you.",
-        "Do so only if you trust its author.",
+        "An automatically discovered file is not trusted.",
+        (
+"The file belongs to another user, or references secrets outside its own folder. Its author could act with "
+            "your privileges."
+),
+        "Allow the file only if you trust its author.",
     )
     # fmt: on
 
 
 NO_NEWS = frozenset({Reason.STILL_WORKING, Reason.TICK_MISSED, Reason.PHASE_NOT_OPEN, Reason.DEADLINE_PASSED})
-"""That it tries again, or is too late by now, says nothing about why an operator has failed before."""
+"""Reasons that only say that an operator is retrying or too late. They do not explain an earlier failure."""
 HOLDS_UP_NODE = frozenset(
     {
         Reason.AGGREGATOR_UNLISTED,
@@ -1093,9 +1264,9 @@ HOLDS_UP_NODE = frozenset(
         Reason.WRONG_CHAIN,
     }
 )
-"""What holds up all of a node's work alike: logged as a warning at least, and not again for each phase."""
+"""Reasons that block all of a node's work. They are logged as warnings or errors, and not repeated for each phase."""
 UNANSWERED = frozenset({Reason.CHAIN_UNREACHABLE, Reason.RATE_LIMITED})
-"""Why an endpoint has not answered what another one would answer, or the same one later."""
+"""Reasons for which an RPC request may succeed on another endpoint or on a retry."""
 CODE_FAILED = frozenset(
     {
         Reason.HANDLER_FAILED,
@@ -1107,25 +1278,26 @@ CODE_FAILED = frozenset(
         Reason.TOO_MANY_READS,
     }
 )
-"""What the author's code did with these very inputs, and will do again."""
+"""Failures of the workflow's own code, which are expected to recur with the same inputs."""
 
 
 UNABLE_AHEAD = frozenset({Reason.NOT_AHEAD, Reason.TABLE_UNAVAILABLE, Reason.UNKNOWN_EXECUTION})
-"""How operators say that they can't sign a phase ahead of its start. Those of earlier releases look for it on the
-chain, which has neither a table nor an attempt yet."""
+"""Reasons with which operators refuse to sign a phase speculatively. Agents of earlier releases look the phase up
+on-chain, where it has no operator table or attempt yet.
+"""
 
 
 def says_more(later: Reason | None, earlier: Reason | None) -> bool:
-    """Does an operator's later reason for having no answer replace an earlier one? None: one that is not known here.
+    """Return True if an operator's later failure reason should replace its earlier one. None is an unknown reason.
 
-    Once its code has failed, only another failure of its code does: a process that others block, or an endpoint that
-    is down, keeps the next try from coming so far.
+    A failure of the workflow's code is replaced only by another such failure, because other reasons (a busy process, an
+    unreachable endpoint) just mean that the retry did not reach the code.
     """
     return later in CODE_FAILED or (later not in NO_NEWS and earlier not in CODE_FAILED)
 
 
 def reason_by_code(code: str) -> Reason | None:
-    """The reason with this code, or None: codes from outside may be newer than this release."""
+    """Return the reason with this code, or None. Nodes of later releases may send codes that are unknown here."""
     try:
         return Reason(code)  # type: ignore[call-arg]
     except ValueError:

@@ -1,5 +1,5 @@
-"""Messages between agents and aggregators, pure: subjects, types, and their bytes.
+"""The messages between agents and aggregators: their types, bus subjects and wire format.
 
-Messages are frozen values; only `wire` turns them into bytes and back. `hourglass.bus` transports the bytes, and the
-receiver decides whether to trust a message.
+Messages are immutable values that only `wire` encodes and decodes. `hourglass.bus` transports the bytes, and the
+receiver is responsible for verifying each message.
 """

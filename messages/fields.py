@@ -1,4 +1,4 @@
-"""How single fields become msgpack values and back: both directions, and the bounds, in one place each."""
+"""Codecs that convert message fields to and from msgpack values and enforce their bounds."""
 
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
@@ -35,12 +35,12 @@ from hourglass.workflow.series import MAX_STREAM_TICKS
 MAX_OPERATORS = 1_024
 """The largest operator set that certificates are built for."""
 MAX_DETAIL_CHARACTERS = 256
-"""A sentence: more belongs into the operator's own log."""
+"""The maximum length of a refusal's detail. Longer explanations belong in the operator's own log."""
 MAX_CODE_CHARACTERS = 64
 MAX_AHEAD = 16
-"""Certificates that the chain has yet to take: as many as one transaction submits."""
+"""The maximum number of unmined certificates in a speculative request, which is what one transaction can submit."""
 MAX_CERTIFICATE_BYTES = 131_072
-"""What one transaction can bring."""
+"""The maximum certificate size, which is the size limit of a transaction."""
 UINT32 = 2**32 - 1
 MSGPACK_UINT = 2**64 - 1
 """The widest integer that msgpack carries; real chain ids are far below it."""
@@ -48,29 +48,28 @@ ECDSA_SIGNATURE_BYTES = 65
 BLS_SIGNATURE_BYTES = 64
 TASK_SLOT_FIELDS, REPORT_SLOT_FIELDS = 3, 4
 MAX_REMEMBERED = 4_096
-"""Slots, operator sets and addresses each: more than a busy node meets at a time."""
+"""Size of each decode cache for slots, operator sets and addresses. It exceeds a busy node's working set."""
 
 
 @dataclass(frozen=True, slots=True)
 class Shape:
-    """What a field looks like. `pack` gives a msgpack value; `unpack` raises DecodeError for anything else."""
+    """A field codec. `pack` returns a msgpack value, and `unpack` raises DecodeError for an invalid value."""
 
     pack: Callable[[Any], object]
     unpack: Callable[[object], Any]
     schema: Mapping[str, Any]
-    """The field's description for readers, as a JSON schema (draft 7). Bytes are strings there; a part may be a
-    Shape."""
+    """The field's JSON Schema (draft 7), for documentation. Bytes appear as strings, and subschemas may be Shapes."""
     optional: bool = False
-    """None is left out of a message. So a field added by a later release is None in messages of earlier ones."""
+    """True if a None value is omitted from the message. Fields that earlier releases do not send decode as None."""
 
 
 def malformed(detail: str) -> DecodeError:
-    """The error for a field that is not what it must be."""
+    """Build the DecodeError for a malformed field."""
     return DecodeError(Reason.MALFORMED, detail)
 
 
 def integer(most: int) -> Shape:
-    """0 to `most`."""
+    """Return a codec for integers from 0 to `most`."""
 
     def unpack(value: object) -> int:
         if type(value) is not int or not 0 <= value <= most:
@@ -85,7 +84,7 @@ def _bytes(least: int, most: int) -> Mapping[str, Any]:
 
 
 def exactly(length: int) -> Shape:
-    """Bytes of one length."""
+    """Return a codec for bytes of a fixed length."""
 
     def unpack(value: object) -> bytes:
         if not isinstance(value, bytes) or len(value) != length:
@@ -96,7 +95,7 @@ def exactly(length: int) -> Shape:
 
 
 def one_of(*lengths: int) -> Shape:
-    """Bytes of one of these lengths."""
+    """Return a codec for bytes with one of the given lengths."""
 
     def unpack(value: object) -> bytes:
         if not isinstance(value, bytes) or len(value) not in lengths:
@@ -107,7 +106,7 @@ def one_of(*lengths: int) -> Shape:
 
 
 def up_to(length: int) -> Shape:
-    """Bytes of bounded length."""
+    """Return a codec for bytes with a maximum length."""
 
     def unpack(value: object) -> bytes:
         if not isinstance(value, bytes):
@@ -120,7 +119,7 @@ def up_to(length: int) -> Shape:
 
 
 def text(length: int) -> Shape:
-    """Text of bounded length."""
+    """Return a codec for strings with a maximum length."""
 
     def unpack(value: object) -> str:
         if not isinstance(value, str):
@@ -133,7 +132,7 @@ def text(length: int) -> Shape:
 
 
 def listed(shape: Shape, most: int) -> Shape:
-    """A list of bounded length."""
+    """Return a codec for lists with a maximum length."""
 
     def pack(values: tuple[Any, ...]) -> object:
         return [shape.pack(value) for value in bounded(values)]
@@ -152,7 +151,7 @@ def listed(shape: Shape, most: int) -> Shape:
 
 
 def row(make: Callable[..., Any], take: Callable[[Any], tuple[Any, ...]], **fields: Shape) -> Shape:
-    """Several fields in a fixed order: a list on the wire, one value in Python. Their names are for readers."""
+    """Return a codec for a record that is encoded as a fixed-order list. Field names are used only for documentation."""
     packs = tuple(shape.pack for shape in fields.values())
     unpacks = tuple(shape.unpack for shape in fields.values())
 
@@ -171,37 +170,37 @@ def row(make: Callable[..., Any], take: Callable[[Any], tuple[Any, ...]], **fiel
 
 
 def repeated(shape: Shape) -> Shape:
-    """A row that has the same value in many messages, as all answers about a phase have its slot.
+    """Add a decode cache to a record codec, for values that recur in many messages, such as a phase's slot.
 
-    Each value is read once. The cache tells types apart: 1 equals True and 1.0, which are refused.
+    The cache is typed, because 1 compares equal to True and 1.0, which must be rejected.
     """
     read = lru_cache(MAX_REMEMBERED, typed=True)(lambda *parts: shape.unpack([*parts]))
 
     def unpack(value: object) -> Any:
         try:
             return read(*value) if isinstance(value, list) else shape.unpack(value)
-        except TypeError:  # a list or map inside, which has no hash
+        except TypeError:  # a nested list or map is not hashable
             return shape.unpack(value)
 
     return replace(shape, unpack=unpack)
 
 
 def repeated_pair(shape: Shape) -> Shape:
-    """A row of a list and one value, read once like `repeated`."""
+    """Add a decode cache, like `repeated`, to a record that consists of a list and one scalar."""
     read = lru_cache(MAX_REMEMBERED, typed=True)(lambda last, *first: shape.unpack([[*first], last]))
 
     def unpack(value: Any) -> Any:
         try:
             first, last = value
             return read(last, *first)
-        except (TypeError, ValueError):  # another form, or no hash
+        except (TypeError, ValueError):  # the value has another structure or is not hashable
             return shape.unpack(value)
 
     return replace(shape, unpack=unpack)
 
 
 def optional(shape: Shape) -> Shape:
-    """Nothing, or a value of this shape."""
+    """Return a codec that also accepts None."""
     return Shape(
         lambda value: None if value is None else shape.pack(value),
         lambda value: None if value is None else shape.unpack(value),
@@ -216,13 +215,13 @@ _ADDRESS = exactly(ADDRESS_BYTES)
 _address = lru_cache(MAX_REMEMBERED)(Address)
 ADDRESS = Shape(bytes, lambda value: _address(_ADDRESS.unpack(value)), _ADDRESS.schema)
 PAYLOAD = up_to(ContractKind.TASK.max_payload_bytes)
-"""The larger limit of the two kinds. The exact one holds because the payload's hash must be the chain's."""
+"""Uses the task limit, which is the larger one. A phase's limit is enforced by matching the on-chain inputs hash."""
 RESULT = up_to(MAX_RESULT_BYTES)
 ATTESTED = up_to(ContractKind.TASK.max_result_bytes)
 OBSERVED = up_to(MAX_OBSERVATION_BYTES)
 ECDSA_SIGNATURE = exactly(ECDSA_SIGNATURE_BYTES)
 SIGNATURE = one_of(BLS_SIGNATURE_BYTES, ECDSA_SIGNATURE_BYTES)
-"""A signature by an operator set's key. The set's table says on which curve."""
+"""A BLS or ECDSA signature by an operator set key. The operator table determines the curve."""
 OPERATOR_SET = repeated(row(OperatorSetId, tuple, avs=ADDRESS, number=UINT32_FIELD))
 PHASE_SLOT = repeated(
     row(
@@ -270,11 +269,11 @@ OBSERVATION_SLOT = Shape(
     ),
     {"oneOf": [PHASE_SLOT, TASK_SLOT, REPORT_SLOT]},
 )
-"""A phase's slot has six fields on the wire, a task's three and a report's four: their other fields are 0."""
+"""A slot has six fields on the wire for a phase, three for a task and four for a report. Omitted fields are 0."""
 SLOT = repeated_pair(
     row(
         lambda observed, round: observed.in_round(Round(round)),
-        lambda one: (one, one.round),  # which has all fields of its observation slot
+        lambda one: (one, one.round),  # a Slot has all fields of its observation slot
         slot=OBSERVATION_SLOT,
         round=UINT32_FIELD,
     )

@@ -1,7 +1,7 @@
-"""Each kind of node's permissions on the bus: only what its work needs, as plain data for the bus to apply.
+"""The least-privilege bus permissions of each node type.
 
-An operator publishes under its own name, in its own operator sets, and receives requests. It does not receive other
-operators' answers: otherwise it could copy them and be paid for it.
+An agent publishes only under its operator's address and operator sets, and receives only requests. It cannot read other
+operators' responses, which it could otherwise copy to earn fees without doing the work.
 """
 
 from hourglass.bus.permissions import Access
@@ -21,8 +21,7 @@ STREAM_NAMES = tuple(stream.name for stream in STREAMS)
 
 
 def agent_access(operator: Address, operator_sets: tuple[OperatorSetId, ...]) -> Access:
-    """An operator's agent. It can also read other sets' requests, which contain only data from the chain or agreed
-    by a quorum."""
+    """Return an agent's access. It can read other sets' requests, which hold only on-chain or quorum-agreed data."""
     return Access(
         publishes=tuple(
             f"{verb}.{set_token(one)}.*.*.{operator.hex()}"
@@ -35,7 +34,7 @@ def agent_access(operator: Address, operator_sets: tuple[OperatorSetId, ...]) ->
 
 
 def aggregator_access(aggregator: Address, operator_sets: tuple[OperatorSetId, ...]) -> Access:
-    """An aggregator: it sends requests to these operator sets, receives all answers, and creates lost streams again."""
+    """Return an aggregator's access: send requests to these sets, receive all responses and recreate lost streams."""
     return Access(
         publishes=requests_filter(operator_sets),
         consumers=((RESPONSES.name, aggregator_consumer(aggregator)),),
@@ -46,5 +45,5 @@ def aggregator_access(aggregator: Address, operator_sets: tuple[OperatorSetId, .
 
 
 def observer_access() -> Access:
-    """A console: it reads everything, past and new, and publishes nothing."""
+    """Return read-only access to all stored and new messages, as used by the console."""
     return Access(reads=STREAM_NAMES, inspects=STREAM_NAMES)

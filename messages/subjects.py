@@ -1,20 +1,23 @@
-"""Subjects and streams: where each message travels. Both directions of a subject's text are in its class.
+"""The bus subjects and streams on which each message is published.
 
-    phase.<set>.<execution>.<phase>                  PhaseRequest    ┐ stream PHASES
-    phase.<set>.<report>.0                           ReportRequest   │
-    task.<set>.<hash>                                PhaseRequest    │
-    propose.<set>.<execution>.<phase>                Proposal        │
-    tick.<set>.<execution>.<phase>                   TickCertificate │
-    series.<set>.<execution>.<phase>                 SeriesProposal  ┘
-    observe.<set>.<execution>.<phase>.<operator>     Observation     ┐
-    attest.<set>.<execution>.<phase>.<operator>      Attestation     │ stream RESPONSES
-    refuse.<set>.<execution>.<phase>.<operator>      Refusal         ┘
+```
+phase.<set>.<execution>.<phase>                  PhaseRequest    ┐ stream PHASES
+phase.<set>.<report>.0                           ReportRequest   │
+task.<set>.<hash>                                PhaseRequest    │
+propose.<set>.<execution>.<phase>                Proposal        │
+tick.<set>.<execution>.<phase>                   TickCertificate │
+series.<set>.<execution>.<phase>                 SeriesProposal  ┘
+observe.<set>.<execution>.<phase>.<operator>     Observation     ┐
+attest.<set>.<execution>.<phase>.<operator>      Attestation     │ stream RESPONSES
+refuse.<set>.<execution>.<phase>.<operator>      Refusal         ┘
+```
 
-<set> is the AVS's address in lower-case hexadecimal without 0x, a hyphen, and the operator set's number; <execution>
-64 hexadecimal digits; <phase> decimal; <operator> 40 hexadecimal digits. Since an operator's own token comes last, one
-permission keeps it from publishing in others' names. The subject of a TaskMailbox task has its hash; answers to it go
-to phase 0 of an execution with that id. So do answers to a report's request. That shares a verb with phases' requests,
-since the streams' subjects are the same in all releases.
+<set> is the AVS address in lower-case hexadecimal without 0x, a hyphen, and the operator set's number. <execution> has
+64 hexadecimal digits, <phase> is decimal, and <operator> has 40 hexadecimal digits. The operator's address is the last
+token, so one permission prevents an operator from impersonating others.
+
+Responses about a TaskMailbox task or a report use phase 0, with the task hash or report ID as <execution>. Report
+requests reuse the `phase` verb, because the streams' subjects must be the same in all releases.
 """
 
 from collections.abc import Iterable, Mapping
@@ -53,13 +56,13 @@ TASK_VERB = "task"
 REQUEST_VERBS = ("phase", TASK_VERB, "propose", "tick", "series")
 RESPONSE_VERBS = ("observe", "attest", "refuse")
 MAX_TOKENS = 1_024
-"""Operator sets whose tokens are remembered."""
+"""Size of the cache of operator set subject tokens."""
 MAX_SHOWN = 200
-"""Characters of a subject in a log; real messages have shorter ones."""
+"""The maximum number of subject characters in an error message. Valid subjects are shorter."""
 
 
 class Subject(NamedTuple):
-    """Where one message travels. `operator` is None for aggregators' messages."""
+    """A parsed bus subject. `operator` is None for messages that aggregators send."""
 
     verb: str
     operator_set: OperatorSetId
@@ -75,7 +78,7 @@ class Subject(NamedTuple):
 
     @classmethod
     def parse(cls, subject: str) -> "Subject":
-        """A subject from its text. Raises DecodeError(SUBJECT_MISMATCH) if no message has it."""
+        """Parse a subject. Raises DecodeError(SUBJECT_MISMATCH) if it is not a valid message subject."""
         verb, *tokens = subject.split(".")
         try:
             if verb in RESPONSE_VERBS:
@@ -99,7 +102,9 @@ class Subject(NamedTuple):
             )
         except ValueError as error:
             shown = subject[:MAX_SHOWN]
-            raise DecodeError(Reason.SUBJECT_MISMATCH, f"No message has the subject {shown!r}.") from error
+            raise DecodeError(
+                Reason.SUBJECT_MISMATCH, f"The subject {shown!r} does not match any message type."
+            ) from error
         if str(parsed) != subject:
             shown = subject[:MAX_SHOWN]
             raise DecodeError(Reason.SUBJECT_MISMATCH, f"The subject {shown!r} is not in canonical form.")
@@ -107,7 +112,7 @@ class Subject(NamedTuple):
 
 
 def subject_of(message: Message) -> Subject:
-    """The one subject on which this message may travel."""
+    """Return the only subject on which this message may be published."""
     slot, verb = message.slot, VERB_OF[type(message)]
     if slot.kind is ContractKind.TASK and isinstance(message, PhaseRequest):
         verb = TASK_VERB
@@ -119,23 +124,24 @@ def check_subject(message: Message, subject: str) -> None:
     """Raise DecodeError(SUBJECT_MISMATCH) unless the message belongs to the subject on which it arrived."""
     if str(subject_of(message)) != subject:
         Subject.parse(subject)
-        raise DecodeError(Reason.SUBJECT_MISMATCH, f"It arrived on {subject}.")
+        raise DecodeError(Reason.SUBJECT_MISMATCH, f"The message arrived on {subject}.")
 
 
 @lru_cache(MAX_TOKENS)
 def set_token(operator_set: OperatorSetId) -> str:
-    """An operator set as one token of a subject."""
+    """Format an operator set as a single subject token."""
     return f"{operator_set.avs.hex()}-{operator_set.number}"
 
 
 MAX_AGE_S = 24 * 3_600
-"""A day is plenty, since the bus is not a source of truth: older data is requested again."""
+"""Stream retention. A day is enough, because the bus is not a source of truth and older data is requested again."""
 MAX_STREAM_BYTES = 1024 * 1024 * 1024
 MAX_ANSWERS = 100_000
-"""The server takes some microseconds for each whenever a node subscribes, and up to 1.3 kB beside the message."""
+"""The maximum number of stored responses. Each adds microseconds to a new subscription and up to 1.3 kB of overhead."""
 MAX_ANSWERS_PER_SUBJECT = 1_024
-"""What one operator says about one phase, with one verb: six answers to each of 168 ticks. If it says more, its own
-oldest go, and others' answers wait for no more than these."""
+"""Stored responses per operator, phase and verb: six for each of 168 ticks. Beyond this limit the operator's oldest
+responses are dropped, which bounds how long a flood can delay other operators.
+"""
 
 PHASES = StreamSpec(
     "PHASES",
@@ -154,8 +160,9 @@ RESPONSES = StreamSpec(
     MAX_ANSWERS_PER_SUBJECT,
     in_memory=True,
 )
-"""Nodes of earlier releases share this stream. They compare its subjects, age and sizes with theirs, and do not start
-if these differ."""
+"""The stream of agents' responses. Nodes of earlier releases share it, and refuse to start if its subjects, maximum age
+or size limits differ from theirs.
+"""
 STREAMS = (PHASES, RESPONSES)
 
 
@@ -165,15 +172,15 @@ def requests_filter(operator_sets: tuple[OperatorSetId, ...]) -> tuple[str, ...]
 
 
 def responses_filter() -> tuple[str, ...]:
-    """The subjects that an aggregator receives: all messages of agents.
+    """Return the subject filter with which an aggregator receives all responses.
 
-    For this filter a server knows at once how many messages wait. For any other it looks at each message.
+    The server counts pending messages for this filter in constant time. Any other filter requires a scan.
     """
     return (">",)
 
 
 def answers_of(operators: Iterable[str]) -> tuple[str, ...]:
-    """The subjects of all that these operators answer, by the last tokens of their subjects."""
+    """Return subject filters for all responses of these operators, given as hexadecimal subject tokens."""
     return tuple(f"*.*.*.*.{operator}" for operator in sorted(operators))
 
 
@@ -188,22 +195,23 @@ def aggregator_consumer(aggregator: Address) -> str:
 
 
 SERVES = "hourglass.serves"
-"""The name of an agent's note on its consumer, which lists the definitions that it can work.
+"""The consumer metadata key under which an agent lists the workflow definitions that it can execute.
 
-It only serves to warn authors before they execute a workflow that no operator would work. Agents of earlier releases
-have no such note."""
+It is used only to warn authors before they execute a workflow that no operator serves. Agents of earlier releases do
+not set it.
+"""
 ANYTHING = "*"
-"""The definition that stands for all, since an AVS's gRPC performer accepts every workflow."""
+"""The wildcard definition, used by agents with a gRPC performer, which accepts every workflow."""
 
 
 def serving_notes(definitions: Iterable[bytes], takes_anything: bool = False) -> dict[str, str]:
-    """An agent's notes: its definition hashes; empty if it has none."""
+    """Return the consumer metadata that advertises an agent's definition hashes. It is empty if there are none."""
     named = [*sorted(one.hex() for one in definitions), *([ANYTHING] if takes_anything else [])]
     return {SERVES: ",".join(named)} if named else {}
 
 
 def serves(notes: Mapping[str, str], definition: bytes) -> bool | None:
-    """Does the agent with these notes work this definition? None if it does not say."""
+    """Return whether the agent with this metadata serves the definition, or None if it advertises nothing."""
     if SERVES not in notes:
         return None
     return bool({definition.hex(), ANYTHING} & set(notes[SERVES].split(",")))

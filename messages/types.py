@@ -1,4 +1,4 @@
-"""The messages between aggregators and agents: four kinds of request, a certified tick, and three kinds of answer."""
+"""The messages between aggregators and agents: four request types, a tick certificate and three response types."""
 
 from dataclasses import dataclass
 
@@ -21,56 +21,64 @@ from hourglass.workflow.identifiers import (
 
 @dataclass(frozen=True, slots=True)
 class PhaseRequest:
-    """Work this phase attempt and answer, or answer again. It carries the inputs; the chain has their hash."""
+    """Requests agents to execute a phase attempt and respond, or to resend their response. It carries the inputs, which
+    agents verify against the on-chain hash.
+    """
 
     slot: ObservationSlot
     operator_set: OperatorSetId
     reference_timestamp: ReferenceTimestamp
     inputs_hash: InputsHash
-    """A task has the hash of a phase with its payload and no dependencies."""
+    """The hash of the inputs. For a task, it is computed as for a phase with the same payload and no dependencies."""
     payload: bytes
-    """The workflow's or task's input: at most 8,192 bytes for an execution, more for a task."""
+    """The input of the execution (at most 8,192 bytes) or of the task (at most 131,072 bytes)."""
     dependency_results: tuple[tuple[PhaseIndex, bytes | None], ...]
-    """The results of the phases it depends on, in the definition's order; none for a phase that ended
-    without one."""
+    """The results of the phase's dependencies, in definition order. The result is nil for a phase that ended without
+    one.
+    """
     trigger_data: bytes | None
-    """The data with which a source opened the phase's gate."""
+    """The data that a trigger source supplied when it triggered the phase."""
     wanted: tuple[Address, ...]
-    """The operators that should answer; empty: all."""
+    """The operators that should respond. An empty list means all operators."""
     aggregator: Address
-    """The sender, for logs only."""
+    """The sending aggregator's address, used only for logs."""
     certified: tuple[PhaseCertificate, ...] | None = None
-    """The certificates that will start this phase once the chain has taken them, in order: it is to be signed ahead of
-    that. None: the chain has started it."""
+    """For speculative execution: the unmined certificates that will start this phase, in submission order. Absent if
+    the phase has already started on-chain.
+    """
     round: Round | None = None
-    """With `certified`: the speculative round in which to sign a handler's result, after a failed forecast has used up
-    the earlier ones. None: the first."""
+    """For speculative execution: the round in which to sign a handler's result, if failed speculation has used up the
+    earlier rounds. Absent means the first speculative round.
+    """
 
 
 @dataclass(frozen=True, slots=True)
 class ReportRequest:
-    """Sign what another chain is to be told of this phase's result. The answer is an attestation in the same slot."""
+    """Requests agents to sign a cross-chain report of a phase's result. The response is an attestation in the same
+    slot.
+    """
 
     slot: ObservationSlot
-    """The report's slot, which names the stake table by which the other chain judges."""
+    """The report's slot, which includes the reference timestamp of the operator table that the destination chain uses.
+    """
     operator_set: OperatorSetId
     chain_id: ChainId
-    """The other chain."""
+    """The ID of the destination chain."""
     execution_id: ExecutionId
     phase_index: PhaseIndex
     number: int
-    """The execution's number, counted from 1. The execution's id proves it."""
+    """The execution's sequence number, starting at 1. Agents verify it against the execution ID."""
     result: bytes
-    """The phase's result, of which the chain may have the hash only."""
+    """The phase's result. It is included because the chain may store only its hash."""
     wanted: tuple[Address, ...]
-    """The operators that should answer; empty: all."""
+    """The operators that should respond. An empty list means all operators."""
     aggregator: Address
-    """The sender, for logs only."""
+    """The sending aggregator's address, used only for logs."""
 
 
 @dataclass(frozen=True, slots=True)
 class Proposal:
-    """Agree on the result of these observations. It names no value: every agent computes it."""
+    """Proposes a set of observations to reduce. It contains no result: each agent computes the result itself."""
 
     slot: Slot
     operator_set: OperatorSetId
@@ -81,15 +89,15 @@ class Proposal:
     signature: bytes
     """The aggregator's signature over the proposal's digest."""
     certified: tuple[PhaseCertificate, ...] | None = None
-    """The certificates that will start the phase, as in a request."""
+    """For speculative execution: the unmined certificates that will start the phase, as in a phase request."""
 
 
 @dataclass(frozen=True, slots=True)
 class TickCertificate:
-    """A tick of a CONTINUOUS phase has its quorum. Agents keep it, so that no series can omit the tick."""
+    """Announces that a tick of a CONTINUOUS phase reached quorum. Agents store it, so that no series can omit the tick."""
 
     slot: ObservationSlot
-    """The slot of the series, tick 0."""
+    """The slot of the whole series (tick 0)."""
     operator_set: OperatorSetId
     inputs_hash: InputsHash
     certified: CertifiedTick
@@ -97,23 +105,23 @@ class TickCertificate:
 
 @dataclass(frozen=True, slots=True)
 class SeriesProposal:
-    """Agree on the series of these certified ticks; every other tick up to the last was missed."""
+    """Proposes the final series of a CONTINUOUS phase. Ticks that are not listed as certified count as missed."""
 
     slot: Slot
-    """Tick 0, and the round."""
+    """The slot of the whole series (tick 0), with the proposal's round."""
     operator_set: OperatorSetId
     inputs_hash: InputsHash
     ticks: int
     """How many ticks the series covers."""
     certified: tuple[CertifiedTick, ...]
-    """The certified ticks, in rising order."""
+    """The certified ticks, in ascending order."""
     aggregator: Address
     signature: bytes
     """The aggregator's signature over the series proposal's digest."""
 
 
 def digest_of(proposal: Proposal | SeriesProposal) -> Digest:
-    """What its aggregator signs."""
+    """Return the digest that the proposing aggregator signs."""
     about = proposal.slot, proposal.operator_set, proposal.inputs_hash
     if isinstance(proposal, Proposal):
         return proposal_digest(*about, proposal.observations)
@@ -123,7 +131,7 @@ def digest_of(proposal: Proposal | SeriesProposal) -> Digest:
 
 @dataclass(frozen=True, slots=True)
 class Observation:
-    """This operator's observation, under its own signature."""
+    """An operator's signed observation."""
 
     slot: ObservationSlot
     operator_set: OperatorSetId
@@ -132,13 +140,13 @@ class Observation:
 
     @property
     def operator(self) -> Address:
-        """The operator that observed."""
+        """The address of the operator that made the observation."""
         return self.observation.operator
 
 
 @dataclass(frozen=True, slots=True)
 class Attestation:
-    """One operator's signature over one result."""
+    """An operator's signature over a result."""
 
     slot: Slot
     operator_set: OperatorSetId
@@ -146,18 +154,19 @@ class Attestation:
     inputs_hash: InputsHash
     reference_timestamp: ReferenceTimestamp
     result: bytes
-    """The signed bytes: at most 16,384 bytes for a phase; for a tick its value, in the series' encoding."""
+    """The signed result: at most 16,384 bytes for a phase. For a tick, it is the tick's value in the series encoding.
+    """
     signature: bytes
-    """64 bytes, a G1 point, or 65 by a key of an ECDSA operator set. Unchecked."""
+    """The unverified signature: a 64-byte G1 point for BN254, or 65 bytes for ECDSA."""
 
 
 @dataclass(frozen=True, slots=True)
 class Refusal:
-    """Why this operator does not sign. It is not binding."""
+    """Reports why an operator does not sign. A refusal is not binding: the operator may still sign later."""
 
     slot: ObservationSlot
     operator_set: OperatorSetId
     operator: Address
     reason_code: str
-    """One of the reason codes, or one of a later release."""
+    """The reason code. A later release may send codes that the receiver does not know."""
     detail: str

@@ -1,10 +1,10 @@
-"""Messages as bytes: a versioned msgpack envelope, one table of fields per kind of message.
+"""The wire format: a versioned msgpack envelope, with one table of field codecs per message type.
 
     {"v": 1, "t": "<kind>", "b": {"<field>": value, …}}
 
-`decode` is total: any bytes give a message or a DecodeError with a reason, within bounded time and memory. Fields
-that this release does not know are ignored, so that a later release of the same version may add some; a newer
-version is refused as such, and a missing or wrong field is malformed.
+For any input, `decode` returns a message or raises DecodeError, within bounded time and memory. Unknown fields are
+ignored, so later releases can add fields without a new version. A newer version is rejected as unsupported, and a
+missing or invalid field as malformed.
 """
 
 from collections.abc import Mapping
@@ -57,13 +57,13 @@ from messages.types import (
 
 VERSION = 1
 MAX_MESSAGE_BYTES = 1_048_576
-"""NATS's own default. Most messages have well under 1 kB; a proposal of 1,024 small observations has 130 kB."""
+"""The default NATS payload limit. Most messages are under 1 kB; a proposal of 1,024 small observations is 130 kB."""
 MAX_ANSWER_BYTES = MAX_TASK_BYTES + 4_096
-"""An operator's longest answer: a task's result, and the fields beside it."""
+"""The size of an agent's largest response: a task's result plus the other fields."""
 MAX_NESTED_LENGTH = 2_048
-"""No list or map of any message is longer."""
+"""The maximum length of any list or map in a message."""
 MAX_VALUES = 16_384
-"""The most values in all lists and maps of a message. A proposal of 1,024 observations has a third of that."""
+"""The maximum number of values in all lists and maps of a message. A proposal of 1,024 observations uses a third."""
 
 Message = (
     PhaseRequest
@@ -172,11 +172,11 @@ TABLES: Mapping[str, tuple[type[Any], Mapping[str, Shape]]] = {
         },
     ),
 }
-"""Every kind of message. The fields' names are the dataclass's, on the wire as well."""
+"""The class and field codecs of each message type. Field names on the wire match the dataclass fields."""
 
 KINDS: Mapping[type[Any], str] = {message: kind for kind, (message, _) in TABLES.items()}
 _packer = msgpack.Packer(use_bin_type=True)
-"""Made once: that takes longer than packing a message."""
+"""A shared packer, because creating one takes longer than packing a message."""
 PACKS = {
     kind: tuple((name, field.pack, field.optional) for name, field in fields.items())
     for kind, (_, fields) in TABLES.items()
@@ -188,7 +188,7 @@ UNPACKS = {
 
 
 def encode(message: Message) -> bytes:
-    """The message's bytes. Raises DecodeError where `decode` would: a message of ours that breaks a bound."""
+    """Encode a message. Raises DecodeError if the message exceeds a limit that `decode` enforces."""
     kind = KINDS[type(message)]
     body = {
         name: pack(value)
@@ -202,17 +202,20 @@ def encode(message: Message) -> bytes:
 
 
 def decode(data: bytes) -> Message:
-    """The message in these bytes. Raises DecodeError: OVERSIZED, MALFORMED, UNSUPPORTED_VERSION, UNKNOWN_MESSAGE."""
+    """Decode a message. Raises DecodeError(OVERSIZED | MALFORMED | UNSUPPORTED_VERSION | UNKNOWN_MESSAGE)."""
     envelope = _unpack(data)
     version, kind, body = envelope.get("v"), envelope.get("t"), envelope.get("b")
     if type(version) is not int or version < 1:
         raise malformed("The envelope has no version.")
     if version > VERSION:
-        raise DecodeError(Reason.UNSUPPORTED_VERSION, f"It speaks version {version}, this is {VERSION}.")
+        raise DecodeError(
+            Reason.UNSUPPORTED_VERSION,
+            f"The message has version {version}, but this node supports version {VERSION}.",
+        )
     if not isinstance(kind, str) or not isinstance(body, dict):
         raise malformed("The envelope has no kind or no body.")
     if kind not in TABLES:
-        raise DecodeError(Reason.UNKNOWN_MESSAGE, f"Its kind is {kind[:MAX_CODE_CHARACTERS]!r}.")
+        raise DecodeError(Reason.UNKNOWN_MESSAGE, f"The message type is {kind[:MAX_CODE_CHARACTERS]!r}.")
     make, fields = TABLES[kind]
     if not fields.keys() <= body.keys():
         missing = [name for name, field in fields.items() if name not in body and not field.optional]
@@ -228,18 +231,21 @@ def _unpack(data: bytes) -> dict[str, Any]:
     try:
         envelope = unpack(data, MAX_VALUES, max_array_len=MAX_NESTED_LENGTH, max_map_len=MAX_NESTED_LENGTH)
     except ValueError as error:
-        raise malformed(f"It is not msgpack, or too much of it: {error}.") from error
+        raise malformed(f"The message is not valid msgpack, or exceeds a decoding limit: {error}.") from error
     if not isinstance(envelope, dict):
-        raise malformed("The envelope is no map.")
+        raise malformed("The envelope is not a map.")
     return envelope
 
 
 def unpack(data: bytes, most_values: int, **limits: int) -> Any:
-    """The value in msgpack bytes that others have written.
+    """Decode untrusted msgpack data. Raises ValueError if it is invalid or exceeds a limit.
 
-    A few bytes can stand for many objects, whose making would hold up everything else. `most_values`: how many lists,
-    maps and elements it may have in all. `limits`: arguments of `msgpack.unpackb`, such as `max_array_len`. Raises
-    ValueError for anything else.
+    A few bytes can expand to many objects, whose creation would block the event loop.
+
+    Args:
+        data: The msgpack bytes.
+        most_values: The maximum total number of lists, maps and elements.
+        **limits: Further arguments for `msgpack.unpackb`, such as `max_array_len`.
     """
     left = most_values
 
@@ -250,7 +256,7 @@ def unpack(data: bytes, most_values: int, **limits: int) -> Any:
             raise ValueError
         return made
 
-    # Each value takes a byte, and counts twice at most: as a list or map, and as an element. Most messages are short.
+    # Skip counting for short input: each value takes at least a byte, and counts at most twice (container and element).
     hook = count if 2 * len(data) > most_values else None
     try:
         return msgpack.unpackb(

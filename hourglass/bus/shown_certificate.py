@@ -1,4 +1,4 @@
-"""The certificates that bus servers show to new connections."""
+"""Reads the expiry time of the TLS certificates that bus servers present to new connections."""
 
 import asyncio
 import ssl
@@ -13,10 +13,10 @@ ANSWER_S = 5.0
 
 
 async def certificate_end(config: BusConfig) -> float | None:
-    """When the first certificate of these servers expires, in seconds since 1970; None: they show none.
+    """Return the earliest Unix expiry time of the servers' certificates, or None if TLS is not configured.
 
-    An established connection keeps the certificate that it began with, so this opens and closes connections of its own.
-    Raises BusError if no server answers.
+    An established connection keeps its original certificate, so this function opens new connections. Raises BusError if
+    no server responds.
     """
     tls = config.tls
     places = [
@@ -32,7 +32,7 @@ async def certificate_end(config: BusConfig) -> float | None:
     found = await asyncio.gather(*asked, return_exceptions=True)
     ends = [one for one in found if isinstance(one, float)]
     if not ends:
-        raise BusError(Reason.BUS_UNREACHABLE, f"No server shows a certificate: {found[0]!r}")
+        raise BusError(Reason.BUS_UNREACHABLE, f"No bus server presented a TLS certificate: {found[0]!r}")
     return min(ends)
 
 
@@ -41,7 +41,7 @@ async def _shown(host: str, port: int, context: ssl.SSLContext, at_once: bool) -
         reader, writer = await asyncio.open_connection(host, port, ssl=context if at_once else None)
         try:
             if not at_once:
-                await reader.readline()  # The server speaks first, unencrypted.
+                await reader.readline()  # The server first sends its INFO line in plaintext.
                 await writer.start_tls(context, server_hostname=host)
             return float(ssl.cert_time_to_seconds(writer.get_extra_info("peercert")["notAfter"]))
         finally:

@@ -1,11 +1,12 @@
 """Replaces an in-memory stream that cannot elect a leader after a cluster has lost its majority.
 
-Since NATS 2.12 a server with an empty Raft log does not count towards an election's majority, and a restarted server
-has an empty log for every in-memory stream and its consumers. If two of three servers are lost and one returns, streams
-on disk recover, but these groups stay leaderless until the third server is back. A new stream needs only two.
+Since NATS 2.12, a server with an empty Raft log does not count towards an election's majority, and a restarted server
+has an empty log for every in-memory stream and its consumers. If two of three servers are lost and one returns,
+file-backed streams recover, but in-memory streams stay leaderless until the third server is back. A new stream needs
+only two servers.
 
-The bus is no source of truth, so the node that consumes such a stream deletes it and creates it again. That drops the
-stored messages, so it waits until an election would have ended, and does nothing while all servers are up.
+The bus is not a source of truth, so the node that consumes such a stream deletes and recreates it. Because this drops
+the stored messages, the node first waits long enough for an election, and never acts while all servers are up.
 """
 
 import asyncio
@@ -23,15 +24,17 @@ from hourglass.reasons import Reason
 POLL_S = 1.0
 UNREPLICATED_POLL_S = 30.0
 STUCK_S = 15.0
-"""How long the stream must be unusable. After the loss of one server, an election takes 4 to 9 s."""
+"""How long the stream must be unusable before it is replaced. An election after losing one server takes 4 to 9 s."""
 MAX_STUCK_S = 600.0
-"""The wait doubles with each replacement that does not help, so that one node with a bad link cannot keep deleting."""
+"""Cap on the wait, which doubles after each ineffective replacement so that a node with a bad link cannot keep deleting
+the stream.
+"""
 MAJORITY_S = 7.0
-"""How long a majority must have been back. Servers that were only cut off have their logs, and need an election."""
+"""How long a majority of servers must have been back. Partitioned servers keep their logs and only need an election."""
 SILENCE_NS = 3_000_000_000
-"""A leader hears from its followers every second."""
+"""A follower that is silent for this long counts as down. Followers contact the leader every second."""
 FIRST_AFFECTED = (2, 12)
-"""Earlier servers elect a leader by themselves."""
+"""The first NATS version with this problem. Earlier versions elect a leader without help."""
 
 StreamState = Mapping[str, Any]
 """The server's response to a stream info request."""
@@ -50,7 +53,7 @@ def _members(stream: StreamState) -> set[str]:
 
 
 def _live_members(stream: StreamState) -> set[str]:
-    """Return the leader and the followers that it has just heard from. `active` is 0 for one that it never has."""
+    """Return the leader and its recently active followers. `active` is 0 for a follower that was never seen."""
     cluster = stream.get("cluster", {})
     if not cluster.get("leader"):
         return set()
@@ -68,7 +71,7 @@ class RepairPolicy:
     _wait_s: float = STUCK_S
 
     def note_working(self) -> None:
-        """Record that the stream has a leader and the consumer receives."""
+        """Record that the stream has a leader and the consumer is receiving messages."""
         self._stuck_since, self._majority_since, self._wait_s = None, None, STUCK_S
 
     def should_replace(self, now: float, stream: StreamState | None, on_disk: Sequence[StreamState]) -> bool:

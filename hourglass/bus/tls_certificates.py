@@ -1,4 +1,4 @@
-"""TLS certificates for a private bus: an authority, and the server certificates that it signs."""
+"""Creates a private certificate authority (CA) for a bus, and the server certificates that it signs."""
 
 import ipaddress
 from collections.abc import Sequence
@@ -11,7 +11,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 AUTHORITY_LIFE = timedelta(days=3_650)
-"""Nodes store the authority's certificate on disk, so a new one has to be copied to each of them."""
+"""Validity of the CA certificate. It is long because a new CA certificate must be copied to every node."""
 SERVER_LIFE = timedelta(days=365)
 RENEWAL = timedelta(days=60)
 """The next run of `hourglass bus init` renews a certificate that expires within this time."""
@@ -27,7 +27,7 @@ class IssuedCertificate:
 
 
 def new_authority(now: datetime) -> IssuedCertificate:
-    """Create an authority for one bus. `now` has a time zone."""
+    """Create a self-signed CA for one bus. `now` must be timezone-aware."""
     key = ec.generate_private_key(ec.SECP256R1())
     name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "Hourglass bus authority")])
     usage = x509.KeyUsage(
@@ -53,14 +53,14 @@ def new_authority(now: datetime) -> IssuedCertificate:
 def certify_server(
     authority: IssuedCertificate, hosts: Sequence[str], now: datetime, *, in_cluster: bool = False
 ) -> IssuedCertificate:
-    """Create a server's certificate for these host names and addresses.
+    """Issue a server certificate for these host names and IP addresses.
 
-    `in_cluster`: the certificate also authenticates the server to others in the cluster, where it may do anything.
+    With `in_cluster`, the certificate also authenticates the server to its cluster peers, which grants full access.
     """
     issuer = x509.load_pem_x509_certificate(authority.certificate)
     issuer_key = serialization.load_pem_private_key(authority.key, password=None)
     if not isinstance(issuer_key, ec.EllipticCurvePrivateKey):
-        raise ValueError("the authority's key is not on an elliptic curve")
+        raise ValueError("the CA's private key is not an elliptic-curve key")
     key = ec.generate_private_key(ec.SECP256R1())
     name = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "Hourglass bus")])
     usages = [ExtendedKeyUsageOID.SERVER_AUTH, *([ExtendedKeyUsageOID.CLIENT_AUTH] if in_cluster else [])]
@@ -78,19 +78,19 @@ def certify_server(
 
 
 def is_good_for(certificate: bytes, hosts: Sequence[str], now: datetime) -> bool:
-    """Is the certificate valid now, and for exactly these hosts?"""
+    """Return True if the certificate is unexpired and covers exactly these hosts."""
     found = x509.load_pem_x509_certificate(certificate)
     names = found.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
     return set(names) == {_as_name(host) for host in hosts} and now < found.not_valid_after_utc
 
 
 def ends_soon(certificate: bytes, now: datetime) -> bool:
-    """Is the certificate due for renewal?"""
+    """Return True if the certificate is due for renewal."""
     return end_of(certificate) <= now + RENEWAL
 
 
 def end_of(certificate: bytes) -> datetime:
-    """When the certificate expires."""
+    """Return the certificate's expiry time."""
     return x509.load_pem_x509_certificate(certificate).not_valid_after_utc
 
 

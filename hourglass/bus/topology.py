@@ -1,8 +1,8 @@
-"""Where the servers of a bus are, and how they are linked: plain data.
+"""Describes the servers of a bus and how they are linked.
 
-one server          every node connects to it
-a cluster           three or five servers, which tolerate the loss of one or two; nodes know all of them
-a leaf              a site's own server: the site's nodes connect to it, and it connects to the cluster
+- Standalone server: every node connects to it.
+- Cluster: three or five servers, which tolerate the loss of one or two. Nodes are configured with all servers.
+- Leaf node: a server at one site. The site's nodes connect to the leaf node, which connects to the cluster.
 """
 
 from dataclasses import dataclass
@@ -17,51 +17,51 @@ class Server:
     """A NATS server."""
 
     hosts: tuple[str, ...]
-    """Its names and addresses. The certificate covers all; other servers connect to the first."""
+    """The server's host names and addresses. The certificate covers all of them; other servers connect to the first."""
     port: int = PORT
-    """The port for nodes."""
+    """The client port, to which agents and aggregators connect."""
     name: str = ""
-    """Needed if there are several servers."""
+    """The server's name. Required if there are several servers."""
     cluster_port: int = CLUSTER_PORT
     leaf_port: int = LEAF_PORT
     listens_on: str = EVERYWHERE
-    """One of its own addresses, or all."""
+    """The local address to bind. Default: all interfaces."""
     monitor_port: int | None = None
-    """The port of `/healthz`, on loopback; None: the server has none."""
+    """The loopback port that serves `/healthz`, or None to disable monitoring."""
 
     def url(self, port: int) -> str:
-        """The server's address on this port."""
+        """Return the server's TLS URL for the given port."""
         host = f"[{self.hosts[0]}]" if ":" in self.hosts[0] else self.hosts[0]
         return f"tls://{host}:{port}"
 
 
 @dataclass(frozen=True, slots=True)
 class Leaf:
-    """A site's own server, and the nodes behind it."""
+    """A site's NATS leaf node, and the Hourglass nodes that connect through it."""
 
     server: Server
     nodes: tuple[str, ...]
-    """Names of the nodes. The server may do on the cluster what these may, and no more."""
+    """Names of the site's nodes. The leaf node has exactly their combined permissions on the cluster."""
 
     @property
     def node(self) -> str:
-        """The name under which the cluster admits it."""
+        """The name under which the leaf node authenticates to the cluster."""
         return f"leaf-{self.server.name}"
 
 
 @dataclass(frozen=True, slots=True)
 class Topology:
-    """Where the servers are, and where servers and nodes have their files."""
+    """The servers of a bus, and the folders in which servers and nodes find their files."""
 
     servers: tuple[Server, ...]
-    """The only server, or those of the cluster."""
+    """The standalone server, or the servers of the cluster."""
     leaves: tuple[Leaf, ...] = ()
     nodes_in: Path | None = None
-    """The folder of a node's files on its own host; None: they stay where they are written."""
+    """The folder of a node's files on its own host, or None if the files are used where they are written."""
     servers_in: Path | None = None
-    """The folder of a named server's files on its own host; None: they stay where they are written."""
+    """The folder of a named server's files on its own host, or None if the files are used where they are written."""
 
     def urls(self, node: str) -> str:
-        """Where this node connects: to its site's server, or to any of the cluster."""
+        """Return the comma-separated URLs for a node: its site's leaf node if it has one, otherwise all servers."""
         own = [leaf.server for leaf in self.leaves if node in leaf.nodes]
         return ",".join(server.url(server.port) for server in own or self.servers)

@@ -1,1 +1,1 @@
-"""Remote BLS keys in EigenLayer's Cerberus, a gRPC server that holds them and signs."""
+"""Remote BLS signing through Cerberus, EigenLayer's gRPC key server."""

@@ -14,18 +14,19 @@ class CerberusConfig(StrictModel):
     address: str
     """host:port of the server's gRPC service."""
     public_key: str
-    """The registered public key: 192 bytes of key data in hexadecimal, as `hourglass keys show` and KeyRegistrar have
-    them. Take it from the registration, not from the server: every signature is checked against it."""
+    """The registered public key: 192 bytes in hexadecimal, as printed by `hourglass keys show` and stored in
+    `KeyRegistrar`. Copy it from the registration, not from the server, because every signature is verified against it.
+    """
     api_key_file: FilePath | None = None
-    """The API key that Cerberus issued with this key, sent as `authorization`."""
+    """File with the API key that Cerberus issued for this key. It is sent in the `authorization` header."""
     password_file: FilePath | None = None
-    """The key's password, where Cerberus stores keys in files."""
+    """File with the key's password. Required if Cerberus stores keys in files."""
     ca_file: FilePath | None = None
-    """PEM certificates of the server's authority. Default: those that this machine trusts."""
+    """PEM file of the CA that signed the server's certificate. Default: the system trust store."""
     plaintext: bool = False
-    """Connect without TLS, only to a server on this machine: API key and password are readable on the wire."""
+    """Connect without TLS. Use only for a server on the same machine: the API key and password are sent unencrypted."""
     timeout_s: float = Field(default=5.0, gt=0)
-    """The time limit of one signature."""
+    """Timeout of a signing request, in seconds."""
 
     @field_validator("public_key")
     @classmethod
@@ -33,13 +34,13 @@ class CerberusConfig(StrictModel):
         try:
             data = bytes.fromhex(value.removeprefix("0x"))
         except ValueError as error:
-            raise ValueError("it is not hexadecimal") from error
+            raise ValueError("the public key is not hexadecimal") from error
         if len(data) != KEY_DATA_BYTES:
-            raise ValueError(f"it has {len(data)} bytes instead of the {KEY_DATA_BYTES} of key data")
+            raise ValueError(f"the public key has {len(data)} bytes; expected {KEY_DATA_BYTES}")
         return value
 
     @model_validator(mode="after")
     def _means_one_transport(self) -> "CerberusConfig":
         if self.plaintext and self.ca_file is not None:
-            raise ValueError("use either plaintext or ca_file")
+            raise ValueError("set either plaintext or ca_file, not both")
         return self

@@ -1,7 +1,7 @@
-"""Signs with a BLS key in a Cerberus server. This is the only import of grpc here.
+"""Signs with a BLS key held in a Cerberus server.
 
-The server hashes the digest to the curve like EigenLayer's contracts, and multiplies. It is not trusted: each signature
-is verified against the configured public key before use.
+The server uses the same hash-to-curve as EigenLayer's contracts. It is not trusted: each signature is verified against
+the configured public key before use.
 """
 
 from collections.abc import Iterator
@@ -28,7 +28,7 @@ UNREACHABLE = frozenset(
     {grpc.StatusCode.UNAVAILABLE, grpc.StatusCode.DEADLINE_EXCEEDED, grpc.StatusCode.CANCELLED}
 )
 OPTIONS = (
-    # Connect directly, and retry at once: gRPC would wait up to two minutes after an outage.
+    # Bypass proxies and reconnect quickly: gRPC's default backoff is up to two minutes after an outage.
     ("grpc.enable_http_proxy", 0),
     ("grpc.initial_reconnect_backoff_ms", 200),
     ("grpc.max_reconnect_backoff_ms", 2_000),
@@ -36,13 +36,13 @@ OPTIONS = (
     ("grpc.use_local_subchannel_pool", 1),
 )
 PROOF = bytes(keccak(b"Hourglass Workflow asks a remote signer for its first signature."))
-"""Signed at the start as a test. No certificate's digest hashes to it."""
+"""A test digest that is signed at startup. It cannot collide with a certificate digest."""
 SHOWN_CHARACTERS = 200
 
 
 @dataclass(frozen=True, slots=True)
 class CerberusSigner:
-    """One key in one server. Safe to use from several threads."""
+    """A thread-safe signer for one key in one Cerberus server."""
 
     address: str
     public_key: PublicKey
@@ -55,9 +55,9 @@ class CerberusSigner:
     @classmethod
     @contextmanager
     def open(cls, config: CerberusConfig, backend: Backend) -> Iterator["CerberusSigner"]:
-        """Open a signer, and close its connection on leaving. Sends nothing yet; `prove` does.
+        """Open a signer, and close its connection when the context exits. No request is sent until the first signature.
 
-        Raises ConfigError(KEY_UNUSABLE) for an invalid public key, or a file that can't be read.
+        Raises ConfigError(KEY_UNUSABLE) for an invalid public key or an unreadable file.
         """
         public_key = _public_key(config.public_key, backend)
         api_key, password = _secret(config.api_key_file), _secret(config.password_file)
@@ -75,16 +75,16 @@ class CerberusSigner:
         return compressed(self.public_key.g1).hex()
 
     def prove(self) -> None:
-        """Sign a harmless digest, so that wrong settings show at the start. Raises SignerError."""
+        """Sign a harmless test digest to detect wrong settings at startup. Raises SignerError."""
         self.sign(PROOF)
 
     def sign(self, digest: bytes) -> G1Point:
-        """scalar · H(digest), verified. Raises SignerError(SIGNER_UNREACHABLE | SIGNER_REFUSED | SIGNER_FALSE)."""
+        """Return a verified signature. Raises SignerError(SIGNER_UNREACHABLE | SIGNER_REFUSED | SIGNER_FALSE)."""
         request = SignGenericRequest(public_key_g1=self.key_id, data=digest, password=self._password)
         signature = self._understood(self._ask(request.SerializeToString()))
         if not verify(self.public_key.g2, digest, signature, self.backend):
             raise self._error(
-                Reason.SIGNER_FALSE, "its signature does not verify under the configured public key"
+                Reason.SIGNER_FALSE, "the returned signature does not verify under the configured public key"
             )
         return signature
 
@@ -94,7 +94,7 @@ class CerberusSigner:
         try:
             return call(request, timeout=self.timeout_s, metadata=metadata)
         except grpc.RpcError as error:
-            # Not `from error`: gRPC's errors contain everything that the server said.
+            # Do not chain the gRPC error: it contains the server's unredacted message.
             reason = Reason.SIGNER_UNREACHABLE if error.code() in UNREACHABLE else Reason.SIGNER_REFUSED
             raise self._error(reason, f"{error.code().name}, {self._shown(error.details() or '')}") from None
 
@@ -104,7 +104,9 @@ class CerberusSigner:
             return G1Point.from_bytes(signature)
         except (ProtobufError, PointError) as error:
             wrong = (
-                error.detail if isinstance(error, PointError) else "The answer is not valid for SignGeneric."
+                error.detail
+                if isinstance(error, PointError)
+                else "The response is not a valid SignGeneric message."
             )
             raise self._error(Reason.SIGNER_FALSE, wrong.rstrip(".")) from None
 
@@ -112,7 +114,7 @@ class CerberusSigner:
         return SignerError(reason, f"Cerberus at {self.address}, key {self.key_id}: {what}.")
 
     def _shown(self, text: str) -> str:
-        """A server's text for logs: shortened, without our secrets or line breaks."""
+        """Sanitize a server message for logs: truncate it, and remove credentials and unprintable characters."""
         for secret in (self._api_key, self._password):
             text = text.replace(secret, "…") if secret else text
         return "".join(letter if letter.isprintable() else " " for letter in truncate(text, SHOWN_CHARACTERS))
@@ -139,6 +141,6 @@ def _public_key(text: str, backend: Backend) -> PublicKey:
         ) from error
     if not is_one_key(key.g1, key.g2, backend):
         raise ConfigError(
-            Reason.KEY_UNUSABLE, "The configured public key combines halves of two different keys."
+            Reason.KEY_UNUSABLE, "The configured public key's G1 and G2 points belong to different keys."
         )
     return key

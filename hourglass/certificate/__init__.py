@@ -1,6 +1,5 @@
-"""What operators sign, and the certificates made of it, pure: slots, digests, operator tables, the stake tally,
-certificates.
+"""Signed data and quorum certificates: slots, digests, operator tables, the stake tally and certificate checks.
 
-Everything here must match EigenLayer's deployed contracts bit for bit. No IO, no clock, no keys: agents sign,
-`hourglass.bls` does the arithmetic, `messages` defines the transport format.
+The encodings must match EigenLayer's deployed contracts bit for bit. The package does no I/O and holds no keys: agents
+sign, `hourglass.bls` does the curve arithmetic, and `messages` defines the transport format.
 """

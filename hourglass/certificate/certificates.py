@@ -1,11 +1,11 @@
-"""Certificates as EigenLayer's `BN254CertificateVerifier` takes them: built, encoded, and checked by its rules.
+"""Builds, encodes and verifies certificates for EigenLayer's `BN254CertificateVerifier`.
 
-The verifier counts every operator as a signer unless a witness proves it a non-signer. It subtracts the non-signers'
-keys from the set's aggregate key, and checks one pairing. So a missing witness fails the pairing rather than lowering
-the weight.
+The verifier counts every operator as a signer unless a witness proves that it is a non-signer. It subtracts the
+non-signers' keys from the set's aggregate key and checks one pairing. A missing witness therefore fails the pairing
+check instead of lowering the signed weight.
 
-The verifier stores each proven non-signer, once per table (`isNonsignerCached`). From then on it reads only the index
-of a witness.
+The verifier caches each proven non-signer per table (`isNonsignerCached`). For a cached operator it reads only the
+witness's index.
 """
 
 from collections.abc import Container, Mapping
@@ -37,12 +37,12 @@ class NonSignerWitness:
 
 
 UNSAID = OperatorInfo(G1Point(0, 0), ())
-"""Placeholder for an operator that the verifier has stored."""
+"""Placeholder info for a non-signer that the verifier has cached."""
 
 
 @dataclass(frozen=True, slots=True)
 class Certificate:
-    """`BN254Certificate`. Witnesses stand in strictly rising order of their indices."""
+    """EigenLayer's `BN254Certificate`. Witnesses must be in strictly ascending order of operator index."""
 
     reference_timestamp: ReferenceTimestamp
     message_hash: MessageHash
@@ -52,7 +52,7 @@ class Certificate:
 
     @property
     def signature_bytes(self) -> bytes:
-        """The summed signature alone, 64 bytes."""
+        """The 64-byte aggregate signature."""
         return self.signature.to_bytes()
 
     @property
@@ -61,7 +61,7 @@ class Certificate:
         return frozenset(witness.operator_index for witness in self.non_signer_witnesses)
 
     def without_proofs_of(self, stored: Container[int]) -> "Certificate":
-        """The same certificate, much shorter, for a verifier that has stored these operators."""
+        """Return a shorter copy without the Merkle proofs of the non-signers that the verifier has cached."""
         witnesses = tuple(
             NonSignerWitness(one.operator_index, b"", UNSAID) if one.operator_index in stored else one
             for one in self.non_signer_witnesses
@@ -69,11 +69,11 @@ class Certificate:
         return replace(self, non_signer_witnesses=witnesses)
 
     def encode(self) -> bytes:
-        """abi.encode(certificate)."""
+        """Return the ABI encoding of the certificate."""
         return bytes(abi_encode([CERTIFICATE_ABI], [self.as_tuple()]))
 
     def as_tuple(self) -> tuple[object, ...]:
-        """The certificate's fields as the ABI takes them."""
+        """Return the certificate's fields as an ABI tuple."""
         apk = self.apk.words
         return (
             self.reference_timestamp,
@@ -95,7 +95,7 @@ class Certificate:
 
     @classmethod
     def decode(cls, data: bytes) -> "Certificate":
-        """A certificate from its ABI encoding; its points are not checked. Raises ValueError."""
+        """Decode an ABI-encoded certificate without validating its points. Raises ValueError."""
         ((timestamp, message_hash, signature, (x, y), witnesses),) = decode_loosely([CERTIFICATE_ABI], data)
         return cls(
             timestamp,
@@ -112,9 +112,9 @@ class Certificate:
 def certify(
     table: OperatorTable, message_hash: MessageHash, signatures: Mapping[Address, G1Point], backend: Backend
 ) -> Certificate:
-    """The certificate of these signers. It checks neither signatures nor threshold; one pairing checks all signatures.
+    """Aggregate the signatures into a certificate, without verifying them or checking the threshold.
 
-    Raises ValueError without signers, KeyError for a signer outside the table.
+    Raises ValueError if there are no signers, and KeyError for a signer that is not in the table.
     """
     if not signatures:
         raise ValueError("a certificate needs at least one signer")
@@ -138,14 +138,15 @@ def certify(
 def verify_certificate(
     certificate: Certificate, table: OperatorTable, backend: Backend, stored: Container[int] = ()
 ) -> tuple[StakeWeight, ...]:
-    """The signed weights, if the verifier would accept; its checks in its order. The points may be any numbers.
+    """Verify an untrusted certificate with the on-chain verifier's checks, in the same order. Return the signed
+    weights.
 
-    `stored`: indices of the operators that the verifier has stored. Raises RefusedError(CERTIFICATE_REJECTED) whose
-    detail is the verifier's error name.
+    `stored` holds the indices of the non-signers that the verifier has cached. Raises
+    RefusedError(CERTIFICATE_REJECTED) with the verifier's error name as the detail.
     """
     _check_witnesses(certificate, table, stored)
     _check_points(certificate, backend)
-    # The others were just checked against the table.
+    # Use the table's rows: cached witnesses carry no info, and the rest were just verified against the table.
     absent = [table.operators[witness.operator_index].info for witness in certificate.non_signer_witnesses]
     signed = tuple(
         StakeWeight(total - sum(info.weights[column] for info in absent))
@@ -154,7 +155,7 @@ def verify_certificate(
     signer_key = backend.g1_sum([table.aggregate_g1, *(-info.pubkey for info in absent)])
     digest = certificate_digest(certificate.reference_timestamp, certificate.message_hash)
     if signer_key.is_identity and certificate.apk.is_identity and certificate.signature.is_identity:
-        # Without signers, zero equals zero: the verifier accepts this with a weight of 0.
+        # With no signers, both sides of the pairing equation are trivial: the verifier accepts a weight of 0.
         return signed
     if not (
         verify(certificate.apk, digest, certificate.signature, backend)
@@ -188,8 +189,7 @@ def _check_witnesses(certificate: Certificate, table: OperatorTable, stored: Con
 
 
 def _check_points(certificate: Certificate, backend: Backend) -> None:
-    """The identity passes here: it signs nothing, which the pairing shows. A witness's point comes from a leaf of
-    the tree."""
+    """Validate the signature and aggregate key. The identity is allowed here and left to the pairing check."""
     if not certificate.signature.is_identity:
         try:
             certificate.signature.check()
@@ -203,7 +203,7 @@ def _check_points(certificate: Certificate, backend: Backend) -> None:
 
 
 def is_one_key(g1: G1Point, g2: G2Point, backend: Backend) -> bool:
-    """e(g1, G2) = e(G1, g2): one secret behind both. The contract folds this into its gamma check."""
+    """Return True if both points belong to the same secret key. The contract folds this into its gamma check."""
     return backend.pairing_is_one([(g1, G2_GENERATOR), (-G1_GENERATOR, g2)])
 
 

@@ -1,11 +1,10 @@
-"""The differences between the two curves of operator sets, in one place: how to read a signature, find the bad ones,
-and build a certificate. The tally needs to know nothing else about curves.
+"""Curve-independent functions that parse signatures, find invalid ones, and build and verify certificates.
 
 | | BN254 | ECDSA |
 |---|---|---|
-| a signature | a G1 point, 64 bytes | r ‖ s ‖ v, 65 bytes |
-| checked | all at once, one pairing | one by one, an ecrecover each |
-| a certificate | the sum, and a witness for everybody who did not sign | all of them, in order of their keys |
+| signature | a G1 point, 64 bytes | r ‖ s ‖ v, 65 bytes |
+| verification | one pairing check for all signers | one ecrecover per signer |
+| certificate | the aggregate signature and a witness per non-signer | all signatures, sorted by key address |
 """
 
 from collections.abc import Callable, Container, Mapping, Sequence
@@ -29,39 +28,39 @@ from hourglass.workflow.identifiers import Address, Digest, MessageHash, StakeWe
 AnyTable = OperatorTable | EcdsaOperatorTable
 AnyCertificate = Certificate | EcdsaCertificate
 Signature = G1Point | bytes
-"""A signature as `read_signature` gave it for the same table: a point for BN254, 65 bytes for ECDSA."""
+"""A signature as returned by `read_signature`: a point for BN254, or 65 bytes for ECDSA."""
 
 Unchecked = tuple[OperatorTable, MessageHash, Mapping[Address, Signature]]
-"""What members of a BN254 set have signed."""
+"""Unverified BN254 signatures by operator, with their operator table and message hash."""
 
 Entropy = Callable[[int], bytes]
-"""Returns this many bytes that no signer can predict."""
+"""A function that returns the given number of unpredictable bytes."""
 
 
 @dataclass(frozen=True, slots=True)
 class BadSignatures:
-    """No certificate was possible: these operators' signatures are invalid. Empty if keys cancel out."""
+    """The operators whose invalid signatures prevent a certificate. Empty if the signers' keys cancel out."""
 
     operators: tuple[Address, ...]
 
 
 def read_signature(table: AnyTable, data: bytes) -> Signature:
-    """A received signature, unverified. Raises PointError if it has the wrong format for this table's curve."""
+    """Parse a signature without verifying it. Raises PointError if its format does not match the table's curve."""
     match table:
         case OperatorTable():
             return G1Point.from_bytes(data)
         case EcdsaOperatorTable():
             if len(data) != SIGNATURE_BYTES:
-                raise PointError(f"An ECDSA signature has {SIGNATURE_BYTES} bytes, got {len(data)}.")
+                raise PointError(f"An ECDSA signature must have {SIGNATURE_BYTES} bytes, got {len(data)}.")
             return data
         case _:
             assert_never(table)
 
 
 def key_in(table: AnyTable, member: Address) -> bytes:
-    """The public key that this member has registered: 64 bytes of a G1 point, or the address of a secp256k1 key.
+    """Return a member's registered public key: a 64-byte G1 point, or the address of a secp256k1 key.
 
-    Raises KeyError for an operator outside the table.
+    Raises KeyError for an operator that is not in the table.
     """
     match table:
         case OperatorTable():
@@ -79,9 +78,9 @@ def certify_or_blame(
     backend: Backend,
     entropy: Entropy,
 ) -> AnyCertificate | BadSignatures:
-    """A certificate that the verifier accepts, or the operators whose bad signatures prevent one.
+    """Return a certificate with a valid signature, or the operators whose signatures are invalid.
 
-    Raises ValueError without signers, KeyError for a signer outside the table.
+    Raises ValueError if there are no signers, and KeyError for a signer that is not in the table.
     """
     digest = table.digest(message_hash)
     match table:
@@ -107,9 +106,10 @@ def certify_or_blame(
 def certify_together(
     signed: Sequence[Unchecked], backend: Backend, entropy: bytes
 ) -> tuple[Certificate, ...] | None:
-    """A certificate for each; None if any has an invalid signature. `entropy`: as `verify_all` takes it.
+    """Build and batch-verify several BN254 certificates. Return None if any signature is invalid.
 
-    Raises ValueError without signers, KeyError for a signer outside the table.
+    `entropy` is passed to `verify_all`. Raises ValueError if an entry has no signers, and KeyError for a signer that is
+    not in its table.
     """
     made = []
     for table, message_hash, signatures in signed:
@@ -130,10 +130,9 @@ def invalid_among(
     backend: Backend,
     entropy: Entropy,
 ) -> tuple[int, ...]:
-    """Positions of the invalid signatures: those that are not the named member's over this digest. A member may appear
-    twice.
+    """Return the indices of the signatures that are invalid for their operator and this digest.
 
-    Raises KeyError for a signer outside the table.
+    An operator may appear more than once. Raises KeyError for a signer that is not in the table.
     """
     match table:
         case OperatorTable():
@@ -154,9 +153,9 @@ def invalid_among(
 def verify_any(
     certificate: AnyCertificate, table: AnyTable, backend: Backend, stored: Container[int] = ()
 ) -> tuple[StakeWeight, ...]:
-    """The signed weights, if the verifier of this table would accept. `stored`: see `verify_certificate`.
+    """Verify a certificate of either curve and return the signed weights. For `stored`, see `verify_certificate`.
 
-    Raises RefusedError(CERTIFICATE_REJECTED) whose detail is the verifier's error name.
+    Raises RefusedError(CERTIFICATE_REJECTED) with the verifier's error name as the detail.
     """
     match table, certificate:
         case OperatorTable(), Certificate():
@@ -164,11 +163,13 @@ def verify_any(
         case EcdsaOperatorTable(), EcdsaCertificate():
             return verify_ecdsa_certificate(certificate, table)
         case _:
-            raise TypeError(f"a {type(certificate).__name__} is for another curve than {table.curve.name}")
+            raise TypeError(
+                f"a {type(certificate).__name__} does not match the table's curve {table.curve.name}"
+            )
 
 
 def signers_of(certificate: AnyCertificate, table: AnyTable) -> frozenset[Address]:
-    """The signers of a certificate that `verify_any` accepts."""
+    """Return the operators that signed a certificate, which must have passed `verify_any`."""
     match table, certificate:
         case OperatorTable(), Certificate():
             absent = certificate.absent
@@ -177,9 +178,11 @@ def signers_of(certificate: AnyCertificate, table: AnyTable) -> frozenset[Addres
             keys = set(recover_signers(table.digest(certificate.message_hash), certificate.signatures))
             return frozenset(one.address for one in table.operators if one.key in keys)
         case _:
-            raise TypeError(f"a {type(certificate).__name__} is for another curve than {table.curve.name}")
+            raise TypeError(
+                f"a {type(certificate).__name__} does not match the table's curve {table.curve.name}"
+            )
 
 
 def decode_certificate(table: AnyTable, data: bytes) -> AnyCertificate:
-    """A certificate from its ABI encoding, as this table's verifier takes it. Raises ValueError."""
+    """Decode an ABI-encoded certificate for the table's curve. Raises ValueError."""
     return Certificate.decode(data) if isinstance(table, OperatorTable) else EcdsaCertificate.decode(data)

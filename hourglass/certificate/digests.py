@@ -1,8 +1,8 @@
-"""Every typehash, and every digest that is ever signed, each built from one declared type.
+"""The type hashes and digests of everything that operators and aggregators sign.
 
-Whatever a digest leaves out can be replayed: EigenLayer's BN254 digest binds neither
-chain nor operator set, so the message hash inside it must. Every field here is one 32-byte word or a hash, as
-`abi.encode` of static types gives.
+A signature can be replayed in any context that its digest does not bind. EigenLayer's BN254 digest binds neither the
+chain nor the operator set, so the message hash inside it must. Each field is encoded as one 32-byte word or a hash,
+matching `abi.encode` of static types.
 """
 
 from collections.abc import Iterable, Sequence
@@ -70,23 +70,23 @@ EIGENLAYER_DOMAIN_VERSION = b"1"
 PHASE_DEFINITION_ABI = "(string,uint8,uint32,uint32[],bytes,uint32,bytes,uint256,uint16)"
 PHASE_OPTIONS_ABI = "(address,uint8,uint8,uint32,uint8,bool)"
 NO_RESULT = bytes(WORD_BYTES)
-"""Takes the place of the result hash for a dependency that ended without a result."""
+"""Replaces the result hash of a dependency that ended without a result."""
 MAX_DOMAINS = 64
-"""A node knows one or two contracts; messages about any other are refused."""
+"""Size of the domain separator cache. A node serves only one or two contracts."""
 
 Word = int | bytes
 
 
 class HashedDigest(bytes):
-    """A digest that keeps its preimage. Otherwise like any 32 bytes.
+    """A 32-byte digest that also stores its preimage.
 
-    Signing servers hash for themselves: they receive `preimage`, and can see what they sign.
+    Remote signers that do their own hashing receive `preimage`, which lets them inspect what they sign.
     """
 
     preimage: bytes
 
     def __new__(cls, preimage: bytes) -> "HashedDigest":
-        """keccak256 of these bytes."""
+        """Create the keccak256 digest of `preimage`."""
         digest = super().__new__(cls, keccak(preimage))
         digest.preimage = preimage
         return digest
@@ -97,16 +97,16 @@ class HashedDigest(bytes):
 
 @dataclass(frozen=True, slots=True)
 class SignedObservation:
-    """A value and its operator's signature, so that no aggregator can invent or alter it."""
+    """An observed value with the operator's signature, which prevents aggregators from forging or altering it."""
 
     operator: Address
     value: bytes
     signature: bytes
-    """65 bytes r ‖ s ‖ v, over `observation_digest`."""
+    """The 65-byte signature (r ‖ s ‖ v) over `observation_digest`."""
 
 
 def _words(*words: Word) -> bytes:
-    """`abi.encode` of static values: integers and addresses on the right of their word."""
+    """Encode static values like `abi.encode`, left-padding each to 32 bytes."""
     return b"".join(
         [
             word.to_bytes(WORD_BYTES, "big") if isinstance(word, int) else word.rjust(WORD_BYTES, b"\0")
@@ -119,14 +119,19 @@ def _hash(*words: Word) -> bytes:
     return bytes(keccak(_words(*words)))
 
 
-# ── What BLS keys sign ────────────────────────────────────────────────────────────────────────────────
+# ── Digests signed by operator set keys ───────────────────────────────────────────────────────────────
 
 
 def inputs_hash(
     payload: bytes, results: Iterable[tuple[PhaseIndex, bytes | None]], trigger_data: bytes | None = None
 ) -> InputsHash:
-    """The hash of a phase's inputs, which the contract fixes when the phase starts. `results` follow the order of the
-    definition's dependencies, None for one that ended without a result. `trigger_data` comes last, if there is any."""
+    """Return the hash of a phase's inputs, which the contract stores when the phase starts.
+
+    Args:
+        payload: The execution's payload.
+        results: The dependencies' results in definition order, with None for a phase that ended without a result.
+        trigger_data: The data supplied by a trigger source, if any.
+    """
     pairs = tuple(results)
     inputs = InputsHash(
         _hash(
@@ -140,15 +145,14 @@ def inputs_hash(
 
 
 def triggered_inputs_hash(inputs: InputsHash, trigger_data: bytes) -> InputsHash:
-    """The inputs of a phase that a source has triggered with this data."""
+    """Extend a phase's inputs hash with the data that a trigger source supplied."""
     return InputsHash(_hash(PHASE_TRIGGER, inputs, keccak(trigger_data)))
 
 
 def phase_message_hash(
     slot: Slot, operator_set: OperatorSetId, inputs: InputsHash, result: bytes
 ) -> MessageHash:
-    """`WorkflowStateMachine.getMessageHash`: binds chain, contract and phase attempt, so that no signature can be
-    replayed."""
+    """Compute `WorkflowStateMachine.getMessageHash`, which binds chain, contract and attempt to prevent replays."""
     return MessageHash(
         _hash(
             PHASE_RESULT,
@@ -167,14 +171,14 @@ def phase_message_hash(
 
 
 def task_message_hash(task_hash: bytes, result: bytes) -> MessageHash:
-    """`TaskMailbox.getMessageHash` since EigenLayer v1.8.1: keccak256(abi.encode(taskHash, result))."""
+    """Compute `TaskMailbox.getMessageHash` (EigenLayer v1.8.1 and later): keccak256(abi.encode(taskHash, result))."""
     return MessageHash(keccak(abi_encode(["bytes32", "bytes"], [task_hash, result])))
 
 
 def report_id(operator_set: OperatorSetId, report: Sequence[Any]) -> bytes:
-    """Which report it is: by whom, to which chain and consumer, of which phase (`ReportDigests.reportId`).
+    """Compute `ReportDigests.reportId`, which binds the operator set, destination chain, consumer and phase.
 
-    `report`: what `Reports.reportOf` answers, as its ABI decodes it.
+    `report` is the decoded return value of `Reports.reportOf`.
     """
     destination, consumer, is_own_start, certified = report
     execution, *_, phase_index, _started_at, _payload, _result = certified
@@ -182,25 +186,28 @@ def report_id(operator_set: OperatorSetId, report: Sequence[Any]) -> bytes:
 
 
 def expiring_report_id(base_id: bytes, expires_at: int) -> bytes:
-    """`ReportDigests.expiringId`: the id of a report that is signed with an expiry. `base_id` is its `report_id`."""
+    """Compute `ReportDigests.expiringId`, the ID of a report with an expiry. `base_id` comes from `report_id`."""
     return _hash(base_id, expires_at)
 
 
 def report_message_hash(slot: Slot, report: bytes) -> MessageHash:
-    """`ReportDigests.messageHash`: binds the contract whose word it is, the report's id and the stake table."""
+    """Compute `ReportDigests.messageHash`, which binds the `Reports` contract, the report ID and the operator table."""
     return MessageHash(
         _hash(REPORT, slot.chain_id, slot.state_machine, slot.execution_id, slot.attempt, keccak(report))
     )
 
 
 def certificate_digest(reference_timestamp: ReferenceTimestamp, message_hash: MessageHash) -> Digest:
-    """`BN254CertificateVerifier.calculateCertificateDigest`: what every operator's BLS key signs."""
+    """Compute `BN254CertificateVerifier.calculateCertificateDigest`, the digest that operators' BLS keys sign."""
     return Digest(_hash(BN254_CERTIFICATE, reference_timestamp, message_hash))
 
 
 def message_hash(slot: Slot, operator_set: OperatorSetId, inputs: InputsHash, result: bytes) -> MessageHash:
-    """The message hash of a result's certificate. For a phase it covers all inputs; for a task the task's hash,
-    which binds chain, mailbox and payload; for a report its id, which binds operator set, chain and phase."""
+    """Return the message hash that a certificate signs for a phase, task or report.
+
+    A phase's hash covers all of its inputs. A task's hash covers the task hash, which binds chain, mailbox and payload.
+    A report's hash covers the report ID, which binds operator set, chain and phase.
+    """
     match slot.kind:
         case ContractKind.PHASE:
             return phase_message_hash(slot, operator_set, inputs, result)
@@ -211,14 +218,16 @@ def message_hash(slot: Slot, operator_set: OperatorSetId, inputs: InputsHash, re
 
 
 def ecdsa_domain_separator(verifier: Address, version: bytes = EIGENLAYER_DOMAIN_VERSION) -> bytes:
-    """`ECDSACertificateVerifier.domainSeparator`: WARNING, it binds no chain, so the message hash has to."""
+    """Compute `ECDSACertificateVerifier.domainSeparator`. WARNING: it omits the chain ID, so the message hash must bind
+    the chain.
+    """
     return _hash(ECDSA_DOMAIN, keccak(EIGENLAYER_DOMAIN_NAME), keccak(version), verifier)
 
 
 def ecdsa_certificate_digest(
     domain_separator: bytes, reference_timestamp: ReferenceTimestamp, message_hash: MessageHash
 ) -> Digest:
-    """`ECDSACertificateVerifier.calculateCertificateDigest`: what members of an ECDSA operator set sign."""
+    """Compute `ECDSACertificateVerifier.calculateCertificateDigest`, the digest that ECDSA operator sets sign."""
     return _typed(domain_separator, _hash(ECDSA_CERTIFICATE, reference_timestamp, message_hash))
 
 
@@ -239,13 +248,13 @@ def ecdsa_key_registration_digest(
     return _typed(domain, _hash(ECDSA_KEY_REGISTRATION, operator, operator_set.avs, operator_set.number, key))
 
 
-# ── What secp256k1 keys sign (EIP-712) ────────────────────────────────────────────────────────────────
+# ── Digests signed by secp256k1 account keys (EIP-712) ────────────────────────────────────────────────
 
 
 def observation_digest(
     slot: ObservationSlot, operator_set: OperatorSetId, inputs: InputsHash, value: bytes
 ) -> Digest:
-    """What an operator's own key signs over its observation."""
+    """Return the EIP-712 digest of an observation, which the operator signs with its account key."""
     struct = _hash(
         OBSERVATION,
         operator_set.key,
@@ -265,7 +274,7 @@ def proposal_digest(
     inputs: InputsHash,
     observations: Sequence[SignedObservation],
 ) -> Digest:
-    """What a proposing aggregator's key signs: this set of observations, in this round."""
+    """Return the EIP-712 digest that an aggregator signs to propose these observations in this round."""
     struct = _hash(
         PROPOSAL,
         operator_set.key,
@@ -287,8 +296,10 @@ def series_proposal_digest(
     ticks: int,
     certified: Sequence[tuple[Tick, Round, bytes]],
 ) -> Digest:
-    """The digest that a proposing aggregator signs: a series of this many ticks, with these (tick, round, value)
-    certified."""
+    """Return the EIP-712 digest that an aggregator signs to propose a series.
+
+    `ticks` is the length of the series, and `certified` lists its certified ticks as (tick, round, value).
+    """
     struct = _hash(
         SERIES_PROPOSAL,
         operator_set.key,
@@ -304,13 +315,13 @@ def series_proposal_digest(
 
 
 def approval_digest(slot: ObservationSlot | Slot) -> Digest:
-    """`WorkflowStateMachine.getApprovalDigest`: what the signers of a MULTI_SIG condition sign for this attempt."""
+    """Compute `WorkflowStateMachine.getApprovalDigest`, which the approvers of a MULTI_SIG condition sign."""
     struct = _hash(TRIGGER_APPROVAL, slot.execution_id, slot.phase_index, slot.attempt)
     return _typed(_workflow_domain(slot), struct)
 
 
 def approval_typed_data(slot: ObservationSlot | Slot) -> dict[str, object]:
-    """The EIP-712 typed data whose hash is `approval_digest`, as `eth_signTypedData_v4` takes it."""
+    """Return the EIP-712 typed data of `approval_digest`, in the format of `eth_signTypedData_v4`."""
 
     def members(**types: str) -> list[dict[str, str]]:
         return [{"name": name, "type": kind} for name, kind in types.items()]
@@ -350,13 +361,13 @@ def _typed(domain: bytes, struct: bytes) -> Digest:
     return Digest(HashedDigest(b"\x19\x01" + domain + struct))
 
 
-# ── Names ─────────────────────────────────────────────────────────────────────────────────────────────
+# ── Identifiers ───────────────────────────────────────────────────────────────────────────────────────
 
 
 def workflow_id(
     chain_id: ChainId, state_machine: Address, creator: Address, name: str, version: int
 ) -> WorkflowId:
-    """`WorkflowStateMachine.computeWorkflowId`."""
+    """Compute a workflow's ID, matching `WorkflowStateMachine.computeWorkflowId`."""
     return WorkflowId(_hash(chain_id, state_machine, creator, keccak(name.encode("utf-8")), version))
 
 
@@ -368,16 +379,16 @@ def execution_id(
     initiator: Address,
     payload: bytes,
 ) -> ExecutionId:
-    """The id of the contract's n-th execution, counting from 1 (`PhaseDigests.executionId`).
+    """Compute the ID of the contract's n-th execution, counting from 1 (`PhaseDigests.executionId`).
 
-    The id covers initiator and payload. If a reorg gives the number to another execution, operators that signed for the
-    first one see a different id.
+    The ID covers the initiator and the payload. If a reorg assigns the number to a different execution, that execution
+    gets a different ID, so earlier signatures do not conflict with it.
     """
     return ExecutionId(_hash(chain_id, state_machine, workflow, number, initiator, keccak(payload)))
 
 
 def phase_definition_tuple(phase: PhaseDefinition) -> tuple[object, ...]:
-    """The contract's `PhaseDefinition`, as an ABI tuple: the options stand apart."""
+    """Return the contract's `PhaseDefinition` as an ABI tuple. `phase_options_tuple` encodes the options."""
     return (
         phase.name,
         int(phase.phase_type),
@@ -404,8 +415,11 @@ def phase_options_tuple(options: PhaseOptions) -> tuple[object, ...]:
 
 
 def definition_hash(definition: WorkflowDefinition) -> bytes:
-    """The hash by which operators compare a definition with their own code: keccak256(abi.encode(name, phases)) of a
-    plain definition, else keccak256(abi.encode(name, phases, options, executionTimeout))."""
+    """Return the hash with which operators compare a registered definition with their own code.
+
+    The hash is keccak256(abi.encode(name, phases)) for a definition without options or an execution timeout, and
+    keccak256(abi.encode(name, phases, options, executionTimeout)) otherwise.
+    """
     types = ["string", PHASE_DEFINITION_ABI + "[]"]
     values: list[object] = [definition.name, [phase_definition_tuple(phase) for phase in definition.phases]]
     if not definition.is_plain:

@@ -1,7 +1,7 @@
-"""secp256k1 signatures as the EVM's ecrecover takes them: 65 bytes r ‖ s ‖ v, v 27 or 28, low s (EIP-2).
+"""secp256k1 signatures in the format of the EVM's ecrecover: 65 bytes r ‖ s ‖ v, with v 27 or 28 and low s (EIP-2).
 
-libsecp256k1 computes them where `coincurve` has a wheel, which is missing for Python 3.14. Otherwise eth-keys does the
-same in pure Python, in milliseconds instead of microseconds. An installed `coincurve` is used on any Python.
+The module uses libsecp256k1 if `coincurve` is installed (it has no wheel for Python 3.14). Otherwise it falls back to
+the pure-Python eth-keys, which takes milliseconds instead of microseconds.
 """
 
 from collections.abc import Iterator
@@ -23,41 +23,41 @@ except ImportError:
     _PLAIN = NativeECCBackend()
 
     def sign_recoverable(secret: bytes, digest: bytes) -> bytes:
-        """65 bytes r ‖ s ‖ v, v 0 or 1; deterministic (RFC 6979), low s."""
+        """Return a deterministic (RFC 6979), low-s signature of 65 bytes: r ‖ s ‖ v, with v 0 or 1."""
         return _PLAIN.ecdsa_sign(digest, PlainPrivateKey(secret, _PLAIN)).to_bytes()
 
     def recovered_key(signature: bytes, digest: bytes) -> bytes | None:
-        """The signer's public key, 64 bytes; None if there is none."""
+        """Recover the signer's 64-byte public key, or return None if the signature is invalid."""
         try:
             return _PLAIN.ecdsa_recover(digest, Signature(signature, backend=_PLAIN)).to_bytes()
-        except Exception:  # eth-keys has an error of its own for each kind of invalid signature
+        except Exception:  # eth-keys raises a different error type for each defect
             return None
 
     def public_key_of(secret: bytes) -> bytes:
-        """The secret's public key, 64 bytes."""
+        """Return the 64-byte public key of a secret key."""
         return _PLAIN.private_key_to_public_key(PlainPrivateKey(secret, _PLAIN)).to_bytes()
 
 else:
 
     @lru_cache(16)
     def _key(secret: bytes) -> PrivateKey:
-        """Creating a key takes twice as long as signing with it."""
+        """Return a cached key object, because creating one takes twice as long as signing."""
         return PrivateKey(secret)
 
     def sign_recoverable(secret: bytes, digest: bytes) -> bytes:
-        """65 bytes r ‖ s ‖ v, v 0 or 1; deterministic (RFC 6979), low s."""
+        """Return a deterministic (RFC 6979), low-s signature of 65 bytes: r ‖ s ‖ v, with v 0 or 1."""
         return _key(bytes(secret)).sign_recoverable(digest, hasher=None)
 
     def recovered_key(signature: bytes, digest: bytes) -> bytes | None:
-        """The signer's public key, 64 bytes; None if there is none."""
+        """Recover the signer's 64-byte public key, or return None if the signature is invalid."""
         try:
             key = PublicKey.from_signature_and_message(signature, digest, hasher=None)
-        except Exception:  # no point has this r or s; some releases of coincurve raise just Exception
+        except Exception:  # invalid r or s; some coincurve releases raise a bare Exception
             return None
         return key.format(compressed=False)[1:]
 
     def public_key_of(secret: bytes) -> bytes:
-        """The secret's public key, 64 bytes."""
+        """Return the 64-byte public key of a secret key."""
         return PublicKey.from_secret(secret).format(compressed=False)[1:]
 
 
@@ -67,13 +67,13 @@ HALF_ORDER = 0x7FFFFFFFFFFFFFFFFFFFFFFFFFFFFFFF5D576E7357A4501DDFE92F46681B20A0
 
 
 def sign_digest(secret: bytes, digest: Digest) -> bytes:
-    """65 bytes; deterministic (RFC 6979), low s."""
+    """Return a deterministic (RFC 6979), low-s signature of 65 bytes: r ‖ s ‖ v, with v 27 or 28."""
     signature = sign_recoverable(secret, digest)
     return signature[:-1] + bytes([signature[-1] + V_OFFSET])
 
 
 def recover_signer(digest: Digest, signature: bytes) -> Address | None:
-    """The signer's address; None for a signature that ecrecover, or a careful contract, would refuse."""
+    """Recover the signer's address. Return None for a signature that is invalid or malleable (high s)."""
     if len(signature) != SIGNATURE_BYTES or signature[-1] not in (V_OFFSET, V_OFFSET + 1):
         return None
     if int.from_bytes(signature[WORD_BYTES : 2 * WORD_BYTES], "big") > HALF_ORDER:
@@ -84,7 +84,7 @@ def recover_signer(digest: Digest, signature: bytes) -> Address | None:
 
 
 def recover_signers(digest: Digest, signatures: bytes) -> Iterator[Address | None]:
-    """`recover_signer` of each of these concatenated signatures."""
+    """Yield the result of `recover_signer` for each of the concatenated signatures."""
     for start in range(0, len(signatures), SIGNATURE_BYTES):
         yield recover_signer(digest, signatures[start : start + SIGNATURE_BYTES])
 
@@ -97,7 +97,7 @@ def address_of(secret: bytes) -> Address:
 def is_authentic(
     observation: SignedObservation, slot: ObservationSlot, operator_set: OperatorSetId, inputs: InputsHash
 ) -> bool:
-    """Did this operator itself observe this value, in this very slot and for these inputs?"""
+    """Return True if the observation is signed by its operator, for this slot and these inputs."""
     digest = observation_digest(slot, operator_set, inputs, observation.value)
     return recover_signer(digest, observation.signature) == observation.operator
 
@@ -107,18 +107,18 @@ def _address(key: bytes) -> Address:
 
 
 class EcdsaSigner(Protocol):
-    """One secp256k1 key, wherever it is kept.
+    """Signs with a secp256k1 key, which may be local or held by a remote signer.
 
-    `sign` may block for the time limit of a request: call it in a thread. Its signatures recover to `address`.
+    `sign` may block until a request times out, so call it in a thread. Its signatures recover to `address`.
     """
 
     @property
     def address(self) -> Address:
-        """The key's address; known without a request."""
+        """The key's address. Reading it makes no network request."""
         ...
 
     def sign(self, digest: Digest) -> bytes:
-        """65 bytes r ‖ s ‖ v, low s, v 27 or 28, of a digest as `digests.py` makes them.
+        """Sign a digest from `digests.py`, and return 65 bytes r ‖ s ‖ v with low s and v 27 or 28.
 
         Raises SignerError(SIGNER_UNREACHABLE | SIGNER_REFUSED | SIGNER_FALSE).
         """

@@ -1,7 +1,7 @@
-"""Operator sets that sign with secp256k1 keys: their tables, and certificates as `ECDSACertificateVerifier` takes them.
+"""Operator tables and `ECDSACertificateVerifier` certificates for operator sets that sign with secp256k1 keys.
 
-A certificate lists the signers' signatures in strictly rising order of key address, and the verifier sums their stake.
-Non-signers need no proof. It costs an ecrecover per signer on-chain, so such sets are small.
+A certificate lists the signatures in strictly ascending order of key address, and the verifier sums the signers' stake.
+Non-signers need no proof. Verification costs one ecrecover per signer, so these operator sets must be small.
 """
 
 from collections.abc import Mapping
@@ -29,10 +29,10 @@ ECDSA_CERTIFICATE_ABI = "(uint32,bytes32,bytes)"
 
 @dataclass(frozen=True, slots=True)
 class EcdsaOperator:
-    """One row of a table. `weights` has one column per kind of stake."""
+    """An operator in an ECDSA operator table. `weights` has one entry per stake weight type."""
 
     address: Address
-    """The operator."""
+    """The operator's address."""
     key: Address
     """The address of the key that it registered for this set; often not the operator's own address."""
     weights: tuple[StakeWeight, ...]
@@ -40,19 +40,19 @@ class EcdsaOperator:
 
 @dataclass(frozen=True)
 class EcdsaOperatorTable(Membership[EcdsaOperator]):
-    """One operator set's members, as of one reference timestamp. Immutable.
+    """An immutable snapshot of an ECDSA operator set at one reference timestamp.
 
-    Raises ValueError for an invalid table: no members, a repeated member or key, or rows with different numbers of
+    Raises ValueError for an invalid table: no members, a duplicate member or key, or rows with different numbers of
     weights.
     """
 
     operator_set: OperatorSetId
     reference_timestamp: ReferenceTimestamp
     max_staleness_s: int
-    """0: tables never go stale."""
+    """How long the table stays valid, in seconds. 0 means that it never goes stale."""
     operators: tuple[EcdsaOperator, ...]
     domain_separator: bytes
-    """32 bytes, of the verifier that takes this table's certificates."""
+    """The 32-byte EIP-712 domain separator of the verifier for this table's certificates."""
 
     def __post_init__(self) -> None:
         self.check_members()
@@ -61,7 +61,7 @@ class EcdsaOperatorTable(Membership[EcdsaOperator]):
 
     @property
     def curve(self) -> CurveType:
-        """ECDSA."""
+        """The table's curve, which is always ECDSA."""
         return CurveType.ECDSA
 
     @cached_property
@@ -74,32 +74,32 @@ class EcdsaOperatorTable(Membership[EcdsaOperator]):
         return None if index is None else self.operators[index]
 
     def digest(self, message_hash: MessageHash) -> Digest:
-        """What operators of this table sign for this message."""
+        """Return the digest that this table's operators sign for a message hash."""
         return ecdsa_certificate_digest(self.domain_separator, self.reference_timestamp, message_hash)
 
 
 @dataclass(frozen=True, slots=True)
 class EcdsaCertificate:
-    """`ECDSACertificate`."""
+    """EigenLayer's `ECDSACertificate`: the concatenated signatures of a quorum."""
 
     reference_timestamp: ReferenceTimestamp
     message_hash: MessageHash
     signatures: bytes
-    """65 bytes r ‖ s ‖ v for each signer, in strictly rising order of their keys' addresses."""
+    """One 65-byte signature (r ‖ s ‖ v) per signer, in strictly ascending order of key address."""
 
     @property
     def signature_bytes(self) -> bytes:
-        """The signatures alone."""
+        """The concatenated signatures."""
         return self.signatures
 
     def encode(self) -> bytes:
-        """abi.encode(certificate)."""
+        """Return the ABI encoding of the certificate."""
         fields = self.reference_timestamp, self.message_hash, self.signatures
         return abi_encode([ECDSA_CERTIFICATE_ABI], [fields])
 
     @classmethod
     def decode(cls, data: bytes) -> "EcdsaCertificate":
-        """A certificate from its ABI encoding. Raises ValueError."""
+        """Decode an ABI-encoded certificate. Raises ValueError."""
         ((timestamp, message_hash, signatures),) = decode_loosely([ECDSA_CERTIFICATE_ABI], data)
         return cls(timestamp, message_hash, signatures)
 
@@ -107,9 +107,9 @@ class EcdsaCertificate:
 def certify_ecdsa(
     table: EcdsaOperatorTable, message_hash: MessageHash, signatures: Mapping[Address, bytes]
 ) -> EcdsaCertificate:
-    """The certificate of these operators. It checks no signature.
+    """Build a certificate from the operators' signatures without verifying them.
 
-    Raises ValueError without signers, KeyError for a signer outside the table.
+    Raises ValueError if there are no signers, and KeyError for a signer that is not in the table.
     """
     if not signatures:
         raise ValueError("a certificate needs at least one signer")
@@ -122,9 +122,9 @@ def certify_ecdsa(
 def verify_ecdsa_certificate(
     certificate: EcdsaCertificate, table: EcdsaOperatorTable
 ) -> tuple[StakeWeight, ...]:
-    """The signed weights, if the verifier would accept; its checks in its order.
+    """Verify a certificate with the on-chain verifier's checks, in the same order. Return the signed weights.
 
-    Raises RefusedError(CERTIFICATE_REJECTED) whose detail is the verifier's error name.
+    Raises RefusedError(CERTIFICATE_REJECTED) with the verifier's error name as the detail.
     """
     if certificate.reference_timestamp != table.reference_timestamp:
         raise _rejected("ReferenceTimestampDoesNotExist")

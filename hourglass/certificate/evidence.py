@@ -1,12 +1,13 @@
-"""Proof that an operator double-signed. It is self-contained, so anybody can check it.
+"""Self-contained slashing evidence that an operator double-signed.
 
-An honest operator's journal permits one digest per slot, forever, whatever the inputs, the table or the result. So two
-digests prove misbehaviour, whoever reports them. Two results in rounds that share one (`shares_result`) prove it only
-of an operator that had committed to the judge, because signers of earlier releases can sign such a pair.
+An honest operator's journal allows only one digest per slot, regardless of inputs, operator table or result. Two
+digests in one slot therefore prove misbehaviour, whoever reports them. Two results in rounds that share one result
+(`shares_result`) prove misbehaviour only if the operator had committed to the `EquivocationJudge` contract, because
+signers of earlier releases can sign such a pair.
 
-The signatures alone do not show that the key belongs to the operator.
-For BN254, the evidence therefore carries the key's row in the operator table, with its Merkle proof up to the root that
-the chain's verifier holds. For ECDSA, the verifier answers that.
+The signatures alone do not show that the key belongs to the operator. BN254 evidence therefore includes the key's row
+in the operator table, with a Merkle proof to the root stored in the on-chain verifier. For ECDSA, the key is looked up
+in the verifier.
 """
 
 from dataclasses import dataclass
@@ -46,26 +47,26 @@ class KeyMembership:
     """`operatorInfoTreeRoot` of the table, as the verifier holds it for the statement's reference timestamp."""
 
     def holds(self, key: G1Point) -> bool:
-        """Does the Merkle proof lead from this key's leaf to the root?"""
+        """Return True if the Merkle proof leads from this key's leaf to the root."""
         return proven_root(OperatorInfo(key, self.weights).leaf(), self.index, self.proof) == self.root
 
 
 @dataclass(frozen=True, slots=True)
 class Statement:
-    """One signature, with all parts of its digest other than the slot."""
+    """A signature with all fields of its digest except the slot."""
 
     inputs_hash: InputsHash
     reference_timestamp: ReferenceTimestamp
     result: bytes
     signature: bytes
-    """64 bytes, a G1 point, or 65 of an ECDSA operator set."""
+    """A 64-byte G1 point for BN254, or 65 bytes for ECDSA."""
     membership: KeyMembership | None = None
-    """None for an ECDSA operator set, whose tables have no tree."""
+    """The key's Merkle proof. None for an ECDSA operator set, whose tables have no Merkle tree."""
 
 
 @dataclass(frozen=True, slots=True)
 class Bn254Key:
-    """Both halves of a key that signs on BN254."""
+    """A BN254 public key in G1 and G2."""
 
     g1: G1Point
     g2: G2Point
@@ -77,7 +78,7 @@ class EcdsaKey:
 
     address: Address
     domain_separator: bytes
-    """32 bytes, of the verifier that takes the set's certificates."""
+    """The 32-byte EIP-712 domain separator of the operator set's certificate verifier."""
 
 
 Key = Bn254Key | EcdsaKey
@@ -85,7 +86,7 @@ Key = Bn254Key | EcdsaKey
 
 @dataclass(frozen=True, slots=True)
 class Equivocation:
-    """Two conflicting statements, both signed with one operator's key: in one slot, or in two of its rounds."""
+    """Two conflicting statements signed with one operator's key, in one slot or in two rounds that share a result."""
 
     operator: Address
     slot: Slot
@@ -94,7 +95,7 @@ class Equivocation:
     first: Statement
     second: Statement
     second_round: Round | None = None
-    """The round of `second`, for evidence across rounds. None: both statements are of `slot`."""
+    """The round of `second` for cross-round evidence, or None if both statements are for `slot`."""
 
     @property
     def second_slot(self) -> Slot:
@@ -103,7 +104,7 @@ class Equivocation:
 
     @property
     def offence(self) -> Slot:
-        """The slot that identifies the offence: round 0 stands for all rounds that share one result."""
+        """The slot that identifies the offence. Round 0 represents all rounds that share one result."""
         return self.slot._replace(round=Round(0)) if shares_result(self.slot) else self.slot
 
     @property
@@ -112,10 +113,10 @@ class Equivocation:
         return self._digest(self.slot, self.first), self._digest(self.second_slot, self.second)
 
     def check(self, backend: Backend) -> None:
-        """Raise RefusedError(EVIDENCE_VOID) unless both signatures are valid and contradict each other.
+        """Raise RefusedError(EVIDENCE_VOID) unless both signatures are valid and conflict.
 
-        This does not check against the chain that the roots are the verifier's, that an ECDSA key belongs to the
-        operator, or that the operator had committed.
+        This is an offline check. It does not confirm that the Merkle roots match the verifier's, that an ECDSA key
+        belongs to the operator, or that the operator had committed to the judge contract.
         """
         if self.second_round is not None:
             self._check_rounds_conflict()
@@ -140,7 +141,9 @@ class Equivocation:
                 "The statements have different inputs or operator tables, so their results may differ."
             )
         if first.result == second.result:
-            raise _void("Both statements have the same result. Signing it in two rounds is not misbehaviour.")
+            raise _void(
+                "Both statements have the same result. Signing one result in two rounds is not misbehaviour."
+            )
 
     def _check_statement(self, name: str, statement: Statement, digest: Digest, backend: Backend) -> None:
         match self.key:
@@ -169,14 +172,14 @@ class Equivocation:
 
 
 def is_covered(reference_timestamp: ReferenceTimestamp, committed_at: ChainTime | None) -> bool:
-    """True if an operator's commitment to the judge covers signatures under this operator table."""
+    """Return True if an operator's commitment to `EquivocationJudge` applies to signatures under this table."""
     return committed_at is not None and reference_timestamp > committed_at
 
 
 def statement_of(
     table: AnyTable, operator: Address, inputs_hash: InputsHash, result: bytes, signature: bytes
 ) -> Statement:
-    """A statement by a member of this table, with its Merkle proof. Raises KeyError for any other operator."""
+    """Build a table member's statement with its Merkle proof. Raises KeyError for a non-member."""
     membership = None
     if isinstance(table, OperatorTable):
         index = table.index_of(operator)
@@ -187,7 +190,7 @@ def statement_of(
 
 
 def key_of(table: AnyTable, operator: Address) -> Key:
-    """A member's key in this table. Raises KeyError for any other operator."""
+    """Return a member's signing key from the table. Raises KeyError for a non-member."""
     match table:
         case OperatorTable():
             row = table.operator(operator)
@@ -199,7 +202,7 @@ def key_of(table: AnyTable, operator: Address) -> Key:
 
 
 def _signed(g1: G1Point, g2: G2Point, digest: bytes, signature: bytes, backend: Backend) -> bool:
-    """Is the signature valid, and do both halves belong to one key?"""
+    """Return True if the signature is valid and the G1 and G2 points belong to the same key."""
     try:
         point = G1Point.from_bytes(signature)
         g1.check()

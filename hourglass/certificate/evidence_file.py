@@ -1,8 +1,8 @@
-"""Evidence as a file: one JSON object that anybody can keep, send and check offline.
+"""The evidence file format: a JSON object that anyone can store, share and verify offline.
 
-It contains every field of the digests, as hexadecimal with 0x, or as a decimal string where a number may be too large
-for JSON readers. Version 1 holds two digests in one slot. Version 2 adds `second_round`, for evidence across rounds.
-Readers refuse versions that they do not know.
+The file contains every field of both digests. Bytes are 0x-prefixed hexadecimal, and numbers that may be too large for
+JSON parsers are decimal strings. Version 1 holds two digests in one slot. Version 2 adds `second_round` for cross-round
+evidence. Readers reject unknown versions.
 """
 
 import json
@@ -33,7 +33,7 @@ from hourglass.workflow.identifiers import (
 )
 
 MAX_FILE_BYTES = 1024 * 1024
-"""Room for two results of the largest size, in hexadecimal, and their proofs."""
+"""The maximum file size, which fits two maximum-size results in hexadecimal and their proofs."""
 MAX_PROOF_BYTES = 32 * WORD_BYTES
 UINT32 = Field(ge=0, lt=2**32)
 
@@ -65,7 +65,7 @@ class MembershipPart(StrictModel):
 
 
 class StatementPart(StrictModel):
-    """One signature."""
+    """A signature with the inputs hash, reference timestamp and result that it signs."""
 
     inputs_hash: Word
     reference_timestamp: Annotated[int, UINT32]
@@ -95,7 +95,7 @@ class OperatorSetPart(StrictModel):
 
 
 class KeyPart(StrictModel):
-    """The signing key: both halves for BN254; for ECDSA its address and the verifier's domain separator."""
+    """The signing key: G1 and G2 points for BN254, or an address and the verifier's domain separator for ECDSA."""
 
     curve: Literal["BN254", "ECDSA"]
     g1: Bytes | None = None
@@ -105,7 +105,7 @@ class KeyPart(StrictModel):
 
 
 class EvidenceFile(StrictModel):
-    """The whole file."""
+    """The top-level object of an evidence file."""
 
     version: Literal[1, 2] = 1
     proves: Literal["equivocation"] = "equivocation"
@@ -119,7 +119,7 @@ class EvidenceFile(StrictModel):
 
 
 def encode_evidence(evidence: Equivocation) -> bytes:
-    """The evidence as a file; equal evidence gives equal bytes."""
+    """Serialize evidence to deterministic JSON."""
     slot = evidence.slot
     page: dict[str, object] = {
         "version": 1 if evidence.second_round is None else 2,
@@ -146,7 +146,9 @@ def encode_evidence(evidence: Equivocation) -> bytes:
 
 
 def decode_evidence(data: bytes) -> Equivocation:
-    """Evidence from a file, not verified: see `Equivocation.check`. Raises DecodeError(MALFORMED | OVERSIZED)."""
+    """Parse an evidence file without verifying it (see `Equivocation.check`). Raises DecodeError(MALFORMED |
+    OVERSIZED).
+    """
     if len(data) > MAX_FILE_BYTES:
         raise DecodeError(
             Reason.OVERSIZED, f"The file has {len(data)} bytes; evidence has at most {MAX_FILE_BYTES}."
@@ -162,7 +164,7 @@ def decode_evidence(data: bytes) -> Equivocation:
         raise DecodeError(Reason.MALFORMED, f"{error}.") from error
 
 
-# ── How ───────────────────────────────────────────────────────────────────────────────────────────────
+# ── Conversion helpers ────────────────────────────────────────────────────────────────────────────────
 
 
 def _key_part(key: Key) -> dict[str, str]:
@@ -192,7 +194,10 @@ def _statement_part(statement: Statement) -> dict[str, object]:
 
 def _evidence(page: EvidenceFile) -> Equivocation:
     if (page.version == 2) != (page.second_round is not None):
-        raise ValueError(f"the file has version {page.version}; version 2, and no other, has a second_round")
+        raise ValueError(
+            f"the file has version {page.version}, but second_round is required in version 2 and not allowed "
+            "otherwise"
+        )
     slot = page.slot
     return Equivocation(
         Address(page.operator),

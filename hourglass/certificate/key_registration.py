@@ -13,20 +13,20 @@ REGISTER_KEY = "registerKey(address,(address,uint32),bytes,bytes)"
 
 @dataclass(frozen=True, slots=True)
 class KeyRegistration:
-    """One key of one operator for one operator set."""
+    """The registration of an operator's key for an operator set."""
 
     operator: Address
     operator_set: OperatorSetId
     digest: Digest
-    """What the proof signs. It binds operator, set, key, chain and registrar."""
+    """The digest that the proof of possession signs. It binds operator, operator set, key, chain and registrar."""
     key_data: bytes
-    """192 bytes of a BN254 key, G1 then G2; 20 bytes, its address, of a secp256k1 key."""
+    """The public key: 192 bytes (G1, then G2) for BN254, or the 20-byte address for secp256k1."""
     proof: bytes
-    """64 bytes of a BN254 key, 65 of a secp256k1 key."""
+    """The proof of possession: a 64-byte signature for BN254, or 65 bytes for secp256k1."""
 
     @property
     def calldata(self) -> bytes:
-        """The call, for the operator's own account to send."""
+        """The calldata of `registerKey`, to be sent from the operator's account."""
         arguments = self.operator, self.operator_set, self.key_data, self.proof
         return function(REGISTER_KEY).calldata(arguments)
 
@@ -34,7 +34,7 @@ class KeyRegistration:
 def bn254_registration(
     registrar: Address, chain_id: ChainId, operator: Address, operator_set: OperatorSetId, key: BlsSigner
 ) -> KeyRegistration:
-    """The registration for a set whose curve is BN254. Raises SignerError if a remote key does not sign."""
+    """Build the key registration for a BN254 operator set. Raises SignerError if a remote signer fails."""
     data = key.public_key.key_data
     digest = key_registration_digest(registrar, chain_id, operator, operator_set, data)
     return KeyRegistration(operator, operator_set, digest, data, key.sign(digest).to_bytes())
@@ -43,6 +43,6 @@ def bn254_registration(
 def ecdsa_registration(
     registrar: Address, chain_id: ChainId, operator: Address, operator_set: OperatorSetId, key: EcdsaSigner
 ) -> KeyRegistration:
-    """The registration for a set whose curve is ECDSA. Raises SignerError if a remote key does not sign."""
+    """Build the key registration for an ECDSA operator set. Raises SignerError if a remote signer fails."""
     digest = ecdsa_key_registration_digest(registrar, chain_id, operator, operator_set, key.address)
     return KeyRegistration(operator, operator_set, digest, bytes(key.address), key.sign(digest))

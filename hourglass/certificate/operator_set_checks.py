@@ -1,7 +1,7 @@
-"""Whether operator sets, in their present state on the chain, can work a definition. `validate` and `review` cannot
-know this.
+"""Checks a workflow definition against the current on-chain state of its operator sets.
 
-Errors have the name of the custom error with which the contract would refuse the registration or the execution.
+These checks complement the offline `validate` and `review`. Error findings are named after the custom error with which
+the contract would reject the registration or execution.
 """
 
 from collections.abc import Iterator, Sequence
@@ -27,46 +27,45 @@ from hourglass.workflow.trigger_conditions import TimeThreshold
 from hourglass.workflow.trigger_encoding import decode
 
 MAX_SERIES_SIGNATURES = 13_000
-"""The most signatures of all ticks together: ECDSA signatures cannot be summed, and all travel in one message of a
-megabyte."""
+"""The maximum number of ECDSA signatures in a series. They cannot be aggregated and must fit in one 1 MB message."""
 MAX_PROVEN_ABSENT = 150
-"""How many absent operators a BLS certificate can prove: each costs some 105,000 gas, and a transaction may use 2²⁴."""
+"""The maximum number of non-signers in a BLS certificate. Each costs about 105,000 of a transaction's 2²⁴ gas."""
 MAX_ECDSA_SIGNERS = 130
-"""EigenLayer's verifier searches all members for each signer: with more, the call exceeds a transaction's gas limit."""
+"""The maximum size of an ECDSA set. The verifier scans all members per signer, so larger sets exceed the gas limit."""
 MAX_CLOCK = 2**32 - 1
-"""EigenLayer's verifiers count seconds in 32 bits, and refuse every certificate for a table with a longer lifetime."""
+"""The largest uint32 timestamp. EigenLayer's verifiers reject every certificate for a table that expires later."""
 
 
 @dataclass(frozen=True, slots=True)
 class OperatorSetState:
-    """An operator set as the verifier knows it."""
+    """The state of an operator set in the certificate verifier."""
 
     operator_set: OperatorSetId
     reference_timestamp: ReferenceTimestamp | None
-    """The newest table's; None: there is no table yet."""
+    """The reference timestamp of the latest operator table, or None if there is no table yet."""
     max_staleness_s: int
-    """How long tables of this set stay usable; 0: forever."""
+    """How long the set's tables stay valid, in seconds. 0 means no limit."""
     total_weights: tuple[StakeWeight, ...]
-    """The newest table's, per column."""
+    """The total stake in the latest table, per stake weight type."""
     table: AnyTable | None
-    """None if there is no table, or the verifier does not reveal its rows."""
+    """The latest table, or None if there is none or the verifier does not expose its rows."""
     keys_end: ChainTime | None = None
-    """The last second at which the state machine accepts signatures by this set's keys; None: no end."""
+    """The last timestamp at which the state machine accepts this set's key type, or None if there is no cutoff."""
     is_disabled: bool = False
-    """Has EigenLayer disabled the newest table's root?"""
+    """True if EigenLayer has disabled the latest table's root."""
     renewed_every_s: int = 0
-    """How often EigenLayer publishes tables on this chain; 0: unknown."""
+    """The interval at which EigenLayer publishes tables on this chain, in seconds. 0 means unknown."""
     max_table_age_s: int = 0
-    """The state machine's own limit on a table's age; 0: none."""
+    """The state machine's own limit on a table's age, in seconds. 0 means no limit."""
 
     @property
     def lifetime_s(self) -> int:
-        """How long tables stay usable under both limits; 0: forever."""
+        """How long tables stay valid under both the verifier's and the state machine's limit. 0 means no limit."""
         return table_lifetime(self.max_staleness_s, self.max_table_age_s)
 
     @property
     def fresh_until(self) -> ChainTime | None:
-        """The last second at which the newest table may be used; None: forever."""
+        """The last timestamp at which the latest table is valid, or None if it does not expire."""
         if self.reference_timestamp is None or not self.lifetime_s:
             return None
         return ChainTime(self.reference_timestamp + self.lifetime_s)
@@ -78,9 +77,10 @@ def table_lifetime(staleness_s: int, max_table_age_s: int) -> int:
 
 
 def least_operators(weights: Sequence[Sequence[int]], threshold: BasisPoints) -> int:
-    """The fewest of these operators, each with a weight per column, whose stake meets the threshold in every column.
+    """Return the minimum number of operators whose stake meets the threshold.
 
-    Exact with one column. With several it is what the most demanding column needs: fewer never suffice.
+    The result is exact for a single stake weight type. For several types it is a lower bound: the count for the most
+    demanding type.
     """
     columns = list(zip(*weights, strict=True))
     return max(1, *(_least_in(column, threshold) for column in columns))
@@ -96,7 +96,7 @@ def _least_in(column: Sequence[int], threshold: BasisPoints) -> int:
 
 
 def indispensable(weights: Sequence[Sequence[int]], threshold: BasisPoints) -> tuple[int, ...]:
-    """Indices of the operators without whom all others together miss the threshold."""
+    """Return the indices of the operators without whom the threshold cannot be met."""
     totals = [StakeWeight(sum(column)) for column in zip(*weights, strict=True)]
 
     def suffices_without(own: Sequence[int]) -> bool:
@@ -109,7 +109,7 @@ def indispensable(weights: Sequence[Sequence[int]], threshold: BasisPoints) -> t
 def check_operator_sets(
     definition: WorkflowDefinition, states: Sequence[OperatorSetState], now: ChainTime
 ) -> tuple[Finding, ...]:
-    """Findings about every phase. The state at the same index is its operator set's."""
+    """Return the findings for every phase. `states[i]` is the state of phase i's operator set."""
     spans, first = latest_spans(definition), definition.first_phases
     found: list[Finding] = []
     for number, (phase, state, span) in enumerate(zip(definition.phases, states, spans, strict=True)):
@@ -134,13 +134,15 @@ def _table(state: OperatorSetState) -> Iterator[Finding]:
         yield Finding(
             Severity.ERROR,
             "TableMissing",
-            f"Operator set {state.operator_set} has no stake table on this chain, so nobody could work the phase.",
+            f"Operator set {state.operator_set} has no stake table on this chain, so no operator could execute the "
+            "phase.",
         )
     if state.is_disabled:
         yield Finding(
             Severity.ERROR,
             "RootDisabled",
-            "EigenLayer has disabled its newest table, so no result could be certified. Wait for the next one.",
+            "EigenLayer has disabled the operator set's latest table, so no result could be certified. Wait for "
+            "the next table.",
         )
 
 
@@ -149,9 +151,15 @@ def _stake(phase: PhaseDefinition, state: OperatorSetState) -> Iterator[Finding]
         return
     total = state.total_weights[0] if state.total_weights else 0
     if total == 0 or total < phase.required_stake:
-        wanted = f"{phase.required_stake:,} is required" if phase.required_stake else "there must be some"
+        wanted = (
+            f"{phase.required_stake:,} is required"
+            if phase.required_stake
+            else "the stake must be above zero"
+        )
         yield Finding(
-            Severity.ERROR, "RequiredStakeNotMet", f"Its operator set holds {total:,} stake; {wanted}."
+            Severity.ERROR,
+            "RequiredStakeNotMet",
+            f"The phase's operator set holds {total:,} stake; {wanted}.",
         )
     else:
         required = f" of {phase.required_stake:,} required" if phase.required_stake else ""
@@ -168,38 +176,42 @@ def _freshness(
         yield Finding(
             Severity.ERROR,
             "TimeoutExceedsStaleness",
-            f"Its timeout is {phase.timeout_s} s, and tables of its operator set last {limit_s} s.",
+            f"The phase's timeout of {phase.timeout_s} s exceeds the {limit_s} s for which its operator tables stay "
+            "valid.",
         )
     elif state.reference_timestamp and state.reference_timestamp + state.max_staleness_s > MAX_CLOCK:
         yield Finding(
             Severity.ERROR,
             "staleness_overflows",
-            f"Tables of its operator set last {state.max_staleness_s} s, more than EigenLayer's verifier can count. "
-            "It refuses every result. The set's owner can set 0, which means forever.",
+            f"The operator set's maximum staleness of {state.max_staleness_s} s overflows the uint32 timestamps of "
+            "EigenLayer's verifier, which then rejects every result. The set's owner can set it to 0, which means "
+            "no limit.",
         )
     elif fresh_until is None:
         if state.reference_timestamp is not None:
-            yield Finding(Severity.FINE, "freshness", "Its table never goes stale.")
+            yield Finding(Severity.FINE, "freshness", "The operator table never goes stale.")
     elif starts_at_once and now + phase.timeout_s > fresh_until:
         yield Finding(
             Severity.ERROR,
             "TableStale",
-            f"It would start at once and may take {phase.timeout_s} s, but its table goes stale in "
+            f"The phase starts immediately and may take {phase.timeout_s} s, but its table goes stale in "
             f"{max(0, fresh_until - now)} s. An execution can start once there is a newer table.",
         )
     elif now + ends_s > fresh_until:
         yield Finding(
             Severity.WARNING,
             "table_ages",
-            f"It may end {ends_s} s after an execution's start, but its table goes stale in "
-            f"{max(0, fresh_until - now)} s. Without a newer table by then, it could not start or retry.",
+            f"The phase may end {ends_s} s after an execution's start, but its table goes stale in "
+            f"{max(0, fresh_until - now)} s. Without a newer table by then, the phase could not start or retry.",
         )
     else:
-        yield Finding(Severity.FINE, "freshness", f"Its table stays fresh for {fresh_until - now} s.")
+        yield Finding(
+            Severity.FINE, "freshness", f"The operator table stays fresh for {fresh_until - now} s."
+        )
 
 
 def _renewal(phase: PhaseDefinition, state: OperatorSetState) -> Iterator[Finding]:
-    """A phase needs a table that stays fresh until its deadline, also in the last hours before the next one."""
+    """Report periods before each table update in which the current table would expire before the phase's deadline."""
     lasts_s, every_s = state.lifetime_s, state.renewed_every_s
     left_s = lasts_s - phase.timeout_s
     if not lasts_s or not every_s or not 0 <= left_s < every_s:
@@ -208,12 +220,12 @@ def _renewal(phase: PhaseDefinition, state: OperatorSetState) -> Iterator[Findin
     remedy = (
         "shorten the timeout: the state machine's `maxTableAge` is the limit"
         if lasts_s == state.max_table_age_s
-        else f"have the set's owner let tables last {_hours(every_s + phase.timeout_s)}"
+        else f"ask the set's owner to raise the maximum staleness to {_hours(every_s + phase.timeout_s)}"
     )
     yield Finding(
         Severity.WARNING if left_s else Severity.ERROR,
         "table_too_short",
-        f"It can't start {when}: it may take {_hours(phase.timeout_s)}, tables of its operator set last "
+        f"The phase can't start {when}: it may take {_hours(phase.timeout_s)}, tables of its operator set last "
         f"{_hours(lasts_s)}, and EigenLayer publishes new ones every {_hours(every_s)}. Allow several shorter "
         f"`attempts`, or {remedy}.",
     )
@@ -230,13 +242,13 @@ def _keys_end(state: OperatorSetState, now: ChainTime) -> Iterator[Finding]:
         yield Finding(
             Severity.ERROR,
             "Bn254Ended",
-            "Its operators sign with BN254 keys, which the state machine no longer accepts.",
+            "The phase's operators sign with BN254 keys, which the state machine no longer accepts.",
         )
     else:
         yield Finding(
             Severity.WARNING,
             "bn254_ends",
-            f"Its operators sign with BN254 keys, which the state machine accepts for another "
+            "The phase's operators sign with BN254 keys, which the state machine accepts for another "
             f"{state.keys_end - now} s. Use an operator set with ECDSA keys.",
         )
 
@@ -257,7 +269,7 @@ def _operators(phase: PhaseDefinition, state: OperatorSetState) -> Iterator[Find
     yield Finding(
         Severity.FINE,
         "operators",
-        f"{at_least}{least} of {len(weights)} operators can decide.".capitalize(),
+        f"{at_least}{least} of {len(weights)} operators can form a quorum.".capitalize(),
     )
     if least == 1 and len(weights) > 1 and phase.consensus_threshold:
         yield Finding(Severity.WARNING, "one_decides", "One operator's stake alone meets the threshold.")
@@ -279,8 +291,8 @@ def _waits_too_long(phase: PhaseDefinition, now: ChainTime, ends_s: int) -> Iter
             yield Finding(
                 Severity.WARNING,
                 "never_in_time",
-                f"Its condition holds in {timestamp - now} s at the earliest, but in an execution that starts now "
-                f"the phase ends in {ends_s} s at the latest.",
+                f"The phase's condition holds in {timestamp - now} s at the earliest, but in an execution that "
+                f"starts now the phase ends in {ends_s} s at the latest.",
             )
 
 

@@ -1,8 +1,7 @@
-"""Operator tables: who may sign, with how much stake, at one reference timestamp; their Merkle trees; and
-whether signed stake is enough, in integer arithmetic and never laxer than EigenLayer's verifier.
+"""Operator tables: the members of an operator set and their stake at one reference timestamp, with their Merkle tree.
 
-Leaf: keccak256(0x75 ‖ abi.encode(BN254OperatorInfo)). Tree: keccak of pairs in index order, padded with zero words to
-the next power of two. A proof is the siblings' concatenation from the leaf up.
+A leaf is keccak256(0x75 ‖ abi.encode(BN254OperatorInfo)). The tree hashes pairs in index order, and is padded with zero
+words to the next power of two. A proof is the concatenation of the siblings from the leaf to the root.
 """
 
 from collections.abc import Iterable
@@ -26,7 +25,7 @@ from hourglass.workflow.identifiers import (
 )
 
 LEAF_SALT = b"\x75"
-"""OPERATOR_INFO_LEAF_SALT."""
+"""EigenLayer's `OPERATOR_INFO_LEAF_SALT`, the prefix of each leaf's preimage."""
 
 
 class CurveType(IntEnum):
@@ -38,7 +37,7 @@ class CurveType(IntEnum):
 
 
 class Member(Protocol):
-    """A row of any operator table."""
+    """A row of an operator table, for either curve."""
 
     @property
     def address(self) -> Address:
@@ -47,7 +46,7 @@ class Member(Protocol):
 
     @property
     def weights(self) -> tuple[StakeWeight, ...]:
-        """Its stake, per column."""
+        """The operator's stake, per stake weight type."""
         ...
 
 
@@ -55,7 +54,7 @@ Row = TypeVar("Row", bound=Member)
 
 
 class Membership(Generic[Row]):
-    """The members of a table and their stake: the same for both curves."""
+    """Membership and stake lookups shared by BN254 and ECDSA operator tables."""
 
     operators: tuple[Row, ...]
     """The members, in index order."""
@@ -88,7 +87,7 @@ class Membership(Generic[Row]):
         return self.operators[self._index[address]]
 
     def weight_of(self, addresses: Iterable[Address]) -> tuple[StakeWeight, ...]:
-        """The total stake of these members, per column; other operators count as 0."""
+        """Return the operators' total stake per stake weight type. Non-members count as 0."""
         indices = [index for address in addresses if (index := self._index.get(address)) is not None]
         return tuple(
             StakeWeight(sum(self.operators[index].weights[column] for index in indices))
@@ -97,7 +96,7 @@ class Membership(Generic[Row]):
 
     @cached_property
     def total_weights(self) -> tuple[StakeWeight, ...]:
-        """All stake, per column."""
+        """The total stake of all members, per stake weight type."""
         return tuple(
             StakeWeight(sum(column))
             for column in zip(*(operator.weights for operator in self.operators), strict=True)
@@ -112,18 +111,18 @@ class OperatorInfo:
     weights: tuple[StakeWeight, ...]
 
     def encode(self) -> bytes:
-        """abi.encode: the tuple is dynamic, so an offset word comes first."""
+        """Return the ABI encoding. The tuple is dynamic, so the encoding starts with an offset word."""
         words = (WORD_BYTES, self.pubkey.x, self.pubkey.y, 3 * WORD_BYTES, len(self.weights), *self.weights)
         return b"".join(word.to_bytes(WORD_BYTES, "big") for word in words)
 
     def leaf(self) -> bytes:
-        """`calculateOperatorInfoLeaf`."""
+        """Return the Merkle leaf, matching EigenLayer's `calculateOperatorInfoLeaf`."""
         return bytes(keccak(LEAF_SALT + self.encode()))
 
 
 @dataclass(frozen=True, slots=True)
 class Operator:
-    """One row of a table. `weights` has one column per kind of stake."""
+    """An operator in a BN254 operator table. `weights` has one entry per stake weight type."""
 
     address: Address
     pubkey_g1: G1Point
@@ -132,22 +131,22 @@ class Operator:
 
     @property
     def info(self) -> OperatorInfo:
-        """The operator's data in the tree."""
+        """The operator's data as stored in the Merkle tree."""
         return OperatorInfo(self.pubkey_g1, self.weights)
 
 
 @dataclass(frozen=True)
 class OperatorTable(Membership[Operator]):
-    """One operator set's members in index order, as of one reference timestamp. Immutable.
+    """An immutable snapshot of a BN254 operator set at one reference timestamp, with members in index order.
 
-    Raises ValueError for an invalid table: no members, a repeated member or key, or rows with different numbers of
+    Raises ValueError for an invalid table: no members, a duplicate member or key, or rows with different numbers of
     weights.
     """
 
     operator_set: OperatorSetId
     reference_timestamp: ReferenceTimestamp
     max_staleness_s: int
-    """0: tables never go stale."""
+    """How long the table stays valid, in seconds. 0 means that it never goes stale."""
     operators: tuple[Operator, ...]
     backend: Backend = field(default_factory=default_backend, compare=False, repr=False)
 
@@ -158,21 +157,21 @@ class OperatorTable(Membership[Operator]):
 
     @property
     def curve(self) -> CurveType:
-        """BN254."""
+        """The table's curve, which is always BN254."""
         return CurveType.BN254
 
     def digest(self, message_hash: MessageHash) -> Digest:
-        """What operators of this table sign for this message."""
+        """Return the digest that this table's operators sign for a message hash."""
         return certificate_digest(self.reference_timestamp, message_hash)
 
     @cached_property
     def aggregate_g1(self) -> G1Point:
-        """All keys, summed: the verifier's `aggregatePubkey`."""
+        """The aggregate public key of all members in G1, which the verifier stores as `aggregatePubkey`."""
         return self.backend.g1_sum([operator.pubkey_g1 for operator in self.operators])
 
     @cached_property
     def aggregate_g2(self) -> G2Point:
-        """All keys in G2, summed."""
+        """The aggregate public key of all members in G2."""
         return self.backend.g2_sum([operator.pubkey_g2 for operator in self.operators])
 
     @cached_property
@@ -181,16 +180,16 @@ class OperatorTable(Membership[Operator]):
 
     @property
     def root(self) -> bytes:
-        """`operatorInfoTreeRoot`."""
+        """The Merkle root, which the verifier stores as `operatorInfoTreeRoot`."""
         return self._levels[-1][0]
 
     def proof(self, index: int) -> bytes:
-        """Siblings of the leaf, concatenated from the leaf up; empty for a table of one."""
+        """Return the Merkle proof of the operator at `index`. The proof is empty for a single-member table."""
         return b"".join(level[(index >> depth) ^ 1] for depth, level in enumerate(self._levels[:-1]))
 
 
 def merkle_levels(leaves: list[bytes]) -> list[list[bytes]]:
-    """All levels of the tree, leaves first, root last, padded with zero words."""
+    """Return all levels of the Merkle tree, from the zero-padded leaves to the root."""
     width = 1
     while width < len(leaves):
         width *= 2
@@ -202,7 +201,7 @@ def merkle_levels(leaves: list[bytes]) -> list[list[bytes]]:
 
 
 def proven_root(leaf: bytes, index: int, proof: bytes) -> bytes:
-    """The root that this proof leads to; what `Merkle.processInclusionProofKeccak` computes."""
+    """Return the root that a Merkle proof leads to, matching `Merkle.processInclusionProofKeccak`."""
     node = leaf
     for start in range(0, len(proof), WORD_BYTES):
         sibling = proof[start : start + WORD_BYTES]

@@ -1,4 +1,4 @@
-"""Certificates that the chain may not have taken yet: they tell how the next phases will start."""
+"""Phase certificates that may not be mined yet. Speculative execution uses them to predict the next phases."""
 
 from typing import NamedTuple
 
@@ -8,7 +8,7 @@ WORD = 32
 
 
 class ClaimedResult(NamedTuple):
-    """What a phase's certificate claims, without its signatures."""
+    """The result that a phase certificate attests to, without the signatures."""
 
     round: Round
     result: bytes
@@ -17,17 +17,17 @@ class ClaimedResult(NamedTuple):
 
 
 class PhaseCertificate(NamedTuple):
-    """A phase's result with its quorum's certificate, as `submitPhaseResult` takes both."""
+    """A phase's result and quorum certificate, as passed to `submitPhaseResult`."""
 
     phase_index: PhaseIndex
     round: Round
     result: bytes
     certificate: bytes
-    """The ABI encoding, unchecked."""
+    """The ABI-encoded certificate, not yet verified."""
 
     @property
     def claim(self) -> ClaimedResult:
-        """What it claims. Table and message are the first two words of either curve's certificate."""
+        """The attested result. On both curves, a certificate starts with the reference timestamp and message hash."""
         data = self.certificate
         start = int.from_bytes(data[:WORD], "big")
         timestamp = ReferenceTimestamp(int.from_bytes(data[start : start + WORD], "big"))

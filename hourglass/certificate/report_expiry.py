@@ -1,8 +1,9 @@
-"""Expiry of cross-chain reports. Pure.
+"""Expiry times of cross-chain reports.
 
-Operators append an expiry to the answer of `Reports`, so a report stops counting soon after the workflow's creator
-replaces its consumer or withdraws a starter. Each expiry has its own slot, so a renewal is never a second digest in one
-slot. Expiries lie on a fixed grid and end with the result's age, which bounds the signatures that anybody can request.
+Operators append an expiry to the report that `Reports` returns, so a report becomes invalid soon after the workflow's
+creator replaces its consumer or revokes a starter. Each expiry has its own slot, so a renewal is never double-signing.
+Expiries are multiples of a fixed period and are capped by the result's age, which bounds the number of signatures that
+anyone can request.
 """
 
 from collections.abc import Sequence
@@ -12,7 +13,7 @@ from hourglass.certificate.digests import expiring_report_id, report_id
 from hourglass.workflow.identifiers import WORD_BYTES, ChainTime, OperatorSetId
 
 PERIOD_S = 1_800
-"""Every expiry is a multiple of this."""
+"""Every expiry is a multiple of this period."""
 MAX_LIFETIME_S = 3_600
 """The longest validity that an operator signs, counted from the block at which it read the report."""
 MIN_LIFETIME_S = 900
@@ -20,14 +21,14 @@ MIN_LIFETIME_S = 900
 MAX_RESULT_AGE_S = 30 * 86_400
 """The time after a phase's start at which its last report expires."""
 CERTIFIED, PHASE_STARTED_AT = 3, 9
-"""Positions in the contract's `Report` and `CertifiedResult`."""
+"""Field indices in the contract's `Report` and `CertifiedResult` structs."""
 
 
 def valid_expiries(report: Sequence[Any], now: ChainTime) -> tuple[ChainTime, ...]:
     """Return the expiries that an operator may sign at chain time `now`, in ascending order.
 
     Args:
-        report: The decoded answer of `Reports.reportOf`.
+        report: The decoded return value of `Reports.reportOf`.
         now: A block timestamp of the source chain.
     """
     last = min(now + MAX_LIFETIME_S, report[CERTIFIED][PHASE_STARTED_AT] + MAX_RESULT_AGE_S)
@@ -42,15 +43,15 @@ def next_expiry(report: Sequence[Any], now: ChainTime) -> ChainTime | None:
 def signable_reports(
     operator_set: OperatorSetId, encoded: bytes, report: Sequence[Any], now: ChainTime
 ) -> dict[bytes, bytes]:
-    """Return the bytes that an operator may sign at chain time `now`, by report id.
+    """Return the bytes that an operator may sign at chain time `now`, by report ID.
 
     The first entry has no expiry. Only a `RemoteDeliveries` of an earlier release accepts it.
 
     Args:
-        operator_set: The set that signs.
-        encoded: The answer of `Reports.reportOf`.
-        report: The same answer, decoded.
-        now: A block timestamp of the source chain, no later than the block that answered.
+        operator_set: The operator set that signs.
+        encoded: The raw return value of `Reports.reportOf`.
+        report: The same value, decoded.
+        now: A block timestamp of the source chain, no later than the block at which the report was read.
     """
     base_id = report_id(operator_set, report)
     return {base_id: encoded} | {

@@ -1,10 +1,11 @@
-"""Slots: an operator signs one digest in each, and observes once in each.
+"""Slots, the unit of slashing protection: an operator signs at most one digest and one observation per slot.
 
-A TaskMailbox task also has a slot, so that one journal guards both. Its contract is the mailbox, its execution the
-task's hash, and all other fields are 0. So has a report to another chain: its contract is `Reports`, its execution the
-report's id, its attempt the reference timestamp of the stake table by which it is signed.
+TaskMailbox tasks and cross-chain reports also have slots, so one journal protects all signatures. In a task's slot, the
+contract is the mailbox, the execution ID is the task hash, and the other fields are 0. In a report's slot, the contract
+is `Reports`, the execution ID is the report ID, and the attempt is the reference timestamp of the signing operator
+table.
 
-Slots are tuples since nodes make, compare and look up several for each message.
+Slots are tuples for speed: nodes create, compare and look up several per message.
 """
 
 from enum import StrEnum
@@ -25,44 +26,45 @@ from hourglass.workflow.identifiers import (
 from hourglass.workflow.speculation import FIRST_ROUND_AHEAD
 
 MAX_TASK_BYTES = 131_072
-"""A task's payload arrives in one transaction and its result leaves in one, and nodes relay none above 128 KiB."""
+"""Size limit of a task's payload and result. Each is sent in one transaction, and mempools relay at most 128 KiB."""
 MOST_ATTEMPTS = 255
-"""What a contract's 8 bits hold. Every stake table's timestamp is above it."""
+"""The largest attempt number (a uint8 on-chain). Reference timestamps, which report slots use, are always larger."""
 
 
 OBSERVED_AHEAD = Tick(2**32 - 1)
-"""Stands for the whole phase where operators observe before the chain has started it. So what they have observed in
-vain leaves the phase's own slot free."""
+"""The tick value for speculative observations of a whole phase. Using a separate slot keeps the phase's regular slot
+free if the speculation is discarded.
+"""
 
 
 def tick_of(slot: "ObservationSlot | Slot") -> Tick:
-    """The tick that a slot is about; 0 for the whole phase, also where that is observed ahead of its start."""
+    """Return the slot's tick, or 0 for a whole phase, including a speculatively observed one."""
     return Tick(0) if slot.tick == OBSERVED_AHEAD else slot.tick
 
 
 class ContractKind(StrEnum):
-    """The contract that the work belongs to, which decides the message hash that is signed."""
+    """The kind of contract that a slot belongs to, which determines the signed message hash."""
 
     PHASE = "phase"
-    """A phase of a workflow, of a `WorkflowStateMachine`."""
+    """A workflow phase in a `WorkflowStateMachine`."""
     TASK = "task"
-    """A single task, of EigenLayer's `TaskMailbox`."""
+    """A task in EigenLayer's `TaskMailbox`."""
     REPORT = "report"
-    """What another chain is told of a phase's result, of the contract `Reports`."""
+    """A cross-chain report of a phase's result, from the `Reports` contract."""
 
     @property
     def max_payload_bytes(self) -> int:
-        """The largest payload."""
+        """The maximum payload size for this kind of slot."""
         return MAX_PAYLOAD_BYTES if self is ContractKind.PHASE else MAX_TASK_BYTES
 
     @property
     def max_result_bytes(self) -> int:
-        """The largest result."""
+        """The maximum result size for this kind of slot."""
         return MAX_RESULT_BYTES if self is ContractKind.PHASE else MAX_TASK_BYTES
 
     @classmethod
     def of_attempt(cls, attempt: int) -> "ContractKind":
-        """The kind of a slot with this attempt: a phase's attempts count from 1."""
+        """Infer the kind from a slot's attempt field: 0 for a task, 1 to 255 for a phase, and higher for a report."""
         if attempt > MOST_ATTEMPTS:
             return cls.REPORT
         return cls.PHASE if attempt else cls.TASK
@@ -84,7 +86,7 @@ class ObservationSlot(NamedTuple):
         return self if tick == self.tick else self._replace(tick=tick)
 
     def in_round(self, round: Round) -> "Slot":
-        """The slot in which results of this round are signed."""
+        """Return the signing slot for the given round."""
         return Slot(
             self.chain_id,
             self.state_machine,
@@ -98,7 +100,7 @@ class ObservationSlot(NamedTuple):
 
 
 class Slot(NamedTuple):
-    """The slot in which an operator signs one digest, forever. Every field of a phase's slot is in the digest."""
+    """Identifies a signing position, in which an operator signs at most one digest. A phase's digest binds all fields."""
 
     chain_id: ChainId
     state_machine: Address
@@ -111,7 +113,7 @@ class Slot(NamedTuple):
 
     @property
     def observation_slot(self) -> ObservationSlot:
-        """The slot of the observations behind this slot's proposals."""
+        """The corresponding observation slot, which is this slot without its round."""
         return ObservationSlot(
             self.chain_id,
             self.state_machine,
@@ -124,7 +126,7 @@ class Slot(NamedTuple):
 
 
 def shares_result(slot: Slot) -> bool:
-    """True for the rounds in which an operator signs one result in total, given the same inputs and operator table.
+    """Return True for rounds across which an operator signs only one result, given the same inputs and table.
 
     These are all rounds of a tick, and round 0 and the speculative rounds of a whole phase: every round in which a
     phase without proposals can complete. The other rounds stay independent, so that a failed proposal cannot block a
@@ -151,7 +153,7 @@ def task_slot(chain_id: ChainId, mailbox: Address, task_hash: bytes) -> Observat
 def report_slot(
     chain_id: ChainId, reports: Address, report_id: bytes, table: ReferenceTimestamp
 ) -> ObservationSlot:
-    """The slot of a report to another chain, signed by this stake table. `chain_id`: the chain of `reports`."""
+    """Return the slot of a cross-chain report signed under the given operator table. `chain_id` is the source chain."""
     return ObservationSlot(
         chain_id,
         reports,

@@ -1,7 +1,7 @@
-"""Counts signed stake per digest, and tells when it suffices: competing digests side by side, until one is frozen.
+"""Tallies signed stake per digest and detects a quorum. Competing digests are tracked until one is frozen.
 
-Signatures are counted unverified, so that one check of the aggregate suffices. An invalid signature is dropped later,
-and a good one by the same operator may then be counted.
+Signatures are counted before verification, so that a single check of the aggregate suffices. An invalid signature is
+dropped later, after which a valid signature by the same operator can be counted.
 """
 
 from collections.abc import Mapping, Sequence, Set
@@ -16,20 +16,20 @@ FULL = 10_000
 MAX_ROUNDS_PER_OPERATOR = 4
 """The number of an operator's latest rounds that are kept: an older round without a quorum will not reach one."""
 MAX_DIGESTS_PER_ROUND = 2
-"""One is honest, two are evidence, more are a flood."""
+"""One digest per round is honest, and a second is kept as equivocation evidence. Further digests are dropped."""
 
 
 def quorum_reached(
     signed: Sequence[StakeWeight], total: Sequence[StakeWeight], threshold: BasisPoints
 ) -> bool:
-    """Does the signed stake reach the threshold in every column, and is it positive in the first?"""
+    """Return True if the signed stake meets the threshold for every weight type and is positive for the first."""
     return any(signed[:1]) and all(
         have * FULL >= threshold * whole for have, whole in zip(signed, total, strict=True)
     )
 
 
 def missing_stake(signed: StakeWeight, total: StakeWeight, threshold: BasisPoints) -> StakeWeight:
-    """How much more stake one column needs; 0 if it has enough."""
+    """Return the additional stake needed to meet the threshold for one weight type, or 0 if it is met."""
     needed = -(-threshold * total // FULL)
     return StakeWeight(max(0, needed - signed))
 
@@ -40,9 +40,9 @@ def without_spoilers(
     table: AnyTable,
     threshold: BasisPoints,
 ) -> dict[Address, Signature]:
-    """Those of others than `spoilers`, whose signatures were invalid before, if they suffice; else all.
+    """Exclude `spoilers` (operators that sent invalid signatures before) if the rest still form a quorum.
 
-    By turns, two could spoil every sum for ever.
+    Otherwise two Byzantine operators could take turns invalidating every aggregate signature.
     """
     others = {who: one for who, one in signatures.items() if who not in spoilers}
     suffice = quorum_reached(table.weight_of(others), table.total_weights, threshold)
@@ -50,12 +50,12 @@ def without_spoilers(
 
 
 class TallyOutcome(Enum):
-    """The outcome of adding an answer."""
+    """The outcome of adding a signature to a tally."""
 
     COUNTED = "counted"
     DUPLICATE = "duplicate"
     CONFLICTING = "conflicting"
-    """A second digest in one slot: also counted under that digest, and kept as evidence."""
+    """The operator signed a second digest in one slot. The signature is counted and kept as evidence."""
     NOT_A_MEMBER = "not a member"
     FLOODING = "flooding"
     LATE = "late"
@@ -63,7 +63,7 @@ class TallyOutcome(Enum):
 
 @dataclass(slots=True)
 class Tally:
-    """The answers of one phase attempt. Memory is bounded by members × rounds × digests per round."""
+    """The signatures for one phase attempt. Memory is bounded by members × rounds × digests per round."""
 
     table: AnyTable
     threshold: BasisPoints
@@ -74,11 +74,11 @@ class Tally:
     _answers: dict[Address, dict[Digest, int]] = field(default_factory=dict)
     """The digests that each operator signed, and the round of each."""
     _answered: set[Address] = field(default_factory=set)
-    """Operators with any answer that still counts."""
+    """Operators with at least one counted signature."""
     _stake: dict[Digest, tuple[StakeWeight, ...]] = field(default_factory=dict)
 
     def add(self, operator: Address, digest: Digest, round: int, signature: Signature) -> TallyOutcome:
-        """Count one answer. Two digests of different rounds do not conflict."""
+        """Add a signature to the tally. Digests in different rounds do not conflict."""
         if self.table.index_of(operator) is None:
             return TallyOutcome.NOT_A_MEMBER
         answers = self._answers.setdefault(operator, {})
@@ -98,7 +98,7 @@ class Tally:
         return TallyOutcome.CONFLICTING if conflicting else TallyOutcome.COUNTED
 
     def _has_room(self, operator: Address, round: int) -> bool:
-        """Make room for a later round by forgetting the operator's oldest one."""
+        """Return True if the operator may add a digest in this round, evicting its oldest round if necessary."""
         answers = self._answers[operator]
         rounds = sorted(set(answers.values()))
         if round in rounds:
@@ -125,11 +125,11 @@ class Tally:
             del self._signatures[digest], self._stake[digest]
 
     def freeze(self, digest: Digest) -> None:
-        """Fix this digest as the result; later answers cannot change it."""
+        """Fix this digest as the result. Later signatures cannot change it."""
         self.frozen = digest
 
     def quorum(self) -> Digest | None:
-        """A digest with enough unverified stake; if there are several, the one with the most."""
+        """Return the digest with the most (unverified) stake among those that meet the threshold, or None."""
         reached = [
             digest
             for digest in self._signatures
@@ -138,14 +138,14 @@ class Tally:
         return max(reached, key=lambda digest: (self.stake_of(digest), digest), default=None)
 
     def contradicted(self, operator: Address, digest: Digest, round: int) -> tuple[Digest, Signature] | None:
-        """Another digest that this operator has signed in the same round, and its signature."""
+        """Return a conflicting digest that the operator signed in the same round, with its signature, or None."""
         for other, signed_in in self._answers.get(operator, {}).items():
             if signed_in == round and other != digest:
                 return other, self._signatures[other][operator]
         return None
 
     def stake_of(self, digest: Digest) -> tuple[StakeWeight, ...]:
-        """The stake that signed this digest, per column."""
+        """Return the stake that signed this digest, per stake weight type."""
         return self._stake.get(digest) or (StakeWeight(0),) * len(self.table.total_weights)
 
     def signers_of(self, digest: Digest) -> tuple[Address, ...]:
@@ -153,7 +153,7 @@ class Tally:
         return tuple(self._signatures.get(digest, {}))
 
     def signatures_of(self, digest: Digest) -> dict[Address, Signature]:
-        """The present signatures of this digest."""
+        """Return the counted signatures of this digest, by operator."""
         return dict(self._signatures.get(digest, {}))
 
     @property

@@ -1,7 +1,7 @@
-"""A stream's value with all that proves it, in the form in which it travels: to programs, and to contracts.
+"""Proofs of stream values, in the format used by both clients and contracts.
 
-The contract `StreamFeed` takes the same bytes (`StreamProofs.sol`). Nobody has to be believed who brings them: the ids
-in the signed message are computed from the proof, and the stake is that of the operator table.
+`StreamFeed` accepts the same bytes (`StreamProofs.sol`). The relayer need not be trusted: the IDs in the signed message
+are computed from the proof, and the stake comes from the operator table.
 """
 
 from dataclasses import dataclass
@@ -39,7 +39,7 @@ class StreamSource:
     state_machine: Address
     creator: Address
     workflow: str
-    """Its name. All its versions count."""
+    """The workflow's name. Values from all versions of the workflow are accepted."""
     phase_index: PhaseIndex
     payload: bytes
     operator_set: OperatorSetId
@@ -47,29 +47,29 @@ class StreamSource:
 
 @dataclass(frozen=True, slots=True)
 class StreamProof:
-    """One value of a stream, and what its operators signed."""
+    """A stream value with its quorum certificate and the fields needed to verify it."""
 
     version: int
-    """The workflow's."""
+    """The workflow version."""
     execution_number: int
-    """Counts from 1 over all executions of the state machine."""
+    """The execution's sequence number in the state machine, starting at 1."""
     initiator: Address
     attempt: Attempt
     tick: Tick
     round: Round
     signed: StreamValue
     certificate: bytes
-    """The verifier's, ABI-encoded and whole: other chains' verifiers have stored nobody."""
+    """The ABI-encoded certificate with all non-signer proofs, since verifiers on other chains have none cached."""
 
     def encode(self) -> bytes:
-        """abi.encode(proof), as `StreamFeed.update` takes it."""
+        """Return the ABI encoding that `StreamFeed.update` accepts."""
         signed = self.signed
         about = self.version, self.execution_number, str(self.initiator), self.attempt, self.tick, self.round
         return abi.encode([PROOF_ABI], [(*about, signed.time, signed.count, signed.value, self.certificate)])
 
     @classmethod
     def decode(cls, data: bytes) -> "StreamProof":
-        """Raises ValueError for bytes that `encode` never gives."""
+        """Decode an ABI-encoded proof. Raises ValueError for invalid data."""
         ((version, number, initiator, attempt, tick, round, time, count, value, certificate),) = abi.decode(
             [PROOF_ABI], data
         )
@@ -77,13 +77,13 @@ class StreamProof:
         return cls(version, number, by, Attempt(attempt), Tick(tick), Round(round), signed, certificate)
 
     def execution(self, source: StreamSource) -> ExecutionId:
-        """The execution in which it was signed."""
+        """Return the ID of the execution in which the value was signed."""
         where = source.chain_id, source.state_machine
         workflow = workflow_id(*where, source.creator, source.workflow, self.version)
         return execution_id(*where, workflow, self.execution_number, self.initiator, source.payload)
 
     def message_hash(self, source: StreamSource) -> MessageHash:
-        """What its certificate is about, if it is this source's."""
+        """Return the message hash that the certificate must sign if the value comes from `source`."""
         slot = Slot(
             source.chain_id,
             source.state_machine,
@@ -102,8 +102,12 @@ class StreamProof:
             certificate = decode_certificate(table, self.certificate)
             weights = verify_any(certificate, table, backend)
         except ValueError as error:
-            raise RefusedError(Reason.CERTIFICATE_REJECTED, f"It can't be read: {error}.") from error
+            raise RefusedError(
+                Reason.CERTIFICATE_REJECTED, f"The stream value's certificate cannot be decoded: {error}."
+            ) from error
         if not self.tick or certificate.message_hash != self.message_hash(source):
-            raise RefusedError(Reason.CERTIFICATE_REJECTED, "Its operators have signed something else.")
+            raise RefusedError(
+                Reason.CERTIFICATE_REJECTED, "The certificate does not sign this stream value."
+            )
         if not quorum_reached(weights, table.total_weights, threshold):
-            raise RefusedError(Reason.CERTIFICATE_REJECTED, "Too little stake has signed it.")
+            raise RefusedError(Reason.CERTIFICATE_REJECTED, "Too little stake has signed the stream value.")

@@ -1,7 +1,7 @@
-"""One tick of a CONTINUOUS phase with its quorum, which makes a series provable value by value.
+"""Quorum certificates for the ticks of a CONTINUOUS phase, which make each value of a series verifiable.
 
-A tick is certified off-chain. Anybody with the operator table can check it, and so can the on-chain verifier:
-`certificate` returns a certificate in the contract's format.
+Ticks are certified off-chain. Anyone with the operator table can verify a tick, and `certificate` converts it to the
+on-chain verifier's format.
 """
 
 from collections.abc import Sequence
@@ -29,21 +29,21 @@ from hourglass.workflow.identifiers import (
 
 @dataclass(frozen=True, slots=True)
 class CertifiedTick:
-    """A tick's value, the quorum's summed signature over it, and who signed."""
+    """A tick's value with the quorum's aggregate signature and a bitmap of the signers."""
 
     tick: Tick
     round: Round
     value: bytes
     """An encoded `hourglass.workflow.series.TickValue`."""
     signers: bytes
-    """A bitmap over the table's indices: operator i is bit i % 8 of byte i // 8. No longer than the table needs."""
+    """A bitmap of signers by table index: operator i is bit i % 8 of byte i // 8. It has no extra bytes."""
     signature: bytes
-    """Unchecked. BN254: a G1 point. ECDSA: 65 bytes for each signer, in rising order of their keys' addresses."""
+    """The unverified signature: a G1 point for BN254, or 65 bytes per signer, sorted by key address, for ECDSA."""
 
 
 @dataclass(frozen=True, slots=True)
 class TickScope:
-    """What the signatures of all ticks of one phase attempt have in common."""
+    """The signing context shared by all ticks of one phase attempt."""
 
     slot: ObservationSlot
     """The slot of the series, tick 0."""
@@ -73,7 +73,7 @@ def bitmap(indices: Sequence[int], size: int) -> bytes:
 
 
 def indices_in(signers: bytes, size: int) -> tuple[int, ...] | None:
-    """The indices in a bitmap, rising; None if the bitmap is invalid for a table of this size."""
+    """Return the set indices of a bitmap in ascending order, or None if it is invalid for a table of this size."""
     if len(signers) != (size + 7) // 8:
         return None
     indices = tuple(i for i in range(len(signers) * 8) if signers[i // 8] >> i % 8 & 1)
@@ -81,7 +81,7 @@ def indices_in(signers: bytes, size: int) -> tuple[int, ...] | None:
 
 
 def has_quorum(one: CertifiedTick, scope: TickScope) -> bool:
-    """Did operators with enough stake sign it? The signature is not checked."""
+    """Return True if the tick's listed signers meet the threshold. The signature is not verified."""
     table = scope.table
     indices = indices_in(one.signers, len(table.operators))
     if not indices:
@@ -94,18 +94,17 @@ def has_quorum(one: CertifiedTick, scope: TickScope) -> bool:
 
 
 def are_signed(ticks: Sequence[CertifiedTick], scope: TickScope, backend: Backend, entropy: bytes) -> bool:
-    """Are all signatures valid? On BN254 one product of pairings checks them all.
+    """Return True if all of the ticks' signatures are well-formed and valid. BN254 ticks are batch-verified.
 
-    `entropy`: `COEFFICIENT_BYTES` per tick, which the ticks' makers cannot predict. Each tick must have passed
-    `has_quorum`. False also for a signature that is not a point.
+    Each tick must have passed `has_quorum`. `entropy` must hold `COEFFICIENT_BYTES` unpredictable bytes per tick.
     """
     return are_all_signed([(one, scope) for one in ticks], backend, entropy)
 
 
 def are_all_signed(ticks: Sequence[ScopedTick], backend: Backend, entropy: bytes) -> bool:
-    """The same for ticks of any phases."""
+    """Verify signatures like `are_signed`, for ticks that may belong to different phases."""
     if len(entropy) < len(ticks) * COEFFICIENT_BYTES:
-        raise ValueError("each tick needs its own entropy")
+        raise ValueError("not enough entropy: batch verification needs COEFFICIENT_BYTES bytes per tick")
     entries, keys = [], dict[tuple[G2Point, ...], G2Point]()
     for one, scope in ticks:
         table = scope.table
@@ -138,7 +137,7 @@ def _is_signed_by_each(one: CertifiedTick, scope: TickScope, table: EcdsaOperato
 
 
 def certificate(one: CertifiedTick, scope: TickScope, backend: Backend) -> AnyCertificate:
-    """The certificate that the on-chain verifier takes for this tick. Raises ValueError for a bad bitmap or point."""
+    """Convert a tick to an on-chain certificate. Raises ValueError for an invalid bitmap or point."""
     table = scope.table
     indices = indices_in(one.signers, len(table.operators))
     if not indices:

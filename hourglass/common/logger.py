@@ -1,7 +1,7 @@
-"""Loggers for modules that commands load, too, and how often lines that repeat are written.
+"""A lazily initialised logger, and rate limiting for repeated log lines.
 
-structlog brings rich, pygments and attrs along, so it is imported when the first line is written. Nodes write at once:
-their own modules import structlog themselves.
+Importing structlog also loads rich, pygments and attrs, so modules that CLI commands use defer it until the first log
+line. Node-only modules import structlog directly.
 """
 
 import time
@@ -12,16 +12,16 @@ from functools import cached_property
 from typing import Any
 
 _set_ups: list[Callable[[], None]] = []
-"""The functions that set logs up when the first line is written."""
+"""Logging setup functions that run before the first log line."""
 
 
 def before_first_line(set_up: Callable[[], None]) -> None:
-    """Set up logs with this when the first line is written."""
+    """Register a function that configures logging just before the first log line."""
     _set_ups.append(set_up)
 
 
 class Logger:
-    """What `structlog.get_logger()` returns."""
+    """A proxy for `structlog.get_logger()` that imports structlog on first use."""
 
     @cached_property
     def _structlog(self) -> Any:
@@ -36,21 +36,21 @@ class Logger:
 
 
 PERIOD_S = 600.0
-"""The time after which everything is told again."""
+"""Interval after which the repetition counters are reset."""
 MAX_KINDS = 1_024
-"""Lines of further kinds count as one kind until the period ends."""
+"""The maximum number of tracked line kinds. Further kinds share one counter until the period ends."""
 
 
 @dataclass(slots=True)
 class RepeatedLines:
-    """Keeps others from filling a node's log: what repeats is told ever more seldom, with how often it has happened."""
+    """Rate-limits repeated log lines with exponential backoff, so that peers cannot flood a node's log."""
 
     clock: Callable[[], float] = time.monotonic
     _ends: float = 0.0
     _times: Counter[Hashable] = field(default_factory=Counter)
 
     def times(self, kind: Hashable) -> int:
-        """Count a line that is due. 0: leave it out; else how often there was one of this kind: 1, 2, 4, 8 times …"""
+        """Count an occurrence. Return the count if the line should be logged (the 1st, 2nd, 4th, 8th …), else 0."""
         now = self.clock()
         if now >= self._ends:
             self._ends = now + PERIOD_S

@@ -1,1 +1,1 @@
-"""Reads and writes all keystore formats of Hourglass' and EigenLayer's operators, as bytes."""
+"""Encodes and decodes the keystore formats used by Hourglass and EigenLayer operators."""

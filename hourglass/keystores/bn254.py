@@ -1,8 +1,8 @@
-"""BN254 keystores: EIP-2335 v4 as Hourglass writes it, and the older format in the shape of Ethereum's v3.
+"""BN254 keystores: EIP-2335 version 4 as Hourglass writes it, and a legacy format modelled on Ethereum's version 3.
 
-They differ in the checksum and in the content: EIP-2335 holds the scalar's 32 bytes, DevKit's older files the *decimal
-digits in ASCII* of a number, whose bytes, read as a big-endian number modulo r, are the effective scalar. Reading bytes
-of any length as big-endian modulo r is right for both.
+The formats differ in checksum and content. EIP-2335 stores the scalar as 32 bytes. Older DevKit files store a number's
+decimal digits in ASCII, and the effective scalar is those bytes read as a big-endian integer modulo r. Reading the
+plaintext as big-endian modulo r is correct for both.
 """
 
 import json
@@ -36,37 +36,38 @@ CURVE = "bn254"
 VERSION = 4
 CONTROL_CODES = frozenset(range(0x20)) | {0x7F} | frozenset(range(0x80, 0xA0))
 BLS12_381_KEY_DIGITS = (96, 192)
-"""The lengths of a validator's public key in G1 and in G2, which no BN254 key has."""
+"""Hex lengths of BLS12-381 validator public keys in G1 and G2. No BN254 key has these lengths."""
 
 
 class Bn254Keystore(Enum):
     """The formats of a BN254 keystore, recognized by their fields."""
 
     EIP2335 = "eip2335"
-    """`pubkey`, and modules in `crypto`: Hourglass' and Cerberus' format."""
+    """The format of Hourglass and Cerberus, with a `pubkey` field and EIP-2335 modules in `crypto`."""
     LEGACY = "legacy"
-    """`publicKey`, and `crypto` as in Ethereum's v3: DevKit's format, and Hourglass' before EIP-2335. eigenlayer-cli
-    has `pubKey` instead, with the G1 point in decimal: E([x,y]). eigensdk-rs has no public key at all."""
+    """The format of DevKit and older Hourglass releases, with `publicKey` and an Ethereum v3 `crypto` object.
+    eigenlayer-cli writes `pubKey` instead, as a decimal G1 point E([x,y]). eigensdk-rs omits the public key.
+    """
 
 
 def kind_of(keystore: Mapping[str, Any]) -> Bn254Keystore:
     """The keystore's format. Raises ConfigError(KEY_UNUSABLE) if it is not a BN254 keystore."""
     crypto = keystore.get("crypto")
     if not isinstance(crypto, dict):
-        raise unusable("It is not a BLS keystore: `crypto` is missing.")
+        raise unusable("The file is not a BLS keystore: `crypto` is missing.")
     _check_curve(keystore)
     if "kdfparams" not in crypto:
         return Bn254Keystore.EIP2335
     if keystore.get("address") and "publicKey" not in keystore and "pubKey" not in keystore:
-        raise unusable("It is a keystore of an Ethereum account (secp256k1), not of a BLS key.")
+        raise unusable("The file is a keystore of an Ethereum account (secp256k1), not of a BLS key.")
     return Bn254Keystore.LEGACY
 
 
 def read_keystore(data: bytes, password: str, backend: Backend, is_named: bool = True) -> SecretKey:
-    """The key in a keystore. `is_named=False`: the file may lack the public key, as the caller checks the key.
+    """Decrypt a BN254 keystore. With `is_named=False` the file may omit the public key, which the caller must check.
 
-    Raises ConfigError(KEY_UNUSABLE) if it is not a BN254 keystore, the password is wrong, parameters are out of bounds,
-    or the key does not match the file's public key.
+    Raises ConfigError(KEY_UNUSABLE) if the file is not a BN254 keystore, the password is wrong, parameters are out of
+    bounds, or the key does not match the file's public key.
     """
     keystore = parse(data)
     kind = kind_of(keystore)
@@ -80,21 +81,22 @@ def read_keystore(data: bytes, password: str, backend: Backend, is_named: bool =
         secret = SecretKey(int.from_bytes(plaintext, "big") % SUBGROUP_ORDER)
         if stored is None and is_named:
             raise unusable(
-                "It does not name its public key: convert it with `hourglass keys import --kind bn254`."
+                "The keystore does not include its public key: convert it with `hourglass keys import --kind "
+                "bn254`."
             )
         if stored is not None:
             _check_public(stored, secret.public_key(backend))
     except ConfigError:
         raise
     except MALFORMED as error:
-        raise unusable("It is not a readable BLS keystore: a field is missing or damaged.") from error
+        raise unusable("The file is not a readable BLS keystore: a field is missing or damaged.") from error
     return secret
 
 
 def scalar_in(text: str) -> int:
-    """An unencrypted key: 64 hexadecimal digits, with or without 0x, or a decimal number. Raises ValueError.
+    """Parse an unencrypted key: 64 hexadecimal digits (with or without 0x) or a decimal number. Raises ValueError.
 
-    64 digits from 0 to 9 are decimal, as this curve's tools write them.
+    A 64-character string of only decimal digits is read as decimal, the convention of BN254 tools.
     """
     is_hex = text[:2] in ("0x", "0X") or (len(text) == 2 * KEY_BYTES and not text.isdecimal())
     return int(text, 16 if is_hex else 10)
@@ -109,8 +111,9 @@ def write_keystore(
     scrypt_n: int = SCRYPT_N,
     kind: Bn254Keystore = Bn254Keystore.EIP2335,
 ) -> bytes:
-    """Write a keystore of this format. `salt` (32 bytes) and `iv` (16) must be fresh entropy; ValueError for other
-    lengths."""
+    """Encrypt a key as a keystore. `salt` (32 bytes) and `iv` (16 bytes) must be random; other lengths raise
+    ValueError.
+    """
     plaintext, public = (
         secret.scalar.to_bytes(KEY_BYTES, "big"),
         secret.public_key(backend).g2.to_bytes().hex(),
@@ -159,7 +162,7 @@ def _decrypt_eip2335(crypto: Mapping[str, Any], password: str) -> bytes:
 
 
 def _normalized(password: str) -> bytes:
-    """EIP-2335: NFKD, without control codes."""
+    """Normalize a password as EIP-2335 requires: NFKD, with control codes removed."""
     text = unicodedata.normalize("NFKD", password)
     return "".join(letter for letter in text if ord(letter) not in CONTROL_CODES).encode("utf-8")
 
@@ -167,18 +170,18 @@ def _normalized(password: str) -> bytes:
 def _check_curve(keystore: Mapping[str, Any]) -> None:
     said = keystore.get("curveType") or keystore.get("curve")
     if said is not None and said != CURVE:
-        raise unusable(f"Its key is on the curve {said!r}, but operators sign on {CURVE!r}.")
+        raise unusable(f"The keystore's key is on the curve {said!r}, but operators sign on {CURVE!r}.")
     public = keystore.get("pubkey") or keystore.get("publicKey")
     if isinstance(public, str) and len(public.removeprefix("0x")) in BLS12_381_KEY_DIGITS:
         raise unusable(
-            f"Its public key is on BLS12-381, like a validator's, but operators sign on {CURVE!r}."
+            f"The keystore's public key is on BLS12-381, like a validator's, but operators sign on {CURVE!r}."
         )
 
 
 def _check_public(stored: str, computed: PublicKey) -> None:
     said = stored.removeprefix("0x").lower()
     g1, g2 = computed.g1.to_bytes().hex(), computed.g2.to_bytes().hex()
-    # No checksum covers the iv: without a public key to compare, a damaged file would open as another key.
+    # The checksum does not cover the IV, so only this comparison detects a file that decrypts to the wrong key.
     in_decimal = f"e([{computed.g1.x},{computed.g1.y}])"
     if said not in (g2, g1, computed.key_data.hex(), compressed(computed.g1).hex(), in_decimal):
-        raise unusable(f"Its public key is {said or 'missing'}, but the key inside has {g2}.")
+        raise unusable(f"The keystore's public key is {said or 'missing'}, but the key inside has {g2}.")

@@ -1,7 +1,7 @@
-"""The encryption of all keystores: AES-128-CTR with a key that scrypt or PBKDF2 derives from a password.
+"""Keystore encryption: AES-128-CTR with a key derived from a password by scrypt or PBKDF2.
 
-A keystore comes from outside, and its parameters decide how much memory and time is spent before the password is
-checked, so each has a limit here.
+A keystore is untrusted input, and its KDF parameters determine the memory and time spent before the password is
+checked. Each parameter is therefore bounded.
 """
 
 import hashlib
@@ -24,7 +24,7 @@ SCRYPT_R = 8
 SCRYPT_P = 1
 MAX_SCRYPT_P = 16
 MAX_SCRYPT_MEMORY = 1024 * 1024 * 1024
-"""Four times what most wallets and tools use."""
+"""The scrypt memory limit, four times what most wallets and tools use."""
 SCRYPT_OVERHEAD = 1024 * 1024
 SCRYPT_BLOCK_BYTES = 128
 MAX_PBKDF2_ROUNDS = 10_000_000
@@ -36,12 +36,12 @@ MAX_SALT_BYTES = 64
 MAX_DERIVED_BYTES = 64
 """The longest derived key. Some writers derive more than the 32 bytes that are used."""
 MAX_SECRET_BYTES = 128
-"""DevKit's keys have up to 78 digits."""
+"""The maximum plaintext size. DevKit stores keys as up to 78 decimal digits."""
 MAX_KEYSTORE_BYTES = 64 * 1024
 CIPHER = "aes-128-ctr"
 PBKDF2_FUNCTION = "hmac-sha256"
 MALFORMED = (ValueError, KeyError, TypeError, AttributeError, OverflowError, RecursionError)
-"""Errors on reading a JSON field from outside."""
+"""The exceptions that reading a field of untrusted JSON may raise."""
 
 
 class Checksum(Enum):
@@ -51,21 +51,21 @@ class Checksum(Enum):
     KECCAK = "keccak256"
 
     def compute(self, key: bytes, ciphertext: bytes) -> bytes:
-        """The checksum, 32 bytes."""
+        """Return the 32-byte checksum."""
         data = key[CIPHER_KEY_BYTES:KEY_BYTES] + ciphertext
         return hashlib.sha256(data).digest() if self is Checksum.SHA256 else bytes(keccak(data))
 
 
 def parse(data: bytes) -> Mapping[str, Any]:
-    """The JSON object in a file. Raises ConfigError(KEY_UNUSABLE)."""
+    """Parse a keystore file as a JSON object. Raises ConfigError(KEY_UNUSABLE)."""
     if len(data) > MAX_KEYSTORE_BYTES:
         raise unusable(f"A keystore has at most {MAX_KEYSTORE_BYTES} bytes, not {len(data)}.")
     try:
         found = json.loads(data)
     except MALFORMED as error:
-        raise unusable("It is not a keystore, as it is not JSON.") from error
+        raise unusable("The file is not a keystore: it is not JSON.") from error
     if not isinstance(found, dict):
-        raise unusable("It is not a keystore, as it is not a JSON object.")
+        raise unusable("The file is not a keystore: it is not a JSON object.")
     return found
 
 
@@ -90,7 +90,7 @@ def decrypt(
 
 
 def without_capitals(fields: Mapping[str, Any]) -> dict[str, Any]:
-    """The fields with all names in lower case, at any depth: MyEtherWallet and others wrote `Crypto`."""
+    """Lower-case all field names recursively. MyEtherWallet and other tools wrote `Crypto`."""
     return {
         name.lower(): without_capitals(value) if isinstance(value, dict) else value
         for name, value in fields.items()
@@ -98,7 +98,7 @@ def without_capitals(fields: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def decrypt_v3(crypto: Mapping[str, Any], password: str) -> bytes:
-    """The secret in the `crypto` of Ethereum's version 3. Raises as `decrypt`."""
+    """Decrypt the `crypto` object of an Ethereum version 3 keystore. Raises the same errors as `decrypt`."""
     check_named("cipher", crypto["cipher"], CIPHER)
     return decrypt(
         crypto["kdf"],
@@ -111,7 +111,7 @@ def decrypt_v3(crypto: Mapping[str, Any], password: str) -> bytes:
 
 
 def encrypt_v3(secret: bytes, password: str, salt: bytes, iv: bytes, scrypt_n: int) -> dict[str, Any]:
-    """The `crypto` of Ethereum's version 3. Raises ValueError for a salt or iv of another length."""
+    """Return the `crypto` object of an Ethereum version 3 keystore. Raises ValueError for a bad salt or IV length."""
     kdf = scrypt_parameters(salt, scrypt_n)
     key = derive("scrypt", kdf, password.encode("utf-8"))
     ciphertext = aes(key, iv, secret)
@@ -132,7 +132,7 @@ def derive(kdf: str, parameters: Mapping[str, Any], password: bytes) -> bytes:
     _check_bound("salt", len(salt), MAX_SALT_BYTES)
     _check_bound("derived key", length, MAX_DERIVED_BYTES)
     if length < KEY_BYTES:
-        raise unusable(f"Its derived key has {length} bytes; a keystore needs {KEY_BYTES}.")
+        raise unusable(f"The keystore's derived key has {length} bytes; at least {KEY_BYTES} are required.")
     match kdf:
         case "scrypt":
             n, r, p = (_number(parameters, name) for name in ("n", "r", "p"))
@@ -144,7 +144,7 @@ def derive(kdf: str, parameters: Mapping[str, Any], password: bytes) -> bytes:
             return hashlib.pbkdf2_hmac("sha256", password, salt, rounds, length)
         case _:
             raise unusable(
-                f"Its key derivation is {kdf!r}, but this release only reads 'scrypt' and 'pbkdf2'."
+                f"The keystore's key derivation is {kdf!r}, but this release only reads 'scrypt' and 'pbkdf2'."
             )
 
 
@@ -152,7 +152,7 @@ def _scrypt(password: bytes, salt: bytes, n: int, r: int, p: int, length: int) -
     _check_bound("scrypt's p", p, MAX_SCRYPT_P)
     _check_bound("scrypt's memory", SCRYPT_BLOCK_BYTES * n * r, MAX_SCRYPT_MEMORY)
     if n < 2 or n & (n - 1):
-        raise unusable(f"The n of its scrypt is {n}, but must be a power of two.")
+        raise unusable(f"The keystore's scrypt parameter n is {n}, but must be a power of two.")
     if n >> 16 * r:
         # OpenSSL refuses an n of at least 2^(16 r), such as the 2^18 with r = 1 that eth-account once wrote.
         return cast("bytes", scrypt(password.decode("latin-1"), salt.decode("latin-1"), length, n, r, p))
@@ -168,7 +168,7 @@ def scrypt_parameters(salt: bytes, n: int = SCRYPT_N) -> dict[str, Any]:
 
 
 def aes(key: bytes, iv: bytes, data: bytes) -> bytes:
-    """Encrypt or decrypt. Raises ValueError unless the iv has 16 bytes."""
+    """Encrypt or decrypt with AES-128-CTR. Raises ValueError unless the IV has 16 bytes."""
     if len(iv) != IV_BYTES:
         raise ValueError(f"a keystore needs {IV_BYTES} bytes of iv, not {len(iv)}")
     counter = Counter.new(IV_BYTES * 8, initial_value=int.from_bytes(iv, "big"))
@@ -176,9 +176,9 @@ def aes(key: bytes, iv: bytes, data: bytes) -> bytes:
 
 
 def check_named(part: str, said: Any, known: str | int) -> None:
-    """Raises ConfigError(KEY_UNUSABLE) for a method that this release does not read."""
+    """Raise ConfigError(KEY_UNUSABLE) unless a keystore field has the supported value."""
     if said != known:
-        raise unusable(f"Its {part} is {said!r}, but this release only reads {known!r}.")
+        raise unusable(f"The keystore's {part} is {said!r}, but this release only reads {known!r}.")
 
 
 def unusable(detail: str) -> ConfigError:
@@ -192,10 +192,10 @@ def from_hex(text: str) -> bytes:
 
 
 def whole(said: Any) -> int:
-    """A whole number in any tool's spelling: 8192, 8192.0 or "8192". Raises ValueError."""
+    """Parse an integer written as 8192, 8192.0 or "8192". Raises ValueError."""
     number = int(said, 10) if isinstance(said, str) else said
     if isinstance(number, bool) or not isinstance(number, int | float) or number != int(number):
-        raise ValueError("it is not a whole number")
+        raise ValueError("the value is not a whole number")
     return int(number)
 
 
@@ -208,4 +208,4 @@ def _number(parameters: Mapping[str, Any], name: str) -> int:
 
 def _check_bound(what: str, asked: int, most: int) -> None:
     if asked > most:
-        raise unusable(f"Its {what} would be {asked}, but the limit of this release is {most}.")
+        raise unusable(f"The keystore's {what} would be {asked}, but the limit of this release is {most}.")

@@ -1,5 +1,4 @@
-"""Ethereum's keystores ("Web3 secret storage") for secp256k1 keys: reads geth's first version, and reads and writes
-version 3."""
+"""Ethereum keystores (Web3 Secret Storage) for secp256k1 keys. Reads versions 1 and 3, and writes version 3."""
 
 import hmac
 import json
@@ -33,13 +32,13 @@ from hourglass.workflow.identifiers import Address
 
 VERSION = 3
 FIRST_VERSION = "1"
-"""A text, by which geth recognizes it. It uses AES-CBC with a hash of the derived key."""
+"""geth identifies version 1 by this string. That version uses AES-CBC with a hash of the derived key."""
 LEAST_DECIMAL_DIGITS = 70
-"""One key in 10^7 has fewer digits, and a mistyped hexadecimal key could look like a shorter number."""
+"""The minimum length of a decimal key. Only one key in 10^7 is shorter, so shorter input is probably mistyped hex."""
 
 
 def is_ethereum_keystore(keystore: Mapping[str, Any]) -> bool:
-    """Whether its fields are those of an Ethereum account's keystore."""
+    """Return True if the JSON object has the fields of an Ethereum account keystore."""
     crypto = keystore.get("crypto", keystore.get("Crypto"))
     return (
         isinstance(crypto, dict) and "kdfparams" in without_capitals(crypto) and "publicKey" not in keystore
@@ -47,11 +46,14 @@ def is_ethereum_keystore(keystore: Mapping[str, Any]) -> bool:
 
 
 def read_ethereum_keystore(data: bytes, password: str) -> bytes:
-    """The 32-byte secret. Raises ConfigError(KEY_UNUSABLE) if it is not such a keystore, the password is wrong,
-    parameters are out of bounds, or the key does not match the file's address."""
+    """Decrypt an Ethereum keystore and return the 32-byte secret key.
+
+    Raises ConfigError(KEY_UNUSABLE) if the file is not an Ethereum keystore, the password is wrong, parameters are out
+    of bounds, or the key does not match the file's address.
+    """
     found = parse(data)
     if not is_ethereum_keystore(found):
-        raise unusable("It is not a keystore of an Ethereum account.")
+        raise unusable("The file is not a keystore of an Ethereum account.")
     keystore = without_capitals(found)
     try:
         if keystore["version"] == FIRST_VERSION:
@@ -60,14 +62,16 @@ def read_ethereum_keystore(data: bytes, password: str) -> bytes:
             check_named("version", whole(keystore["version"]), VERSION)
             secret = decrypt_v3(keystore["crypto"], password)
         if len(secret) > KEY_BYTES:
-            raise unusable(f"It holds {len(secret)} bytes, but a secp256k1 key has {KEY_BYTES}.")
+            raise unusable(f"The keystore holds {len(secret)} bytes, but a secp256k1 key has {KEY_BYTES}.")
         # Old wallets stored keys without leading zeros.
         secret = secret.rjust(KEY_BYTES, b"\0")
         _check_address(keystore.get("address"), address_of(secret))
     except ConfigError:
         raise
     except MALFORMED as error:
-        raise unusable("It is not a readable Ethereum keystore: a field is missing or damaged.") from error
+        raise unusable(
+            "The file is not a readable Ethereum keystore: a field is missing or damaged."
+        ) from error
     return secret
 
 
@@ -85,20 +89,24 @@ def _decrypt_v1(crypto: Mapping[str, Any], password: str) -> bytes:
 
 
 def secret_in(text: str) -> bytes:
-    """An unencrypted key: 64 hexadecimal digits, with or without 0x, or a decimal number. Raises ValueError and
-    OverflowError."""
+    """Parse an unencrypted key: 64 hexadecimal digits (with or without 0x) or a decimal number.
+
+    Raises ValueError or OverflowError for invalid input.
+    """
     if text.isdecimal() and len(text) >= LEAST_DECIMAL_DIGITS:
         return int(text).to_bytes(KEY_BYTES, "big")
     if len(text) != 2 * KEY_BYTES + (2 if text[:2] in ("0x", "0X") else 0):
-        raise ValueError("its length is wrong")
+        raise ValueError("the key has the wrong length; expected 64 hexadecimal digits")
     return from_hex(text)
 
 
 def write_ethereum_keystore(
     secret: bytes, password: str, salt: bytes, iv: bytes, scrypt_n: int = SCRYPT_N
 ) -> bytes:
-    """Write a version 3 keystore. `salt` (32 bytes) and `iv` (16) must be fresh entropy; ValueError for other
-    lengths."""
+    """Encrypt a key as a version 3 keystore.
+
+    `salt` (32 bytes) and `iv` (16 bytes) must be random. Other lengths raise ValueError.
+    """
     written = {
         "address": bytes(address_of(secret)).hex(),
         "crypto": encrypt_v3(secret, password, salt, iv, scrypt_n),
@@ -111,4 +119,4 @@ def write_ethereum_keystore(
 def _check_address(stored: Any, computed: Address) -> None:
     said = str(stored or "").removeprefix("0x").lower()
     if said and said != bytes(computed).hex():
-        raise unusable(f"Its address is 0x{said}, but the key inside is that of {computed}.")
+        raise unusable(f"The keystore's address is 0x{said}, but the key inside is that of {computed}.")

@@ -1,8 +1,8 @@
-"""Where a project's own contracts are, by name and chain: `addresses.json` beside its `hourglass.yaml`.
+"""Looks up a project's contract addresses by name and chain in `addresses.json`, next to `hourglass.yaml`.
 
     {"31337": {"PriceFeed": "0x…"}, "17000": {"PriceFeed": "0x…"}}
 
-The file belongs to the code, so that operators and whoever registers the workflow read the same addresses.
+The file is distributed with the code, so operators and the workflow's creator use the same addresses.
 """
 
 import json
@@ -21,24 +21,31 @@ from hourglass.workflow.identifiers import ADDRESS_BYTES, Address
 PROJECT = "hourglass.yaml"
 ADDRESSES = "addresses.json"
 CHAIN = "HOURGLASS_PROJECT_CHAIN"
-"""The chain that this process works for. Commands and agents set it by themselves."""
+"""Environment variable with the chain ID for address lookups. Commands and agents set it automatically."""
 LOCAL_CHAIN = 31_337
-"""The chain id of local networks, and where none is given."""
+"""The chain ID of local networks, and the default chain ID."""
 asked: set[tuple[Path, str]] = set()
-"""The names that the workflow which was loaded last has asked for, each with its project's folder."""
+"""The (project folder, contract name) pairs that the most recently loaded workflow looked up."""
 
 _given: dict[Address, tuple[Path, str, int]] = {}
-"""What `contract_address` has returned: the project, the contract's name and the chain."""
+"""Maps each address that `contract_address` has returned to its project folder, contract name and chain ID."""
 
 
 def contract_address(name: str) -> Address:
-    """The address of one of the project's contracts, on the chain that this process works for.
+    """Return the address of one of the project's contracts on the current chain.
 
-    `hourglass dev` and `hourglass deploy contracts` write `addresses.json`, beside the project's `hourglass.yaml`; so
-    may you. On a local chain, and in tests, a contract that is not there yet has an address that nobody else has.
-    Raises DefinitionError on any other chain, and ConfigError for a file that another user has put above the code.
+    Addresses come from `addresses.json`, next to the project's `hourglass.yaml`. `hourglass dev` and `hourglass deploy
+    contracts` write that file, and you can also edit it. On a local chain and in tests, a contract that is not deployed
+    yet gets a unique placeholder address.
+
+    Args:
+        name: The contract's name in `addresses.json`.
+
+    Raises:
+        DefinitionError: The contract has no address on a non-local chain, or the file is malformed.
+        ConfigError: A project file in a parent or world-writable folder belongs to another user and is not trusted.
     """
-    # As importlib.resources.files does it: a file of the project asks for the project's addresses.
+    # Locate the project from the caller's file, as importlib.resources.files does.
     asking = sys._getframe(1).f_globals.get("__file__")
     code = Path(asking).resolve() if asking else None
     start = code.parent if code else Path.cwd()
@@ -55,15 +62,15 @@ def contract_address(name: str) -> Address:
         return _noted(known, folder, name, chain_id)
     if chain_id != LOCAL_CHAIN:
         raise DefinitionError(
-            f"{folder / ADDRESSES} has no address of {name!r} on chain {chain_id}: "
-            "`hourglass deploy contracts` deploys it, or write it there."
+            f"{folder / ADDRESSES} has no address of {name!r} on chain {chain_id}: deploy the contract with "
+            "`hourglass deploy contracts`, or add its address to the file."
         )
     made_up = Address(keccak(f"hourglass contract {name}".encode())[-ADDRESS_BYTES:])
     return _noted(made_up, folder, name, chain_id)
 
 
 def require_own_chain(data: bytes, chain_id: int) -> None:
-    """Raises ConfigError if this data for a chain contains an address that `contract_address` gave for another one."""
+    """Raise ConfigError if `data` contains an address that `contract_address` returned for a different chain."""
     for address, (folder, name, other) in _given.items():
         if other == chain_id or data.find(address) < 0:
             continue
@@ -71,13 +78,13 @@ def require_own_chain(data: bytes, chain_id: int) -> None:
             continue
         raise ConfigError(
             Reason.INVALID_CONFIG,
-            f"The workflow was loaded for chain {other}, where {name!r} is {address}, and this is chain {chain_id}: "
-            f"set {CHAIN}={chain_id} before the program imports it.",
+            f"The workflow was loaded for chain {other}, where {name!r} is {address}, but this is chain {chain_id}: "
+            f"set {CHAIN}={chain_id} before the program imports the workflow.",
         )
 
 
 def contracts_asked_for(chain_id: int) -> dict[Path, dict[str, Address]]:
-    """What `contract_address` has returned on this chain, by project and name."""
+    """Return the addresses that `contract_address` has returned for this chain, by project folder and name."""
     found: dict[Path, dict[str, Address]] = {}
     for address, (folder, name, other) in _given.items():
         if other == chain_id:
@@ -91,7 +98,7 @@ def _noted(address: Address, folder: Path, name: str, chain_id: int) -> Address:
 
 
 def project_folder(start: Path) -> Path:
-    """The nearest folder with a project's settings, here or above; this one if there is none."""
+    """Return the nearest folder at or above `start` that contains `hourglass.yaml`, or `start` if there is none."""
     return next((one for one in (start, *start.parents) if (one / PROJECT).is_file()), start)
 
 
@@ -105,12 +112,12 @@ def read_addresses(folder: Path, chain_id: int) -> dict[str, Address]:
         return {name: Address.parse(address) for name, address in found.items()}
     except (ValueError, AttributeError, TypeError) as error:
         raise DefinitionError(
-            f'{path}: write it as {{"{chain_id}": {{"PriceFeed": "0x…"}}}}: {error}.'
+            f'{path} must have the form {{"{chain_id}": {{"PriceFeed": "0x…"}}}}: {error}.'
         ) from error
 
 
 def write_addresses(folder: Path, chain_id: int, addresses: dict[str, Address]) -> None:
-    """Put these in the place of all that it has on this chain."""
+    """Replace all of this chain's entries in `addresses.json`."""
     path = folder / ADDRESSES
     before = path.read_bytes() if path.is_file() else b""
     known = json.loads(decoded(before)) if before else {}

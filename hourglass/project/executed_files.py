@@ -1,4 +1,4 @@
-"""Remembers the author's files that this process has executed, so that each runs once under any module name."""
+"""Tracks the project files that this process has executed, so that each runs only once under any module name."""
 
 import os
 import sys
@@ -18,16 +18,16 @@ from hourglass.workflow.authoring import Workflow
 class _Executed:
     module: ModuleType
     contracts: frozenset[tuple[Path, str]]
-    """The contract names that were looked up while it ran, each with its project folder."""
+    """The (project folder, contract name) pairs that were looked up while the module ran."""
     inputs: object
-    """The value of `_inputs` just after it ran."""
+    """The value of `_inputs` just after the module ran, used to detect changes."""
 
 
 class ExecutedFiles:
-    """A cache of modules by file, and an import hook that answers from it.
+    """A cache of modules by file path, and an import hook that serves imports from the cache.
 
-    In a command, a module expires when its source, the environment or `addresses.json` changes: `hourglass dev` reads a
-    workflow before and after it deploys the contracts that the workflow names.
+    In a command, a module expires when its source, the environment or `addresses.json` changes: `hourglass dev` loads a
+    workflow both before and after it deploys the workflow's contracts.
     """
 
     def __init__(self) -> None:

@@ -1,7 +1,7 @@
-"""Which files the handlers' process has read of the author's code, and what is wrong with it.
+"""Records which source files the handler process imports, and formats errors in workflow code.
 
-Here, and not in `agent`: that process imports nothing of `agent`, `aggregator` or `messages`, so that the author's own
-modules of those names are found.
+This module is not in `agent`, because the handler process must not import `agent`, `aggregator` or `messages`. That
+lets a project have its own modules with those names.
 """
 
 import os
@@ -16,13 +16,14 @@ from typing import Any
 from hourglass.errors import HourglassError
 
 MTIME_BYTES = 4
-"""The length of a source's time in the header of its bytecode."""
+"""The size of the source modification time field in a `.pyc` header."""
 
 
 def note_sources(specs: list[str]) -> dict[str, str]:
-    """The SHA-256 of each file of the author's own code, as Python reads it from now on.
+    """Start recording imports, and return a live mapping from each project source file to its SHA-256.
 
-    The agent compares it with the files later on. Installed packages are left out, unless a workflow is in one.
+    The agent later compares the hashes with the files on disk. Installed packages are skipped unless they contain a
+    workflow.
     """
     read: dict[str, str] = {}
     installed = tuple(sysconfig.get_path(name) for name in ("stdlib", "platstdlib", "purelib", "platlib"))
@@ -34,18 +35,18 @@ def note_sources(specs: list[str]) -> dict[str, str]:
         if top in named or not (top == "hourglass" or path.startswith(installed) or "site-packages" in path):
             digest = sha256(Path(path).read_bytes())
             read[path] = digest.hexdigest()
-            # Bytecode is kept by the second and the size of its source: an edit may change neither.
+            # Python validates cached bytecode by mtime (in seconds) and size, which an edit may leave unchanged.
             return {**look(self, path), "mtime": int.from_bytes(digest.digest()[:MTIME_BYTES], "big")}
         return look(self, path)
 
-    # Called for each source file just before it is read. The digest of a file that was saved meanwhile would be wrong
-    # if it were taken after the import.
+    # Python calls this just before it reads each source file. Hashing after the import would be wrong for a file that
+    # was saved in between.
     SourceFileLoader.path_stats = noting  # type: ignore[method-assign]
     return read
 
 
 def mistake(error: Exception, sources: dict[str, str]) -> str:
-    """What is wrong with the author's code, and in which line. A missing module is added to the `sources`."""
+    """Describe an error in workflow code with its file and line. A missing module's path is added to `sources`."""
     words = error.detail.removesuffix(".") if isinstance(error, HourglassError) else exception_text(error)
     if isinstance(error, SyntaxError):
         return f"{error.filename}, line {error.lineno}: {type(error).__name__}: {error.msg}"

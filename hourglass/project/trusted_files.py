@@ -1,6 +1,6 @@
-"""Decides whether files may be used that were found in a folder or above it, not named.
+"""Decides whether to trust files that were discovered by searching folders, as opposed to passed explicitly.
 
-As git does with repositories: only if they are this user's, or allowed by `hourglass trust`.
+As with git's `safe.directory`, a file is trusted only if the current user owns it or allowed it with `hourglass trust`.
 """
 
 import hashlib
@@ -19,9 +19,9 @@ ROOT = 0
 
 
 def require_own(found: Iterable[Path], allow: Path, beside: Path | None = None) -> None:
-    """Raises ConfigError(UNTRUSTED_FILE) if one belongs to another user, unless `allow` is trusted.
+    """Raise ConfigError(UNTRUSTED_FILE) if any file belongs to another user, unless `allow` is trusted.
 
-    `beside`: a file whose code runs already, so its owner may own these, too.
+    `beside` is a file whose code is already running, so its owner is also accepted.
     """
     if not POSIX:
         return
@@ -33,17 +33,17 @@ def require_own(found: Iterable[Path], allow: Path, beside: Path | None = None) 
 
 
 def is_own(path: Path) -> bool:
-    """Whether this user owns it."""
+    """Return True if the current user owns the file."""
     return not POSIX or path.lstat().st_uid in _own_ids()
 
 
 def untrusted(what: str, allow: Path) -> ConfigError:
-    """The error that names the command which allows the file."""
+    """Build an UNTRUSTED_FILE error that includes the `hourglass trust` command to run."""
     return ConfigError(Reason.UNTRUSTED_FILE, f"{what} To allow it: `hourglass trust {quote(str(allow))}`")
 
 
 def is_trusted(path: Path) -> bool:
-    """Whether the user has allowed this file as it is now, or a folder that holds it."""
+    """Return True if the user has trusted this file's current content, or a folder that contains the file."""
     real = path.resolve()
     return any(
         real == known and digest == _digest(real) if digest else real.is_relative_to(known)
@@ -52,13 +52,15 @@ def is_trusted(path: Path) -> bool:
 
 
 def trust(path: Path) -> Path:
-    """Allow this file as it is now, or this folder with all that will be in it. Returns the list's own file.
+    """Trust a file's current content, or a folder and all its future contents. Return the trust list's path.
 
-    Raises ConfigError(INVALID_CONFIG) for a user without a home folder, and OSError.
+    Raises ConfigError(INVALID_CONFIG) if the user has no home folder, and OSError on I/O failure.
     """
     listed = _list()
     if listed is None:
-        raise ConfigError(Reason.INVALID_CONFIG, "This user has no home folder for the list: set HOME.")
+        raise ConfigError(
+            Reason.INVALID_CONFIG, "This user has no home folder in which to store the trust list: set HOME."
+        )
     real = path.resolve(strict=True)
     digest = "" if real.is_dir() else _digest(real)
     kept = [one for one in _allowed() if one[0] != real]
@@ -67,19 +69,19 @@ def trust(path: Path) -> Path:
 
 
 def _allowed() -> Iterator[tuple[Path, str]]:
-    """What the user has allowed: folders, and files with the hash of their content."""
+    """Yield the trust list's entries: folders, and files with their content hash."""
     path = _list()
-    # Where several users share a home folder, another one may have written it.
+    # Ignore a list that another user owns, which can happen with a shared home folder.
     if path is None or not path.is_file() or not is_own(path):
         return
     for line in path.read_text("utf-8").splitlines():
-        with suppress(ValueError, TypeError):  # a line that the user has edited
+        with suppress(ValueError, TypeError):  # skip malformed lines
             known, digest = json.loads(line)
             yield Path(known), digest
 
 
 def _list() -> Path | None:
-    """None for a user without a home folder. A relative path would lead into the folder that is in question."""
+    """Return the trust list's path, or None without a home folder. Relative paths could point into an untrusted folder."""
     configured = os.environ.get("XDG_CONFIG_HOME", "")
     base = configured if os.path.isabs(configured) else os.path.expanduser("~/.config")
     return Path(base, "hourglass", "trusted") if os.path.isabs(base) else None
@@ -90,7 +92,7 @@ def _digest(path: Path) -> str:
 
 
 def _own_ids() -> set[int]:
-    """This user's id. Under `sudo` root also has the files of the user who called it."""
+    """Return the user IDs that count as the current user. Under `sudo`, this includes the invoking user."""
     me = os.geteuid()
     caller = os.environ.get("SUDO_UID", "")
     return {me, int(caller)} if me == ROOT and caller.isascii() and caller.isdecimal() else {me}

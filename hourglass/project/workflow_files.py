@@ -1,7 +1,7 @@
-"""Loads a workflow from "module:name" or "path/to/file.py:name"; without a name, the only one there.
+"""Loads a workflow from "module:name" or "path/to/file.py:name". The name is optional if a file has one workflow.
 
-Commands load it beside this project's own modules (`load_workflow`). In the handlers' process the author's code comes
-first (`load_for_handlers`). Either way, a file is executed once, however many workflows it holds or who imports it.
+`load_workflow` is for commands, where Hourglass's own modules must stay importable. `load_for_handlers` is for the
+handler process, where the project's modules take precedence. Both execute each file only once.
 """
 
 import ast
@@ -23,16 +23,16 @@ from hourglass.reasons import Reason
 from hourglass.workflow.authoring import Workflow
 
 OURS = ("agent", "aggregator", "messages")
-"""Names that an author's own modules may well have, too."""
+"""Hourglass's top-level package names, which a project's own modules may also use."""
 _executed = ExecutedFiles()
 
 
 def load_workflow(spec: str) -> Workflow:
-    """The workflow for a command. Raises ConfigError(UNKNOWN_NAME | CODE_DOES_NOT_LOAD) and DefinitionError."""
+    """Load a workflow for a command. Raises ConfigError(UNKNOWN_NAME | CODE_DOES_NOT_LOAD) or DefinitionError."""
     where, name = _parts(spec)
     asked.clear()
     try:
-        # Standard output is the command's answer, which a program may read.
+        # Keep import-time prints out of stdout, which scripts may parse.
         with redirect_stdout(sys.stderr):
             module = _import(where, _beside_ours)
     except HourglassError:
@@ -43,16 +43,15 @@ def load_workflow(spec: str) -> Workflow:
 
 
 def load_for_handlers(spec: str) -> Workflow:
-    """The workflow for the process that runs handlers. Raises ConfigError(UNKNOWN_NAME), and whatever the author's code
-    raises."""
+    """Load a workflow in the handler process. Raises ConfigError(UNKNOWN_NAME), or any error from the workflow's code."""
     where, name = _parts(spec)
-    # An edit starts a new process. Within this one, a second module would break pickling and shared state.
+    # An edit restarts the process. Loading a second copy of a module here would break pickling and shared state.
     _executed.expires = False
     return _chosen(_import(where, _first), where, name)
 
 
 def load_file(path: Path) -> ModuleType:
-    """A file of the author's. Raises ConfigError(CODE_DOES_NOT_LOAD)."""
+    """Import a project file. Raises ConfigError(CODE_DOES_NOT_LOAD)."""
     try:
         return _beside_ours(path.resolve())
     except HourglassError:
@@ -62,7 +61,7 @@ def load_file(path: Path) -> ModuleType:
 
 
 def mistake_in(where: str, error: Exception) -> str:
-    """The exception, and the last line of the author's own that led to it."""
+    """Describe an exception, with the last line of project code in its traceback."""
     frames = traceback.extract_tb(error.__traceback__)
     while isinstance(error, ExceptionGroup):
         error = error.exceptions[0]
@@ -82,7 +81,7 @@ def mistake_in(where: str, error: Exception) -> str:
 
 
 def _parts(spec: str) -> tuple[str, str]:
-    """Where the workflow is, and its name, if one is given."""
+    """Split a workflow spec into its module or file, and the workflow's name (empty if omitted)."""
     where, _, name = spec.rpartition(":")
     if not where and name.endswith(".py"):
         where, name = name, ""
@@ -96,7 +95,7 @@ def _parts(spec: str) -> tuple[str, str]:
 def _import(where: str, import_file: Callable[[Path], ModuleType]) -> ModuleType:
     if where.endswith(".py"):
         return import_file(Path(where).resolve())
-    # As `python -m` finds it. Last, so that nothing here hides what is installed.
+    # Search the working directory like `python -m`, but last, so that it cannot shadow installed packages.
     sys.path.append(str(Path.cwd()))
     with _executed.recording():
         return importlib.import_module(where)
@@ -116,7 +115,7 @@ def _chosen(module: ModuleType, where: str, name: str) -> Workflow:
 
 
 def _first(path: Path) -> ModuleType:
-    """Import a file whose folder comes before everything that is installed."""
+    """Import a file with its folder at the front of `sys.path`."""
     if module := _executed.module_of(path):
         return module
     root, name = _module_at(path)
@@ -139,7 +138,7 @@ def _first(path: Path) -> ModuleType:
 
 
 def _beside_ours(path: Path) -> ModuleType:
-    """Import a file without hiding anything that a command still has to import."""
+    """Import a file without shadowing modules that the command may import later."""
     if module := _executed.module_of(path):
         return module
     root, name = _module_at(path)
@@ -151,14 +150,14 @@ def _beside_ours(path: Path) -> ModuleType:
 
 
 def _module_at(path: Path) -> tuple[str, str]:
-    """The folder from which Python finds this file, and its name there: `desk.flow` if it is in a package.
+    """Return the file's import root and dotted module name, such as `desk.flow` for a file in a package.
 
-    Without `__init__.py`, its relative imports tell that it is in one.
+    Without an `__init__.py`, package membership is inferred from the file's relative imports.
     """
     try:
         nodes = ast.walk(ast.parse(path.read_bytes()))
         levels = max((node.level for node in nodes if isinstance(node, ast.ImportFrom)), default=0)
-    except (SyntaxError, ValueError):  # importing it says what is wrong
+    except (SyntaxError, ValueError):  # the import itself will report the error
         levels = 0
     folder, names = path.parent, [path.stem]
     while folder.name.isidentifier() and ((folder / "__init__.py").is_file() or len(names) <= levels):
@@ -172,14 +171,14 @@ def _run(path: Path, name: str, alias: str | None = None) -> ModuleType:
     if spec is None or spec.loader is None:
         raise ImportError(f"{path} is not a Python file")
     module = importlib.util.module_from_spec(spec)
-    # Registered: dataclasses and pickle look for the module that a class is defined in.
+    # Register the module, because dataclasses and pickle look up a class's module by name.
     sys.modules[name] = sys.modules[alias or name] = module
     spec.loader.exec_module(module)
     return module
 
 
 def _free_name(stem: str) -> str:
-    """The file's name, unless a command may still import another module by it."""
+    """Return a module name for the file: its stem, with a suffix if the stem would shadow an importable module."""
     try:
         taken = importlib.util.find_spec(stem) is not None
     except (ImportError, ValueError):
@@ -189,8 +188,7 @@ def _free_name(stem: str) -> str:
 
 @contextmanager
 def _own_modules_first(folders: list[str], package: str) -> Iterator[None]:
-    """While the author's file is read, its own package, `agent` or `messages` are found, and afterwards what a command
-    imports by these names."""
+    """Temporarily resolve the project's package and names such as `agent` or `messages` to the project's modules."""
     theirs = {name for name in (*OURS, package) if name and PathFinder.find_spec(name, folders) is not None}
 
     class Finder:

@@ -1,7 +1,7 @@
-"""Checks certificates together that are ready at the same time: four take little longer than one.
+"""Batch-verifies certificates that are ready at the same time. A batch of four takes little longer than one.
 
-Only one check is under way at a time. What becomes ready meanwhile shares the next one. Nobody waits while bad signers
-are looked for: if a check fails, each of its certificates goes on alone.
+One batch runs at a time, and certificates that arrive meanwhile form the next batch. If a batch fails, each of its
+certificates is verified separately, so the search for invalid signers does not block the queue.
 """
 
 import asyncio
@@ -28,7 +28,7 @@ from hourglass.certificate.ticks import CertifiedTick, ScopedTick, TickScope, ar
 from hourglass.workflow.identifiers import Address, MessageHash
 
 MAX_TOGETHER = 32
-"""Certificates in one check, so that the first of them does not wait long for the others."""
+"""The maximum number of certificates per batch, which bounds the latency of the first certificate."""
 
 T = TypeVar("T")
 R = TypeVar("R")
@@ -36,21 +36,21 @@ R = TypeVar("R")
 
 @dataclass(slots=True)
 class _Queue(Generic[T, R]):
-    """Certificates that wait for the next check."""
+    """A queue of certificates waiting for the next batch verification."""
 
     check: Callable[[Sequence[T], Backend, bytes], Sequence[R] | None]
-    """Runs in a thread, with entropy. Gives a result for each, or None if any is invalid."""
+    """The batch verification function, run in a thread. It returns one result per item, or None if any is invalid."""
     _waiting: list[tuple[T, asyncio.Future[R | None]]] = field(default_factory=list)
     _is_busy: bool = False
 
     async def checked(self, one: T, backend: Backend) -> R | None:
-        """The result; None if this one, or another in its check, is invalid."""
+        """Verify an item in the next batch. Return its result, or None if any item in the batch is invalid."""
         loop = asyncio.get_running_loop()
         result: asyncio.Future[R | None] = loop.create_future()
         self._waiting.append((one, result))
         if not self._is_busy:
             self._is_busy = True
-            # Not at once: others may be about to ask.
+            # Defer to the next loop iteration, so that other callers can join the batch.
             loop.call_soon(self._begin, backend)
         return await result
 
@@ -84,7 +84,7 @@ def _signed(ticks: Sequence[ScopedTick], backend: Backend, entropy: bytes) -> Se
 
 @dataclass(slots=True)
 class SharedChecks:
-    """One node's checks. Owned by the event loop."""
+    """A node's batch verifier for certificates and ticks. Use it from a single event loop."""
 
     _results: _Queue[Unchecked, Certificate] = field(default_factory=lambda: _Queue(certify_together))
     _ticks: _Queue[ScopedTick, bool] = field(default_factory=lambda: _Queue(_signed))
@@ -96,7 +96,7 @@ class SharedChecks:
         signatures: Mapping[Address, Signature],
         backend: Backend,
     ) -> AnyCertificate | BadSignatures:
-        """The same as `certify_or_blame`."""
+        """Run `certify_or_blame`, batching the BN254 verification with other concurrent calls."""
         if isinstance(table, OperatorTable):
             certificate = await self._results.checked((table, message_hash, signatures), backend)
             if certificate is not None:
@@ -106,7 +106,7 @@ class SharedChecks:
         )
 
     async def are_signed(self, ticks: Sequence[CertifiedTick], scope: TickScope, backend: Backend) -> bool:
-        """The same as the function `are_signed`. A single tick shares its check with those of other phases."""
+        """Verify the ticks' signatures. A single tick is batched with ticks of other phases."""
         if len(ticks) == 1 and await self._ticks.checked((ticks[0], scope), backend):
             return True
         entropy = secrets.token_bytes(COEFFICIENT_BYTES * len(ticks))

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from urllib.parse import urlsplit
 
 MOST_BYTES = 64 * 1024 * 1024
-"""An aggregator's longest answers have some megabytes: executions of 64 phases by hundreds of operators."""
+"""The maximum response size. An aggregator's largest responses (64 phases, hundreds of operators) are a few MB."""
 
 
 @dataclass(slots=True)
@@ -83,14 +83,14 @@ async def _fetch(request: Request, silence_s: float, most_s: float, any_status: 
             async for chunk in response.content.iter_any():
                 body += chunk
                 if len(body) > MOST_BYTES:
-                    raise OSError(f"the answer has more than {MOST_BYTES >> 20} MiB")
+                    raise OSError(f"the response is larger than {MOST_BYTES >> 20} MiB")
             return bytes(body)
     except TimeoutError:
-        raise TimeoutError("the answer takes too long") from None
+        raise TimeoutError("the response timed out") from None
     except aiohttp.ClientConnectorError as error:
         raise ConnectionError(str(error.__cause__ or type(error).__name__)) from None
     except (aiohttp.ClientError, ValueError) as error:
-        # Only the name: the message may contain the URL, and so a key.
+        # Report only the error type: the message may contain the URL, which may contain an API key.
         raise ConnectionError(type(error).__name__) from None
 
 

@@ -1,5 +1,7 @@
-"""Ends waiting for what takes too long, with one timer for all: nearly all answers come in time, and a timer for each
-would cost as much as the rest of the waiting."""
+"""Timeouts for many futures with one shared timer.
+
+Nearly all futures complete in time, and a timer per future would double the cost of waiting.
+"""
 
 import asyncio
 from dataclasses import dataclass, field
@@ -11,14 +13,14 @@ T = TypeVar("T")
 
 @dataclass(slots=True)
 class TimeLimits:
-    """Owned by one event loop."""
+    """Applies timeouts to futures using one shared timer. Use it from a single event loop."""
 
     _ends: dict[asyncio.Future[Any], float] = field(default_factory=dict)
     _next_look: float = inf
-    """Never after the first of them ends."""
+    """When the timer next fires. This is never later than the earliest deadline."""
 
     async def wait(self, answer: asyncio.Future[T], limit_s: float) -> T:
-        """The answer. Raises TimeoutError after this time."""
+        """Wait for the future and return its result. Raises TimeoutError after `limit_s` seconds."""
         self._ends[answer] = ends = asyncio.get_running_loop().time() + limit_s
         if ends < self._next_look:
             self._look_at(ends)
@@ -33,7 +35,7 @@ class TimeLimits:
 
     def _look(self, planned: float) -> None:
         if planned != self._next_look:
-            return  # an earlier look has planned the next one
+            return  # This timer was superseded by an earlier one.
         now = asyncio.get_running_loop().time()
         for answer, ends in self._ends.items():
             if ends <= now and not answer.done():

@@ -1,6 +1,6 @@
-"""Reads and writes what holds secrets, files and environment variables, and never shows what is in them.
+"""Reads and writes secrets in files and environment variables. Error messages never include the contents.
 
-Each secret that is read here is added to `hourglass.secrets.known`, so that the process's output is redacted.
+Each secret that is read here is registered in `hourglass.secrets.known`, so that it is redacted from all output.
 """
 
 import codecs
@@ -31,7 +31,7 @@ HEADER_VALUE = re.compile(r"[^\x00-\x08\x0a-\x1f\x7f]+")
 
 
 def read_sealed(path: Path) -> bytes:
-    """A file whose secret is encrypted: a keystore. Raises ConfigError(KEY_UNUSABLE), naming the file only."""
+    """Read an encrypted key file, such as a keystore. Raises ConfigError(KEY_UNUSABLE), which names only the path."""
     try:
         with path.open("rb") as file:
             data = file.read(MAX_BYTES + 1)
@@ -43,9 +43,9 @@ def read_sealed(path: Path) -> bytes:
 
 
 def read_open(path: Path) -> str:
-    """The text of a file whose secret lies open: a password, an API key, a key in digits; without white space around.
+    """Read a plaintext secret, such as a password or API key, strip whitespace, and register it for redaction.
 
-    Raises ConfigError(KEY_UNUSABLE) as `read_sealed`.
+    Raises ConfigError(KEY_UNUSABLE) like `read_sealed`.
     """
     text = text_in(path, read_sealed(path))
     KNOWN.remember(str(path), secrets_in_credential(text))
@@ -58,14 +58,14 @@ def remember_key(path: Path, key: bytes) -> None:
 
 
 def remember_file(path: Path) -> None:
-    """Add the content of a file that a library or a handler reads. That code reports a file that is unusable."""
+    """Register the contents of a secret file that other code reads. Read errors are left for that code to report."""
     with suppress(ConfigError, OSError):
         if path.is_file():  # reading a pipe would use up its content
             read_open(path)
 
 
 def remember_environment(setting: str, environment: Mapping[str, str]) -> None:
-    """Add the secrets in the variables for handlers or a performer, and in the secret files that they name."""
+    """Register the secrets in the handlers' or performer's environment variables, and in the files that they name."""
     for name, secrets in secrets_in_environment(environment).items():
         KNOWN.remember(f"{setting}.{name}", secrets)
         if names_secret_file(name, environment[name]):
@@ -73,7 +73,7 @@ def remember_environment(setting: str, environment: Mapping[str, str]) -> None:
 
 
 def text_in(path: Path, data: bytes) -> str:
-    """The text in data that was read already, since a pipe gives it once. Raises ConfigError(KEY_UNUSABLE)."""
+    """Decode file contents that were already read (a pipe can be read only once). Raises ConfigError(KEY_UNUSABLE)."""
     try:
         return decoded(data).strip()
     except ValueError as error:
@@ -81,21 +81,22 @@ def text_in(path: Path, data: bytes) -> str:
 
 
 def read_password(file: Path | None, variable: str | None) -> str:
-    """A keystore's password, from this file or this environment variable; without either, the empty one.
+    """Read a keystore password from a file or environment variable. Return an empty password if neither is given.
 
-    Raises ConfigError(KEY_UNUSABLE), for an empty file or variable, too: a secret that has not arrived looks like that.
+    Raises ConfigError(KEY_UNUSABLE) if the source is unreadable or empty, since an empty source usually means that the
+    secret was not provisioned.
     """
     found = _read(file, variable)
     if not found and (file or variable):
         raise ConfigError(
             Reason.KEY_UNUSABLE,
-            f"{variable or file} is empty. If the keystore really has no password, name none.",
+            f"{variable or file} is empty. If the keystore has no password, omit the password setting.",
         )
     return found
 
 
 def _read(file: Path | None, variable: str | None) -> str:
-    """One secret gives one text, whichever way it comes."""
+    """Read a secret from a variable or a file, stripping whitespace and byte order marks in both cases."""
     if variable is not None:
         text = _taken(variable).strip("\ufeff").strip()
         KNOWN.remember(variable, secrets_in_credential(text))
@@ -104,17 +105,16 @@ def _read(file: Path | None, variable: str | None) -> str:
 
 
 def read_headers(file: Path | None, variable: str | None) -> dict[str, str]:
-    """What a server wants to be shown with each request, from this file or this environment variable; without either,
-    nothing. A line each: `Authorization: Bearer …`.
+    """Read HTTP headers, one per line (`Authorization: Bearer …`), from a file or environment variable.
 
-    Raises ConfigError(KEY_UNUSABLE), naming file or variable only.
+    Returns no headers if neither is given. Raises ConfigError(KEY_UNUSABLE), which names only the file or variable.
     """
     lines = [line for line in _read(file, variable).splitlines() if line.strip()]
     headers = {name.strip(): value.strip() for name, _, value in (line.partition(":") for line in lines)}
     if not all(
         HEADER_NAME.fullmatch(name) and HEADER_VALUE.fullmatch(value) for name, value in headers.items()
     ):
-        detail = f"{variable or file}: each line is a header's name, a colon, and its value."
+        detail = f"{variable or file}: each line must have the form `Header-Name: value`."
         raise ConfigError(Reason.KEY_UNUSABLE, detail)
     if headers:
         secrets = [secret for name, value in headers.items() for secret in secrets_in_header(name, value)]
@@ -124,11 +124,11 @@ def read_headers(file: Path | None, variable: str | None) -> dict[str, str]:
 
 @cache
 def _taken(variable: str) -> str:
-    # Kept here for the next key with this password, and out of what children inherit.
+    # Remove the variable so that child processes do not inherit it. The cache serves other keys with this password.
     try:
         return os.environ.pop(variable)
     except KeyError:
-        raise ConfigError(Reason.KEY_UNUSABLE, f"The environment has no {variable}.") from None
+        raise ConfigError(Reason.KEY_UNUSABLE, f"The environment variable {variable} is not set.") from None
 
 
 def write_secret(path: Path, text: str) -> Path:
@@ -141,8 +141,11 @@ def write_secret(path: Path, text: str) -> Path:
 
 
 def client_tls(ca: Path | None, certificate: Path | None, key: Path | None) -> ssl.SSLContext:
-    """TLS with a server of this authority, or of one that this machine trusts. A server that asks who calls is shown
-    the certificate. Raises ConfigError(KEY_UNUSABLE), naming the files only."""
+    """Build a client TLS context that trusts `ca` (default: the system trust store), with an optional client
+    certificate.
+
+    Raises ConfigError(KEY_UNUSABLE), which names the files but not their contents.
+    """
     try:
         context = ssl.create_default_context(cafile=ca)
         if certificate is not None and key is not None:
@@ -156,16 +159,16 @@ def client_tls(ca: Path | None, certificate: Path | None, key: Path | None) -> s
 
 
 def share_as(path: Path, like: Path, but: int = 0) -> None:
-    """Let those who may read `like` read this user's secret file, too. `but`: permission bits to leave out.
+    """Give a secret file the ownership and permissions of `like`, except for the permission bits in `but`.
 
-    Raises ConfigError(KEY_UNUSABLE) if this user can't give them access.
+    Raises ConfigError(KEY_UNUSABLE) if the current user may not change the ownership.
     """
     if not POSIX:
         return
     known, me = like.stat(), os.geteuid()
     mode = stat.S_IMODE(known.st_mode) & ~but
     if known.st_uid != me and me != 0:
-        # Only root may give a file away, so its owner reads it by the group.
+        # Only root can change a file's owner, so grant access through the group instead.
         mode |= stat.S_IRGRP
     try:
         os.chown(path, known.st_uid if me == 0 else -1, known.st_gid)
@@ -176,19 +179,19 @@ def share_as(path: Path, like: Path, but: int = 0) -> None:
 
 
 def is_exposed(path: Path) -> bool:
-    """May everybody on this machine read or write the file? Its group may: supervisors hand secrets over that way."""
+    """Return True if the file is world-readable or world-writable. Group access is allowed, as supervisors use it."""
     return POSIX and bool(path.stat().st_mode & (stat.S_IROTH | stat.S_IWOTH))
 
 
 def decoded(data: bytes) -> str:
-    """UTF-8, or UTF-16 that says so by its first bytes, as PowerShell writes; without byte order marks.
+    """Decode UTF-8, or UTF-16 with a byte order mark (as PowerShell writes), and strip the byte order mark.
 
-    Raises ValueError, naming the line and showing nothing of it.
+    Raises ValueError with the line number but none of the content.
     """
     encoding = "utf-16" if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)) else "utf-8"
     try:
         return data.decode(encoding).strip("\ufeff")
     except UnicodeDecodeError as error:
         line = data.count(b"\n", 0, error.start) + 1
-        # Without the cause: it holds the data.
+        # Do not chain the original error: it contains the data.
         raise ValueError(f"line {line} is not UTF-8: save the file with that encoding") from None

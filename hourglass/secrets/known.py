@@ -14,12 +14,12 @@ MIN_LENGTH = 6
 MIN_DISTINCT = 4
 """Shorter or more uniform values, such as `1` or `00000000`, occur in honest output by chance."""
 MIN_LENGTH_IN_RESULTS = 8
-"""Higher than for texts, because a false match there stops a phase."""
+"""The minimum length of a secret that blocks results. It is stricter because a false positive stops a phase."""
 HEXADECIMAL = re.compile(r"(?:0x)?((?:[0-9a-fA-F]{2}){8,64})")
 ALPHANUMERIC = re.compile(r"[0-9A-Za-z]+")
 PIECE = re.compile(r"[0-9A-Za-z]+|\\+|.", re.DOTALL)
 BACKSLASHES = r"\\{1,8}"
-"""Each level of quoting doubles them: a repr inside JSON inside a JSON log line."""
+"""Matches the backslashes of nested escaping, such as a repr inside JSON inside a JSON log line."""
 URL_SAFE = str.maketrans("+/", "-_")
 SHORT_ESCAPES = {"\n": "n", "\r": "r", "\t": "t", "\b": "b", "\f": "f"}
 ENTITIES = {"&": "amp", "<": "lt", ">": "gt", '"': "quot"}
@@ -31,7 +31,7 @@ class Secret:
 
     value: str | bytes
     blocks_results: bool = True
-    """False for a value that is removed from texts, but that an honest handler may return."""
+    """False for a value that is redacted from text but that an honest handler may return."""
 
 
 @dataclass(frozen=True, repr=False)  # without slots, for the cached pattern
@@ -42,7 +42,7 @@ class _Form:
     secret: Secret
     text: str
     anchor: str
-    """A part that no escaping changes. Searching for it is much faster than running the pattern."""
+    """A substring that escaping never changes. Searching for it first is much faster than running the pattern."""
 
     @cached_property
     def pattern(self) -> re.Pattern[str]:
@@ -59,7 +59,7 @@ class KnownSecrets:
         self._lock = threading.Lock()
 
     def remember(self, source: str, secrets: Iterable[Secret]) -> None:
-        """Replace the secrets of this source. Its name may be published."""
+        """Replace the secrets registered for `source`. The source's name may appear in published messages."""
         forms = [form for secret in dict.fromkeys(secrets) for form in _forms_of(source, secret)]
         with self._lock:
             self._forms = (*(form for form in self._forms if form.source != source), *forms)
@@ -111,7 +111,7 @@ class KnownSecrets:
 
 
 KNOWN = KnownSecrets()
-"""One per process, like the log: code that reads a secret adds it, and every exit removes it."""
+"""The process-wide secret registry. Code that reads a secret registers it here, and all output is redacted with it."""
 
 
 def _forms_of(source: str, secret: Secret) -> Iterator[_Form]:

@@ -1,9 +1,9 @@
 """Removes secrets from everything that leaves a process: logs, refusals, API responses, traces and alerts.
 
-`redact` removes the values in `hourglass.secrets.known`. Texts for other parties also pass through the patterns of
-`without_secrets`, since a handler may have secrets that the node does not know, such as a session token. The patterns
-remove too much rather than too little. Outside of URLs, hexadecimal numbers with 0x stay: they are addresses and
-hashes.
+`redact` removes the values in `hourglass.secrets.known`. Text for other parties also passes through the patterns of
+`without_secrets`, because a handler may have secrets that the node does not know, such as a session token. The patterns
+err on the side of removing too much. Outside URLs, 0x-prefixed hexadecimal values are kept, since they are addresses
+and hashes.
 """
 
 import json
@@ -16,19 +16,19 @@ from hourglass.secrets.known import KNOWN
 
 GONE = "…"
 LOOKAHEAD = 16 * 1024
-"""Characters beyond a cut that are searched for the rest of a secret. Longer secrets are also known line by line."""
+"""How far past a truncation point to search for the rest of a secret. Longer secrets are also registered by line."""
 KEPT_AT_EACH_END = 2_048
-"""Characters of a very long text for other parties. Its middle is dropped."""
+"""Characters kept at each end when a very long text is shortened for other parties."""
 JSON_STRING = re.compile(r'("[^"\\]*(?:\\.[^"\\]*)*")(:?)')
 
 # Third parties choose some of these texts, so every pattern must take linear time.
 URL = re.compile(r"([A-Za-z][A-Za-z0-9+.-]{0,31})://([^\s'\"<>]*)")
 QUERY = re.compile(r"\?[\w.%\[\]-]+=[^\s'\"<>]*")
-"""The query of a URL, or of a path alone, as urllib3 names it."""
+"""Matches the query string of a URL or of a bare path, as found in urllib3's error messages."""
 PORT = re.compile(r"(?::\d*)?")
 HOST = re.compile(r"[\w.-]+|\[[\da-fA-F:.]+\]")
 PLAIN_SEGMENT = re.compile(r"[a-z_.-]+|.{0,15}", re.DOTALL)
-"""A harmless part of a path. Longer ones may be keys, as in the URLs of chain endpoints and chat hooks."""
+"""Matches a harmless URL path segment. Other segments may be API keys, as in RPC and webhook URLs."""
 AUTHORIZATION = re.compile(
     r"\b(bearer\s+|(?:basic|token|digest|apikey)\s+(?=\S*(?:[0-9=]|(?-i:[a-z][A-Z]))))[^\s'\",;]+",
     re.IGNORECASE,
@@ -42,9 +42,9 @@ NAMED = re.compile(
     (?:b?"[^"]*"?|b?'[^']*'?|[^\s,;&'")}\]]+)""",
     re.IGNORECASE | re.VERBOSE,
 )
-"""`api_key=…`, `"password": "…"`, `Authorization: Bearer …`."""
+"""Matches named credentials such as `api_key=…`, `"password": "…"` and `Authorization: Bearer …`."""
 TOKEN = re.compile(r"(?<![\w-])(?!0x[0-9a-fA-F]+\b)(?=[\w-]*[A-Za-z])(?=(?:[\w-]*?\d){2})[\w-]{20,}")
-"""Long, with letters and several digits: no word, and no name that a person chose."""
+"""Matches likely tokens: at least 20 characters that include letters and two or more digits."""
 
 
 def redact(text: str) -> str:
@@ -81,7 +81,7 @@ def require_no_secret(result: bytes, inputs: Iterable[bytes] = ()) -> bytes:
     """
     source = KNOWN.source_in(result, inputs)
     if source is not None:
-        raise HandlerError(Reason.SECRET_IN_RESULT, f"It comes from `{source}`.")
+        raise HandlerError(Reason.SECRET_IN_RESULT, f"The secret comes from `{source}`.")
     return result
 
 
@@ -97,7 +97,7 @@ def without_secrets(text: str) -> str:
     """Redact a text for other parties: known secrets, URLs' queries and credentials, and whatever looks like a key."""
     text = redact(text)
     if len(text) > 2 * KEPT_AT_EACH_END:
-        # A word that the cut has split could be the end of a URL, which no pattern would recognize.
+        # Drop the word at the cut: it could be the tail of a URL, which no pattern would recognize.
         _partial, _, end = text[-KEPT_AT_EACH_END:].partition(" ")
         text = f"{text[:KEPT_AT_EACH_END]} {GONE} {end}"
     text = URL.sub(_bare, text)
@@ -114,7 +114,7 @@ def _bare(url: re.Match[str]) -> str:
     if at and not _is_place(place):
         return f"{scheme}://{GONE}"
     if not at and not _is_place(authority):
-        # Cut off within its credentials, or these hold a slash that nobody has encoded.
+        # The URL is truncated inside its credentials, or the credentials contain an unencoded slash.
         place = rest.rpartition("@")[2].partition("/")[0] if "@" in rest else ""
         return f"{scheme}://{GONE}@{place}" if _is_place(place) and place else f"{scheme}://{GONE}"
     path, query, _ = path.partition("?")
@@ -127,13 +127,13 @@ def _bare(url: re.Match[str]) -> str:
 
 
 def _split(rest: str) -> tuple[str, str]:
-    """What names the server, and what follows it."""
+    """Split a URL without its scheme into the authority and the remainder."""
     end = next((place for place, one in enumerate(rest) if one in "/?#"), len(rest))
     return rest[:end], rest[end:]
 
 
 def _is_place(text: str) -> bool:
-    """A host, and its port if there is one."""
+    """Return True if the text is a host with an optional port."""
     host = HOST.match(text)
-    # An exception's words may go on after the URL: `…example.com:` or `…example.com),`.
+    # Allow trailing punctuation from the surrounding message, as in `…example.com:` or `…example.com),`.
     return host is not None and PORT.fullmatch(text[host.end() :].rstrip(").,;:]}")) is not None

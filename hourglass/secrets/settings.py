@@ -12,18 +12,18 @@ from hourglass.secrets.known import Secret
 
 PUBLIC_PREFIX = "PUBLIC_"
 MIN_HIDDEN = 12
-"""Ordinary values of the environment from this length on are still removed from texts: they may be passphrases."""
+"""Environment values of at least this length are redacted even if they look ordinary: they may be passphrases."""
 MIN_OPAQUE = 8
 MAX_WORD = 15
 MAX_MIXED = 2
-"""With more pieces of both letters and digits, a value is a key like `AB12-CD34-EF56`."""
+"""A value with more segments that mix letters and digits is treated as a key, like `AB12-CD34-EF56`."""
 
 SECRET_NAME = re.compile(
     r"passw|passphrase|secret|mnemonic|credential|private|(?:api|access|auth)[_-]?token"
     r"|(?:key|(?<![a-z])(?:pass|pwd|pk|seed|auth|authorization))s?[_-]?\d*$",
     re.IGNORECASE,
 )
-"""Not `token` alone, which usually names an ERC-20 token here. Access tokens are opaque, and found that way."""
+"""Matches names of secret variables. A bare `token` usually means an ERC-20 token; access tokens are found by value."""
 URL = re.compile(r"[A-Za-z][A-Za-z0-9+.-]*://(?:(?!,[a-z]+://)[^\s\"<>])+")
 ASSIGNMENT = re.compile(r"""(?<![\w-])(?=([\w-]+)["']?\s*[:=]\s*(?:"([^"]+)"|'([^']+)'|([^\s,;&"']+)))""")
 """`password=…` in a connection string or a query, `"key": "…"` in JSON, `--api-key=…` in a command."""
@@ -129,7 +129,7 @@ def _is_named_secret(name: str, value: str) -> bool:
 
 
 def _is_path(value: str) -> bool:
-    """A base64 key may start with a slash, too. Its first segment is not a word."""
+    """Return True if the value is a file path. A base64 key may also start with a slash, but not followed by a word."""
     return PATH.fullmatch(value) is not None and re.match(r"[~.]|/[A-Za-z][a-z]*(?:/|$)", value) is not None
 
 
@@ -145,7 +145,8 @@ def _assigned_secrets(text: str) -> Iterator[Secret]:
 def _opaque_parts(text: str) -> Iterator[Secret]:
     for part in SEPARATORS.split(text):
         if _is_opaque(part):
-            # Without a name that says otherwise, 32 bytes are a feed ID or a hash, which handlers return.
+            # Unless its name marks it as secret, a 32-byte value is probably a feed ID or hash, which handlers may
+            # return.
             yield Secret(part, blocks_results=not HASH.fullmatch(part))
         elif len(part) > MAX_WORD and _is_mixed(part) and not ADDRESS.search(part):
             yield Secret(part, blocks_results=False)

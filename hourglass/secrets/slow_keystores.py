@@ -1,4 +1,4 @@
-"""Says that a keystore takes long to open, and why, while it is being opened."""
+"""Warns the user while a keystore is taking unusually long to decrypt."""
 
 import sys
 from collections.abc import Callable, Iterator
@@ -9,15 +9,15 @@ from threading import Timer
 from hourglass.common.logger import Logger
 
 SOON_S = 1.5
-"""Usual keystores take up to a second."""
-CAUSE = "its scrypt or PBKDF2 parameters ask for much work, which protects its password"
-ADVICE = "`hourglass keys import` writes a keystore with the usual ones."
+"""Delay before the warning. Keystores with standard parameters take up to a second."""
+CAUSE = "its scrypt or PBKDF2 parameters are expensive, which protects its password"
+ADVICE = "Run `hourglass keys import` to write a keystore with standard parameters."
 
 log = Logger()
 
 
 def _tell(file: Path) -> None:
-    # As Python writes a text: its name may hold control characters.
+    # Use repr, because the file name may contain control characters.
     sys.stderr.write(f"Opening {str(file)!r} takes long: {CAUSE}. {ADVICE}\n")
     sys.stderr.flush()
 
@@ -30,13 +30,13 @@ _say: list[Callable[[Path], None]] = [_tell]
 
 
 def log_slow_keystores() -> None:
-    """Call once in a node: its log has a form of its own."""
+    """Send the warning to the structured log instead of stderr. Nodes call this once at startup."""
     _say[:] = [_log]
 
 
 @contextmanager
 def opening(file: Path) -> Iterator[None]:
-    """Open the keystore within this context, in whatever thread."""
+    """Warn if the block, which decrypts the keystore, takes too long. Works in any thread."""
     timer = Timer(SOON_S, lambda: _say[0](file))
     timer.daemon = True
     timer.start()

@@ -1,4 +1,4 @@
-"""What settings of several models are made of: their base, files, and addresses as people write them."""
+"""Shared types for settings models: the strict base model, file paths and addresses."""
 
 import os
 from pathlib import Path
@@ -40,7 +40,7 @@ def _allow_durations(schema: dict[str, Any]) -> None:
 
 
 class StrictModel(BaseModel):
-    """Data from outside that does not change, and has no field but its own.
+    """Base model for external data. Instances are immutable, and unknown fields are rejected.
 
     A field whose name ends in `_s` holds seconds, and also accepts a duration such as "1h30m".
     """
@@ -56,20 +56,19 @@ class StrictModel(BaseModel):
 
 
 def at_home(path: str) -> str:
-    """The path with the home folder in place of a ~ at its beginning, which no shell has replaced here. Raises
-    ValueError."""
+    """Expand a leading `~` to the home folder. Raises ValueError if there is no home folder."""
     found = os.path.expanduser(path)
     if found.startswith("~"):
-        raise ValueError("its ~ has no home folder here: write the absolute path")
+        raise ValueError("cannot expand ~ because there is no home folder: use an absolute path")
     return found
 
 
 def written_address(text: str) -> str:
-    """An address by its usual spelling. Raises ValueError, also for one that its own capitals belie (EIP-55)."""
+    """Return the address in checksummed form. Raises ValueError if it is malformed or fails its EIP-55 checksum."""
     try:
         return str(Address.parse(text))
     except ChecksumError:
-        raise ValueError("invalid checksum (EIP-55); copy it again") from None
+        raise ValueError("invalid checksum (EIP-55); copy the address again") from None
 
 
 FilePath = Annotated[Path, AfterValidator(lambda path: Path(at_home(str(path))))]

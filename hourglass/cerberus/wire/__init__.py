@@ -1,1 +1,1 @@
-"""Cerberus's messages, generated from protos/cerberus."""
+"""Protobuf messages of the Cerberus API, generated from protos/cerberus."""
