@@ -38,8 +38,8 @@ class HourglassError(Exception):
         """The remedy. Code that knows a more specific one, such as another chain's setting, replaces it."""
 
     def __str__(self) -> str:
-        particulars = f" {self.detail}" if self.detail else ""
-        return f"{self.reason.summary}{particulars} → {self.advice}"
+        detail = f" {self.detail}" if self.detail else ""
+        return f"{self.reason.summary}{detail} → {self.advice}"
 
 
 class DefinitionError(HourglassError, ValueError):

@@ -79,8 +79,8 @@ def integer(most: int) -> Shape:
     return Shape(unpack, unpack, {"type": "integer", "minimum": 0, "maximum": most})
 
 
-def _bytes(least: int, most: int) -> Mapping[str, Any]:
-    return {"type": "string", "format": "binary", "minLength": least, "maxLength": most}
+def _bytes(minimum: int, most: int) -> Mapping[str, Any]:
+    return {"type": "string", "format": "binary", "minLength": minimum, "maxLength": most}
 
 
 def exactly(length: int) -> Shape:
@@ -140,7 +140,7 @@ def listed(shape: Shape, most: int) -> Shape:
     def unpack(value: object) -> tuple[Any, ...]:
         if not isinstance(value, list):
             raise malformed("Expected a list.")
-        return tuple(shape.unpack(one) for one in bounded(value))
+        return tuple(shape.unpack(item) for item in bounded(value))
 
     def bounded(values: Any) -> Any:
         if len(values) > most:
@@ -263,7 +263,7 @@ SLOT_SHAPES = {
 }
 SHORT_SLOTS = {TASK_SLOT_FIELDS: TASK_SLOT, REPORT_SLOT_FIELDS: REPORT_SLOT}
 OBSERVATION_SLOT = Shape(
-    lambda one: SLOT_SHAPES[one.kind].pack(one),
+    lambda slot: SLOT_SHAPES[slot.kind].pack(slot),
     lambda value: (SHORT_SLOTS.get(len(value), PHASE_SLOT) if isinstance(value, list) else PHASE_SLOT).unpack(
         value
     ),
@@ -273,14 +273,14 @@ OBSERVATION_SLOT = Shape(
 SLOT = repeated_pair(
     row(
         lambda observed, round: observed.in_round(Round(round)),
-        lambda one: (one, one.round),  # a Slot has all fields of its observation slot
+        lambda slot: (slot, slot.round),  # a Slot has all fields of its observation slot
         slot=OBSERVATION_SLOT,
         round=UINT32_FIELD,
     )
 )
 SIGNED_OBSERVATION = row(
     SignedObservation,
-    lambda one: (one.operator, one.value, one.signature),
+    lambda observation: (observation.operator, observation.value, observation.signature),
     operator=ADDRESS,
     value=OBSERVED,
     signature=ECDSA_SIGNATURE,
@@ -288,7 +288,7 @@ SIGNED_OBSERVATION = row(
 DEPENDENCY_RESULTS = listed(
     row(
         lambda index, result: (PhaseIndex(index), result),
-        lambda one: one,
+        lambda pair: pair,
         phase_index=UINT32_FIELD,
         result=optional(RESULT),
     ),
@@ -314,7 +314,7 @@ CERTIFIED_TICK = row(
     lambda tick, round, value, signers, signature: CertifiedTick(
         Tick(tick), Round(round), value, signers, signature
     ),
-    lambda one: (one.tick, one.round, one.value, one.signers, one.signature),
+    lambda tick: (tick.tick, tick.round, tick.value, tick.signers, tick.signature),
     tick=integer(MAX_STREAM_TICKS),
     round=UINT32_FIELD,
     value=OBSERVED,

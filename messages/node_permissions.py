@@ -24,8 +24,8 @@ def agent_access(operator: Address, operator_sets: tuple[OperatorSetId, ...]) ->
     """Return an agent's access. It can read other sets' requests, which hold only on-chain or quorum-agreed data."""
     return Access(
         publishes=tuple(
-            f"{verb}.{set_token(one)}.*.*.{operator.hex()}"
-            for one in operator_sets
+            f"{verb}.{set_token(operator_set)}.*.*.{operator.hex()}"
+            for operator_set in operator_sets
             for verb in RESPONSE_VERBS
         ),
         consumers=((PHASES.name, agent_consumer(operator)),),

@@ -71,10 +71,10 @@ class Subject(NamedTuple):
     operator: Address | None = None
 
     def __str__(self) -> str:
-        place = f"{self.verb}.{set_token(self.operator_set)}.{self.execution_id.hex()}"
+        prefix = f"{self.verb}.{set_token(self.operator_set)}.{self.execution_id.hex()}"
         if self.verb != TASK_VERB:
-            place = f"{place}.{self.phase_index}"
-        return place if self.operator is None else f"{place}.{self.operator.hex()}"
+            prefix = f"{prefix}.{self.phase_index}"
+        return prefix if self.operator is None else f"{prefix}.{self.operator.hex()}"
 
     @classmethod
     def parse(cls, subject: str) -> "Subject":
@@ -83,13 +83,13 @@ class Subject(NamedTuple):
         try:
             if verb in RESPONSE_VERBS:
                 set_, execution, phase, operator = tokens
-                who: Address | None = Address(bytes.fromhex(operator))
+                operator_address: Address | None = Address(bytes.fromhex(operator))
             elif verb == TASK_VERB:
                 set_, execution = tokens
-                phase, who = "0", None
+                phase, operator_address = "0", None
             elif verb in REQUEST_VERBS:
                 set_, execution, phase = tokens
-                who = None
+                operator_address = None
             else:
                 raise ValueError("unknown verb")
             avs, _, number = set_.partition("-")
@@ -98,16 +98,16 @@ class Subject(NamedTuple):
                 OperatorSetId(Address(bytes.fromhex(avs)), int(number)),
                 ExecutionId(bytes.fromhex(execution)),
                 PhaseIndex(int(phase)),
-                who,
+                operator_address,
             )
         except ValueError as error:
-            shown = subject[:MAX_SHOWN]
+            truncated = subject[:MAX_SHOWN]
             raise DecodeError(
-                Reason.SUBJECT_MISMATCH, f"The subject {shown!r} does not match any message type."
+                Reason.SUBJECT_MISMATCH, f"The subject {truncated!r} does not match any message type."
             ) from error
         if str(parsed) != subject:
-            shown = subject[:MAX_SHOWN]
-            raise DecodeError(Reason.SUBJECT_MISMATCH, f"The subject {shown!r} is not in canonical form.")
+            truncated = subject[:MAX_SHOWN]
+            raise DecodeError(Reason.SUBJECT_MISMATCH, f"The subject {truncated!r} is not in canonical form.")
         return parsed
 
 
@@ -168,7 +168,9 @@ STREAMS = (PHASES, RESPONSES)
 
 def requests_filter(operator_sets: tuple[OperatorSetId, ...]) -> tuple[str, ...]:
     """The subjects that an agent of these operator sets receives."""
-    return tuple(f"{verb}.{set_token(one)}.>" for one in operator_sets for verb in REQUEST_VERBS)
+    return tuple(
+        f"{verb}.{set_token(operator_set)}.>" for operator_set in operator_sets for verb in REQUEST_VERBS
+    )
 
 
 def responses_filter() -> tuple[str, ...]:
@@ -206,8 +208,11 @@ ANYTHING = "*"
 
 def serving_notes(definitions: Iterable[bytes], takes_anything: bool = False) -> dict[str, str]:
     """Return the consumer metadata that advertises an agent's definition hashes. It is empty if there are none."""
-    named = [*sorted(one.hex() for one in definitions), *([ANYTHING] if takes_anything else [])]
-    return {SERVES: ",".join(named)} if named else {}
+    entries = [
+        *sorted(definition.hex() for definition in definitions),
+        *([ANYTHING] if takes_anything else []),
+    ]
+    return {SERVES: ",".join(entries)} if entries else {}
 
 
 def serves(notes: Mapping[str, str], definition: bytes) -> bool | None:

@@ -122,11 +122,11 @@ class SeriesProposal:
 
 def digest_of(proposal: Proposal | SeriesProposal) -> Digest:
     """Return the digest that the proposing aggregator signs."""
-    about = proposal.slot, proposal.operator_set, proposal.inputs_hash
+    context = proposal.slot, proposal.operator_set, proposal.inputs_hash
     if isinstance(proposal, Proposal):
-        return proposal_digest(*about, proposal.observations)
-    certified = [(one.tick, one.round, one.value) for one in proposal.certified]
-    return series_proposal_digest(*about, proposal.ticks, certified)
+        return proposal_digest(*context, proposal.observations)
+    certified = [(tick.tick, tick.round, tick.value) for tick in proposal.certified]
+    return series_proposal_digest(*context, proposal.ticks, certified)
 
 
 @dataclass(frozen=True, slots=True)

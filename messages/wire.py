@@ -216,12 +216,12 @@ def decode(data: bytes) -> Message:
         raise malformed("The envelope has no kind or no body.")
     if kind not in TABLES:
         raise DecodeError(Reason.UNKNOWN_MESSAGE, f"The message type is {kind[:MAX_CODE_CHARACTERS]!r}.")
-    make, fields = TABLES[kind]
+    message_class, fields = TABLES[kind]
     if not fields.keys() <= body.keys():
         missing = [name for name, field in fields.items() if name not in body and not field.optional]
         if missing:
             raise malformed(f"{kind} lacks {', '.join(missing)}.")
-    message: Message = make(**{name: unpack(body.get(name)) for name, unpack in UNPACKS[kind]})
+    message: Message = message_class(**{name: unpack(body.get(name)) for name, unpack in UNPACKS[kind]})
     return message
 
 
@@ -247,14 +247,14 @@ def unpack(data: bytes, most_values: int, **limits: int) -> Any:
         most_values: The maximum total number of lists, maps and elements.
         **limits: Further arguments for `msgpack.unpackb`, such as `max_array_len`.
     """
-    left = most_values
+    remaining = most_values
 
-    def count(made: Any) -> Any:
-        nonlocal left
-        left -= 1 + len(made)
-        if left < 0:
+    def count(container: Any) -> Any:
+        nonlocal remaining
+        remaining -= 1 + len(container)
+        if remaining < 0:
             raise ValueError
-        return made
+        return container
 
     # Skip counting for short input: each value takes at least a byte, and counts at most twice (container and element).
     hook = count if 2 * len(data) > most_values else None
@@ -269,5 +269,5 @@ def unpack(data: bytes, most_values: int, **limits: int) -> Any:
             **limits,
         )
     except (ValueError, TypeError, msgpack.UnpackException, RecursionError) as error:
-        why = f"it has more than {most_values:,} values" if left < 0 else type(error).__name__
-        raise ValueError(why) from error
+        problem = f"it has more than {most_values:,} values" if remaining < 0 else type(error).__name__
+        raise ValueError(problem) from error

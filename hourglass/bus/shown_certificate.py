@@ -19,28 +19,28 @@ async def certificate_end(config: BusConfig) -> float | None:
     no server responds.
     """
     tls = config.tls
-    places = [
-        urlsplit(one if "://" in one else f"nats://{one}") for one in config.url.replace(" ", "").split(",")
+    urls = [
+        urlsplit(url if "://" in url else f"nats://{url}") for url in config.url.replace(" ", "").split(",")
     ]
     if tls is None:
-        places = [one for one in places if one.scheme == "tls"]
-    if not places:
+        urls = [url for url in urls if url.scheme == "tls"]
+    if not urls:
         return None
     context = ssl.create_default_context() if tls is None else tls.context()
-    at_once = tls is not None and tls.handshake_first
-    asked = (_shown(one.hostname or "", one.port or PORT, context, at_once) for one in places)
-    found = await asyncio.gather(*asked, return_exceptions=True)
-    ends = [one for one in found if isinstance(one, float)]
-    if not ends:
-        raise BusError(Reason.BUS_UNREACHABLE, f"No bus server presented a TLS certificate: {found[0]!r}")
-    return min(ends)
+    handshake_first = tls is not None and tls.handshake_first
+    probes = (_shown(url.hostname or "", url.port or PORT, context, handshake_first) for url in urls)
+    results = await asyncio.gather(*probes, return_exceptions=True)
+    expiries = [result for result in results if isinstance(result, float)]
+    if not expiries:
+        raise BusError(Reason.BUS_UNREACHABLE, f"No bus server presented a TLS certificate: {results[0]!r}")
+    return min(expiries)
 
 
-async def _shown(host: str, port: int, context: ssl.SSLContext, at_once: bool) -> float:
+async def _shown(host: str, port: int, context: ssl.SSLContext, handshake_first: bool) -> float:
     async with asyncio.timeout(ANSWER_S):
-        reader, writer = await asyncio.open_connection(host, port, ssl=context if at_once else None)
+        reader, writer = await asyncio.open_connection(host, port, ssl=context if handshake_first else None)
         try:
-            if not at_once:
+            if not handshake_first:
                 await reader.readline()  # The server first sends its INFO line in plaintext.
                 await writer.start_tls(context, server_hostname=host)
             return float(ssl.cert_time_to_seconds(writer.get_extra_info("peercert")["notAfter"]))

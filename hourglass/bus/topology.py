@@ -63,5 +63,5 @@ class Topology:
 
     def urls(self, node: str) -> str:
         """Return the comma-separated URLs for a node: its site's leaf node if it has one, otherwise all servers."""
-        own = [leaf.server for leaf in self.leaves if node in leaf.nodes]
-        return ",".join(server.url(server.port) for server in own or self.servers)
+        site_servers = [leaf.server for leaf in self.leaves if node in leaf.nodes]
+        return ",".join(server.url(server.port) for server in site_servers or self.servers)

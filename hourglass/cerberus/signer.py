@@ -98,26 +98,28 @@ class CerberusSigner:
             reason = Reason.SIGNER_UNREACHABLE if error.code() in UNREACHABLE else Reason.SIGNER_REFUSED
             raise self._error(reason, f"{error.code().name}, {self._shown(error.details() or '')}") from None
 
-    def _understood(self, answer: bytes) -> G1Point:
+    def _understood(self, response: bytes) -> G1Point:
         try:
-            signature = SignGenericResponse.FromString(answer).signature
+            signature = SignGenericResponse.FromString(response).signature
             return G1Point.from_bytes(signature)
         except (ProtobufError, PointError) as error:
-            wrong = (
+            problem = (
                 error.detail
                 if isinstance(error, PointError)
                 else "The response is not a valid SignGeneric message."
             )
-            raise self._error(Reason.SIGNER_FALSE, wrong.rstrip(".")) from None
+            raise self._error(Reason.SIGNER_FALSE, problem.rstrip(".")) from None
 
-    def _error(self, reason: Reason, what: str) -> SignerError:
-        return SignerError(reason, f"Cerberus at {self.address}, key {self.key_id}: {what}.")
+    def _error(self, reason: Reason, problem: str) -> SignerError:
+        return SignerError(reason, f"Cerberus at {self.address}, key {self.key_id}: {problem}.")
 
     def _shown(self, text: str) -> str:
         """Sanitize a server message for logs: truncate it, and remove credentials and unprintable characters."""
         for secret in (self._api_key, self._password):
             text = text.replace(secret, "…") if secret else text
-        return "".join(letter if letter.isprintable() else " " for letter in truncate(text, SHOWN_CHARACTERS))
+        return "".join(
+            character if character.isprintable() else " " for character in truncate(text, SHOWN_CHARACTERS)
+        )
 
 
 def _channel(config: CerberusConfig) -> grpc.Channel:

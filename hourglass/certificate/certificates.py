@@ -63,8 +63,10 @@ class Certificate:
     def without_proofs_of(self, stored: Container[int]) -> "Certificate":
         """Return a shorter copy without the Merkle proofs of the non-signers that the verifier has cached."""
         witnesses = tuple(
-            NonSignerWitness(one.operator_index, b"", UNSAID) if one.operator_index in stored else one
-            for one in self.non_signer_witnesses
+            NonSignerWitness(witness.operator_index, b"", UNSAID)
+            if witness.operator_index in stored
+            else witness
+            for witness in self.non_signer_witnesses
         )
         return replace(self, non_signer_witnesses=witnesses)
 
@@ -119,9 +121,9 @@ def certify(
     if not signatures:
         raise ValueError("a certificate needs at least one signer")
     signers = {table.operator(address).address for address in signatures}
-    absent = [index for index, operator in enumerate(table.operators) if operator.address not in signers]
-    if len(absent) <= len(signers):
-        keys = [table.aggregate_g2, *(-table.operators[index].pubkey_g2 for index in absent)]
+    non_signers = [index for index, operator in enumerate(table.operators) if operator.address not in signers]
+    if len(non_signers) <= len(signers):
+        keys = [table.aggregate_g2, *(-table.operators[index].pubkey_g2 for index in non_signers)]
     else:
         keys = [table.operator(address).pubkey_g2 for address in signatures]
     return Certificate(
@@ -130,7 +132,7 @@ def certify(
         signature=backend.g1_sum(list(signatures.values())),
         apk=backend.g2_sum(keys),
         non_signer_witnesses=tuple(
-            NonSignerWitness(index, table.proof(index), table.operators[index].info) for index in absent
+            NonSignerWitness(index, table.proof(index), table.operators[index].info) for index in non_signers
         ),
     )
 
@@ -147,12 +149,14 @@ def verify_certificate(
     _check_witnesses(certificate, table, stored)
     _check_points(certificate, backend)
     # Use the table's rows: cached witnesses carry no info, and the rest were just verified against the table.
-    absent = [table.operators[witness.operator_index].info for witness in certificate.non_signer_witnesses]
+    non_signers = [
+        table.operators[witness.operator_index].info for witness in certificate.non_signer_witnesses
+    ]
     signed = tuple(
-        StakeWeight(total - sum(info.weights[column] for info in absent))
+        StakeWeight(total - sum(info.weights[column] for info in non_signers))
         for column, total in enumerate(table.total_weights)
     )
-    signer_key = backend.g1_sum([table.aggregate_g1, *(-info.pubkey for info in absent)])
+    signer_key = backend.g1_sum([table.aggregate_g1, *(-info.pubkey for info in non_signers)])
     digest = certificate_digest(certificate.reference_timestamp, certificate.message_hash)
     if signer_key.is_identity and certificate.apk.is_identity and certificate.signature.is_identity:
         # With no signers, both sides of the pairing equation are trivial: the verifier accepts a weight of 0.

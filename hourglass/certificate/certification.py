@@ -85,7 +85,11 @@ def certify_or_blame(
     digest = table.digest(message_hash)
     match table:
         case OperatorTable():
-            points = {who: one for who, one in signatures.items() if isinstance(one, G1Point)}
+            points = {
+                operator: signature
+                for operator, signature in signatures.items()
+                if isinstance(signature, G1Point)
+            }
             certificate = certify(table, message_hash, points, backend)
             if verify(certificate.apk, digest, certificate.signature, backend):
                 return certificate
@@ -93,11 +97,15 @@ def certify_or_blame(
             bad = invalid_among(table, digest, tuple(points.items()), backend, entropy)
             return BadSignatures(tuple(operators[index] for index in bad))
         case EcdsaOperatorTable():
-            raw = {who: one for who, one in signatures.items() if isinstance(one, bytes)}
+            raw = {
+                operator: signature
+                for operator, signature in signatures.items()
+                if isinstance(signature, bytes)
+            }
             signers = tuple(raw)
-            wrong = invalid_among(table, digest, tuple(raw.items()), backend, entropy)
-            if wrong:
-                return BadSignatures(tuple(signers[index] for index in wrong))
+            invalid = invalid_among(table, digest, tuple(raw.items()), backend, entropy)
+            if invalid:
+                return BadSignatures(tuple(signers[index] for index in invalid))
             return certify_ecdsa(table, message_hash, raw)
         case _:
             assert_never(table)
@@ -111,16 +119,24 @@ def certify_together(
     `entropy` is passed to `verify_all`. Raises ValueError if an entry has no signers, and KeyError for a signer that is
     not in its table.
     """
-    made = []
+    certificates = []
     for table, message_hash, signatures in signed:
-        points = {who: one for who, one in signatures.items() if isinstance(one, G1Point)}
-        made.append((table.digest(message_hash), certify(table, message_hash, points, backend)))
-    if len(made) == 1:
-        digest, one = made[0]
-        are_valid = verify(one.apk, digest, one.signature, backend)
+        points = {
+            operator: signature
+            for operator, signature in signatures.items()
+            if isinstance(signature, G1Point)
+        }
+        certificates.append((table.digest(message_hash), certify(table, message_hash, points, backend)))
+    if len(certificates) == 1:
+        digest, certificate = certificates[0]
+        are_valid = verify(certificate.apk, digest, certificate.signature, backend)
     else:
-        are_valid = verify_all([(one.apk, digest, one.signature) for digest, one in made], backend, entropy)
-    return tuple(one for _, one in made) if are_valid else None
+        are_valid = verify_all(
+            [(certificate.apk, digest, certificate.signature) for digest, certificate in certificates],
+            backend,
+            entropy,
+        )
+    return tuple(certificate for _, certificate in certificates) if are_valid else None
 
 
 def invalid_among(
@@ -137,14 +153,17 @@ def invalid_among(
     match table:
         case OperatorTable():
             entries = [
-                (table.operator(who).pubkey_g2, one) for who, one in signatures if isinstance(one, G1Point)
+                (table.operator(operator).pubkey_g2, signature)
+                for operator, signature in signatures
+                if isinstance(signature, G1Point)
             ]
             return find_invalid(backend, digest, entries, entropy)
         case EcdsaOperatorTable():
             return tuple(
-                place
-                for place, (who, one) in enumerate(signatures)
-                if not isinstance(one, bytes) or recover_signer(digest, one) != table.operator(who).key
+                index
+                for index, (operator, signature) in enumerate(signatures)
+                if not isinstance(signature, bytes)
+                or recover_signer(digest, signature) != table.operator(operator).key
             )
         case _:
             assert_never(table)
@@ -172,11 +191,13 @@ def signers_of(certificate: AnyCertificate, table: AnyTable) -> frozenset[Addres
     """Return the operators that signed a certificate, which must have passed `verify_any`."""
     match table, certificate:
         case OperatorTable(), Certificate():
-            absent = certificate.absent
-            return frozenset(one.address for index, one in enumerate(table.operators) if index not in absent)
+            non_signers = certificate.absent
+            return frozenset(
+                operator.address for index, operator in enumerate(table.operators) if index not in non_signers
+            )
         case EcdsaOperatorTable(), EcdsaCertificate():
             keys = set(recover_signers(table.digest(certificate.message_hash), certificate.signatures))
-            return frozenset(one.address for one in table.operators if one.key in keys)
+            return frozenset(operator.address for operator in table.operators if operator.key in keys)
         case _:
             raise TypeError(
                 f"a {type(certificate).__name__} does not match the table's curve {table.curve.name}"

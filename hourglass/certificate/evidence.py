@@ -120,13 +120,13 @@ class Equivocation:
         """
         if self.second_round is not None:
             self._check_rounds_conflict()
-        one, other = self.digests
-        if one == other:
+        first_digest, second_digest = self.digests
+        if first_digest == second_digest:
             raise _void(
                 "Both statements have the same digest. Signing the same result twice is not misbehaviour."
             )
-        self._check_statement("first", self.first, one, backend)
-        self._check_statement("second", self.second, other, backend)
+        self._check_statement("first", self.first, first_digest, backend)
+        self._check_statement("second", self.second, second_digest, backend)
 
     def _check_rounds_conflict(self) -> None:
         slot, other, first, second = self.slot, self.second_slot, self.first, self.second
@@ -161,12 +161,12 @@ class Equivocation:
                 assert_never(self.key)
 
     def _digest(self, slot: Slot, statement: Statement) -> Digest:
-        about = message_hash(slot, self.operator_set, statement.inputs_hash, statement.result)
+        signed_hash = message_hash(slot, self.operator_set, statement.inputs_hash, statement.result)
         match self.key:
             case Bn254Key():
-                return certificate_digest(statement.reference_timestamp, about)
+                return certificate_digest(statement.reference_timestamp, signed_hash)
             case EcdsaKey(_, domain):
-                return ecdsa_certificate_digest(domain, statement.reference_timestamp, about)
+                return ecdsa_certificate_digest(domain, statement.reference_timestamp, signed_hash)
             case _:
                 assert_never(self.key)
 

@@ -121,7 +121,7 @@ class EvidenceFile(StrictModel):
 def encode_evidence(evidence: Equivocation) -> bytes:
     """Serialize evidence to deterministic JSON."""
     slot = evidence.slot
-    page: dict[str, object] = {
+    document: dict[str, object] = {
         "version": 1 if evidence.second_round is None else 2,
         "proves": "equivocation",
         "operator": str(evidence.operator),
@@ -141,8 +141,8 @@ def encode_evidence(evidence: Equivocation) -> bytes:
         "second": _statement_part(evidence.second),
     }
     if evidence.second_round is not None:
-        page["second_round"] = evidence.second_round
-    return json.dumps(page, indent=2).encode("ascii") + b"\n"
+        document["second_round"] = evidence.second_round
+    return json.dumps(document, indent=2).encode("ascii") + b"\n"
 
 
 def decode_evidence(data: bytes) -> Equivocation:
@@ -154,12 +154,12 @@ def decode_evidence(data: bytes) -> Equivocation:
             Reason.OVERSIZED, f"The file has {len(data)} bytes; evidence has at most {MAX_FILE_BYTES}."
         )
     try:
-        page = EvidenceFile.model_validate_json(data)
-        return _evidence(page)
+        document = EvidenceFile.model_validate_json(data)
+        return _evidence(document)
     except ValidationError as error:
         first = error.errors()[0]
-        where = ".".join(str(one) for one in first["loc"])
-        raise DecodeError(Reason.MALFORMED, f"{where or 'The file'}: {first['msg']}.") from error
+        location = ".".join(str(part) for part in first["loc"])
+        raise DecodeError(Reason.MALFORMED, f"{location or 'The file'}: {first['msg']}.") from error
     except ValueError as error:
         raise DecodeError(Reason.MALFORMED, f"{error}.") from error
 
@@ -192,15 +192,15 @@ def _statement_part(statement: Statement) -> dict[str, object]:
     return part
 
 
-def _evidence(page: EvidenceFile) -> Equivocation:
-    if (page.version == 2) != (page.second_round is not None):
+def _evidence(document: EvidenceFile) -> Equivocation:
+    if (document.version == 2) != (document.second_round is not None):
         raise ValueError(
-            f"the file has version {page.version}, but second_round is required in version 2 and not allowed "
+            f"the file has version {document.version}, but second_round is required in version 2 and not allowed "
             "otherwise"
         )
-    slot = page.slot
+    slot = document.slot
     return Equivocation(
-        Address(page.operator),
+        Address(document.operator),
         Slot(
             ChainId(slot.chain_id),
             Address(slot.contract),
@@ -211,11 +211,11 @@ def _evidence(page: EvidenceFile) -> Equivocation:
             Round(slot.round),
             slot.kind,
         ),
-        OperatorSetId(Address(page.operator_set.avs), page.operator_set.number),
-        _key(page.key),
-        _statement(page.first),
-        _statement(page.second),
-        None if page.second_round is None else Round(page.second_round),
+        OperatorSetId(Address(document.operator_set.avs), document.operator_set.number),
+        _key(document.key),
+        _statement(document.first),
+        _statement(document.second),
+        None if document.second_round is None else Round(document.second_round),
     )
 
 
@@ -226,19 +226,27 @@ def _key(part: KeyPart) -> Key:
         return EcdsaKey(Address(part.address), part.domain_separator)
     if part.g1 is None or part.g2 is None or len(part.g1) != G1_BYTES or len(part.g2) != G2_BYTES:
         raise ValueError(f"a BN254 key needs g1 of {G1_BYTES} bytes and g2 of {G2_BYTES}")
-    g1 = [int.from_bytes(part.g1[at : at + WORD_BYTES], "big") for at in range(0, G1_BYTES, WORD_BYTES)]
-    g2 = [int.from_bytes(part.g2[at : at + WORD_BYTES], "big") for at in range(0, G2_BYTES, WORD_BYTES)]
+    g1 = [
+        int.from_bytes(part.g1[offset : offset + WORD_BYTES], "big")
+        for offset in range(0, G1_BYTES, WORD_BYTES)
+    ]
+    g2 = [
+        int.from_bytes(part.g2[offset : offset + WORD_BYTES], "big")
+        for offset in range(0, G2_BYTES, WORD_BYTES)
+    ]
     return Bn254Key(G1Point(*g1), G2Point(*g2))
 
 
 def _statement(part: StatementPart) -> Statement:
-    kept = part.membership
+    membership = part.membership
     return Statement(
         InputsHash(part.inputs_hash),
         ReferenceTimestamp(part.reference_timestamp),
         part.result,
         part.signature,
         None
-        if kept is None
-        else KeyMembership(kept.index, tuple(map(StakeWeight, kept.weights)), kept.proof, kept.root),
+        if membership is None
+        else KeyMembership(
+            membership.index, tuple(map(StakeWeight, membership.weights)), membership.proof, membership.root
+        ),
     )

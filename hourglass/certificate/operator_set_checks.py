@@ -99,11 +99,13 @@ def indispensable(weights: Sequence[Sequence[int]], threshold: BasisPoints) -> t
     """Return the indices of the operators without whom the threshold cannot be met."""
     totals = [StakeWeight(sum(column)) for column in zip(*weights, strict=True)]
 
-    def suffices_without(own: Sequence[int]) -> bool:
-        others = [StakeWeight(total - weight) for total, weight in zip(totals, own, strict=True)]
+    def suffices_without(operator_weights: Sequence[int]) -> bool:
+        others = [StakeWeight(total - weight) for total, weight in zip(totals, operator_weights, strict=True)]
         return quorum_reached(others, totals, threshold)
 
-    return tuple(index for index, own in enumerate(weights) if not suffices_without(own))
+    return tuple(
+        index for index, operator_weights in enumerate(weights) if not suffices_without(operator_weights)
+    )
 
 
 def check_operator_sets(
@@ -111,10 +113,10 @@ def check_operator_sets(
 ) -> tuple[Finding, ...]:
     """Return the findings for every phase. `states[i]` is the state of phase i's operator set."""
     spans, first = latest_spans(definition), definition.first_phases
-    found: list[Finding] = []
+    findings: list[Finding] = []
     for number, (phase, state, span) in enumerate(zip(definition.phases, states, spans, strict=True)):
         index = PhaseIndex(number)
-        own = (
+        phase_findings = (
             *_table(state),
             *_stake(phase, state),
             *_freshness(phase, state, now, index in first, span.ends_s),
@@ -125,8 +127,8 @@ def check_operator_sets(
             *_series_too_large(phase, state),
             *_certificate_too_large(phase, state),
         )
-        found += [replace(one, phase=index) for one in own]
-    return tuple(found)
+        findings += [replace(finding, phase=index) for finding in phase_findings]
+    return tuple(findings)
 
 
 def _table(state: OperatorSetState) -> Iterator[Finding]:
@@ -264,21 +266,21 @@ def _operators(phase: PhaseDefinition, state: OperatorSetState) -> Iterator[Find
         )
         return
     weights = [operator.weights for operator in state.table.operators]
-    least = least_operators(weights, phase.consensus_threshold)
+    minimum = least_operators(weights, phase.consensus_threshold)
     at_least = "at least " if len(weights[0]) > 1 else ""
     yield Finding(
         Severity.FINE,
         "operators",
-        f"{at_least}{least} of {len(weights)} operators can form a quorum.".capitalize(),
+        f"{at_least}{minimum} of {len(weights)} operators can form a quorum.".capitalize(),
     )
-    if least == 1 and len(weights) > 1 and phase.consensus_threshold:
+    if minimum == 1 and len(weights) > 1 and phase.consensus_threshold:
         yield Finding(Severity.WARNING, "one_decides", "One operator's stake alone meets the threshold.")
     if len(needed := indispensable(weights, phase.consensus_threshold)):
-        who = ", ".join(str(state.table.operators[index].address) for index in needed)
+        addresses = ", ".join(str(state.table.operators[index].address) for index in needed)
         yield Finding(
             Severity.WARNING,
             "one_can_stop_it",
-            f"The threshold can't be met without {'any of ' if len(needed) > 1 else ''}{who}.",
+            f"The threshold can't be met without {'any of ' if len(needed) > 1 else ''}{addresses}.",
         )
 
 

@@ -24,7 +24,8 @@ def quorum_reached(
 ) -> bool:
     """Return True if the signed stake meets the threshold for every weight type and is positive for the first."""
     return any(signed[:1]) and all(
-        have * FULL >= threshold * whole for have, whole in zip(signed, total, strict=True)
+        signed_weight * FULL >= threshold * total_weight
+        for signed_weight, total_weight in zip(signed, total, strict=True)
     )
 
 
@@ -44,9 +45,9 @@ def without_spoilers(
 
     Otherwise two Byzantine operators could take turns invalidating every aggregate signature.
     """
-    others = {who: one for who, one in signatures.items() if who not in spoilers}
-    suffice = quorum_reached(table.weight_of(others), table.total_weights, threshold)
-    return others if suffice else dict(signatures)
+    others = {operator: signature for operator, signature in signatures.items() if operator not in spoilers}
+    has_quorum = quorum_reached(table.weight_of(others), table.total_weights, threshold)
+    return others if has_quorum else dict(signatures)
 
 
 class TallyOutcome(Enum):
@@ -81,17 +82,17 @@ class Tally:
         """Add a signature to the tally. Digests in different rounds do not conflict."""
         if self.table.index_of(operator) is None:
             return TallyOutcome.NOT_A_MEMBER
-        answers = self._answers.setdefault(operator, {})
-        if digest in answers:
+        rounds_by_digest = self._answers.setdefault(operator, {})
+        if digest in rounds_by_digest:
             return TallyOutcome.DUPLICATE
         if self.frozen is not None:
             if digest == self.frozen:
                 self.late[operator] = signature
             return TallyOutcome.LATE
-        if answers and not self._has_room(operator, round):
+        if rounds_by_digest and not self._has_room(operator, round):
             return TallyOutcome.FLOODING
-        conflicting = round in answers.values()
-        answers[digest] = round
+        conflicting = round in rounds_by_digest.values()
+        rounds_by_digest[digest] = round
         self._answered.add(operator)
         self._signatures.setdefault(digest, {})[operator] = signature
         self._weigh(operator, digest, 1)
@@ -99,15 +100,20 @@ class Tally:
 
     def _has_room(self, operator: Address, round: int) -> bool:
         """Return True if the operator may add a digest in this round, evicting its oldest round if necessary."""
-        answers = self._answers[operator]
-        rounds = sorted(set(answers.values()))
+        rounds_by_digest = self._answers[operator]
+        rounds = sorted(set(rounds_by_digest.values()))
         if round in rounds:
-            return sum(one == round for one in answers.values()) < MAX_DIGESTS_PER_ROUND
+            return (
+                sum(signed_round == round for signed_round in rounds_by_digest.values())
+                < MAX_DIGESTS_PER_ROUND
+            )
         if len(rounds) < MAX_ROUNDS_PER_OPERATOR:
             return True
         if round < rounds[0]:
             return False
-        for digest in [digest for digest, one in answers.items() if one == rounds[0]]:
+        for digest in [
+            digest for digest, signed_round in rounds_by_digest.items() if signed_round == rounds[0]
+        ]:
             self.drop(operator, digest)
         return True
 
@@ -169,6 +175,6 @@ class Tally:
     def _weigh(self, operator: Address, digest: Digest, sign: int) -> None:
         weights = self.table.operator(operator).weights
         self._stake[digest] = tuple(
-            StakeWeight(have + sign * weight)
-            for have, weight in zip(self.stake_of(digest), weights, strict=True)
+            StakeWeight(signed_weight + sign * weight)
+            for signed_weight, weight in zip(self.stake_of(digest), weights, strict=True)
         )

@@ -64,8 +64,8 @@ class StreamProof:
     def encode(self) -> bytes:
         """Return the ABI encoding that `StreamFeed.update` accepts."""
         signed = self.signed
-        about = self.version, self.execution_number, str(self.initiator), self.attempt, self.tick, self.round
-        return abi.encode([PROOF_ABI], [(*about, signed.time, signed.count, signed.value, self.certificate)])
+        header = self.version, self.execution_number, str(self.initiator), self.attempt, self.tick, self.round
+        return abi.encode([PROOF_ABI], [(*header, signed.time, signed.count, signed.value, self.certificate)])
 
     @classmethod
     def decode(cls, data: bytes) -> "StreamProof":
@@ -73,14 +73,25 @@ class StreamProof:
         ((version, number, initiator, attempt, tick, round, time, count, value, certificate),) = abi.decode(
             [PROOF_ABI], data
         )
-        by, signed = Address.parse(initiator), StreamValue(time, count, value)
-        return cls(version, number, by, Attempt(attempt), Tick(tick), Round(round), signed, certificate)
+        initiator_address, signed = Address.parse(initiator), StreamValue(time, count, value)
+        return cls(
+            version,
+            number,
+            initiator_address,
+            Attempt(attempt),
+            Tick(tick),
+            Round(round),
+            signed,
+            certificate,
+        )
 
     def execution(self, source: StreamSource) -> ExecutionId:
         """Return the ID of the execution in which the value was signed."""
-        where = source.chain_id, source.state_machine
-        workflow = workflow_id(*where, source.creator, source.workflow, self.version)
-        return execution_id(*where, workflow, self.execution_number, self.initiator, source.payload)
+        chain_and_contract = source.chain_id, source.state_machine
+        workflow = workflow_id(*chain_and_contract, source.creator, source.workflow, self.version)
+        return execution_id(
+            *chain_and_contract, workflow, self.execution_number, self.initiator, source.payload
+        )
 
     def message_hash(self, source: StreamSource) -> MessageHash:
         """Return the message hash that the certificate must sign if the value comes from `source`."""

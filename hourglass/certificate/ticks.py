@@ -51,14 +51,14 @@ class TickScope:
     table: AnyTable
     threshold: BasisPoints
 
-    def message_hash(self, one: CertifiedTick) -> MessageHash:
+    def message_hash(self, tick: CertifiedTick) -> MessageHash:
         """The message hash of the tick's certificate."""
-        slot = self.slot.at_tick(one.tick).in_round(one.round)
-        return phase_message_hash(slot, self.table.operator_set, self.inputs, one.value)
+        slot = self.slot.at_tick(tick.tick).in_round(tick.round)
+        return phase_message_hash(slot, self.table.operator_set, self.inputs, tick.value)
 
-    def digest(self, one: CertifiedTick) -> Digest:
+    def digest(self, tick: CertifiedTick) -> Digest:
         """The digest that the tick's signers signed."""
-        return self.table.digest(self.message_hash(one))
+        return self.table.digest(self.message_hash(tick))
 
 
 ScopedTick = tuple[CertifiedTick, TickScope]
@@ -80,10 +80,10 @@ def indices_in(signers: bytes, size: int) -> tuple[int, ...] | None:
     return indices if not indices or indices[-1] < size else None
 
 
-def has_quorum(one: CertifiedTick, scope: TickScope) -> bool:
+def has_quorum(tick: CertifiedTick, scope: TickScope) -> bool:
     """Return True if the tick's listed signers meet the threshold. The signature is not verified."""
     table = scope.table
-    indices = indices_in(one.signers, len(table.operators))
+    indices = indices_in(tick.signers, len(table.operators))
     if not indices:
         return False
     signed = tuple(
@@ -98,7 +98,7 @@ def are_signed(ticks: Sequence[CertifiedTick], scope: TickScope, backend: Backen
 
     Each tick must have passed `has_quorum`. `entropy` must hold `COEFFICIENT_BYTES` unpredictable bytes per tick.
     """
-    return are_all_signed([(one, scope) for one in ticks], backend, entropy)
+    return are_all_signed([(tick, scope) for tick in ticks], backend, entropy)
 
 
 def are_all_signed(ticks: Sequence[ScopedTick], backend: Backend, entropy: bytes) -> bool:
@@ -106,50 +106,50 @@ def are_all_signed(ticks: Sequence[ScopedTick], backend: Backend, entropy: bytes
     if len(entropy) < len(ticks) * COEFFICIENT_BYTES:
         raise ValueError("not enough entropy: batch verification needs COEFFICIENT_BYTES bytes per tick")
     entries, keys = [], dict[tuple[G2Point, ...], G2Point]()
-    for one, scope in ticks:
+    for tick, scope in ticks:
         table = scope.table
         if isinstance(table, EcdsaOperatorTable):
-            if not _is_signed_by_each(one, scope, table):
+            if not _is_signed_by_each(tick, scope, table):
                 return False
             continue
-        indices = indices_in(one.signers, len(table.operators))
+        indices = indices_in(tick.signers, len(table.operators))
         if not indices:
             return False
         try:
-            signature = G1Point.from_bytes(one.signature)
+            signature = G1Point.from_bytes(tick.signature)
         except ValueError:
             return False
         # Most ticks have the same signers.
         signers = tuple(table.operators[index].pubkey_g2 for index in indices)
         if signers not in keys:
             keys[signers] = backend.g2_sum(signers)
-        entries.append((keys[signers], scope.digest(one), signature))
+        entries.append((keys[signers], scope.digest(tick), signature))
     return verify_all(entries, backend, entropy)
 
 
-def _is_signed_by_each(one: CertifiedTick, scope: TickScope, table: EcdsaOperatorTable) -> bool:
-    indices = indices_in(one.signers, len(table.operators))
-    if not indices or len(one.signature) != len(indices) * SIGNATURE_BYTES:
+def _is_signed_by_each(tick: CertifiedTick, scope: TickScope, table: EcdsaOperatorTable) -> bool:
+    indices = indices_in(tick.signers, len(table.operators))
+    if not indices or len(tick.signature) != len(indices) * SIGNATURE_BYTES:
         return False
     keys = sorted(table.operators[index].key for index in indices)
-    signers = recover_signers(scope.digest(one), one.signature)
+    signers = recover_signers(scope.digest(tick), tick.signature)
     return all(signer == key for signer, key in zip(signers, keys, strict=True))
 
 
-def certificate(one: CertifiedTick, scope: TickScope, backend: Backend) -> AnyCertificate:
+def certificate(tick: CertifiedTick, scope: TickScope, backend: Backend) -> AnyCertificate:
     """Convert a tick to an on-chain certificate. Raises ValueError for an invalid bitmap or point."""
     table = scope.table
-    indices = indices_in(one.signers, len(table.operators))
+    indices = indices_in(tick.signers, len(table.operators))
     if not indices:
         raise ValueError("the tick has no signers")
-    message_hash = scope.message_hash(one)
+    message_hash = scope.message_hash(tick)
     if isinstance(table, EcdsaOperatorTable):
-        return EcdsaCertificate(table.reference_timestamp, message_hash, one.signature)
+        return EcdsaCertificate(table.reference_timestamp, message_hash, tick.signature)
     signers = set(indices)
     return Certificate(
         reference_timestamp=table.reference_timestamp,
         message_hash=message_hash,
-        signature=G1Point.from_bytes(one.signature),
+        signature=G1Point.from_bytes(tick.signature),
         apk=backend.g2_sum([table.operators[index].pubkey_g2 for index in indices]),
         non_signer_witnesses=tuple(
             NonSignerWitness(index, table.proof(index), operator.info)

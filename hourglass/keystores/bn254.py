@@ -121,17 +121,17 @@ def write_keystore(
     match kind:
         case Bn254Keystore.EIP2335:
             crypto = _encrypt_eip2335(plaintext, password, salt, iv, scrypt_n)
-            named = {"pubkey": public, "path": ""}
+            key_fields = {"pubkey": public, "path": ""}
         case Bn254Keystore.LEGACY:
-            crypto, named = encrypt_v3(plaintext, password, salt, iv, scrypt_n), {"publicKey": public}
-    written = {
+            crypto, key_fields = encrypt_v3(plaintext, password, salt, iv, scrypt_n), {"publicKey": public}
+    keystore = {
         "crypto": crypto,
-        **named,
+        **key_fields,
         "uuid": str(uuid.UUID(bytes=salt[:16], version=4)),
         "version": VERSION,
         "curveType": CURVE,
     }
-    return json.dumps(written, indent=2).encode()
+    return json.dumps(keystore, indent=2).encode()
 
 
 def _encrypt_eip2335(secret: bytes, password: str, salt: bytes, iv: bytes, scrypt_n: int) -> dict[str, Any]:
@@ -164,13 +164,13 @@ def _decrypt_eip2335(crypto: Mapping[str, Any], password: str) -> bytes:
 def _normalized(password: str) -> bytes:
     """Normalize a password as EIP-2335 requires: NFKD, with control codes removed."""
     text = unicodedata.normalize("NFKD", password)
-    return "".join(letter for letter in text if ord(letter) not in CONTROL_CODES).encode("utf-8")
+    return "".join(character for character in text if ord(character) not in CONTROL_CODES).encode("utf-8")
 
 
 def _check_curve(keystore: Mapping[str, Any]) -> None:
-    said = keystore.get("curveType") or keystore.get("curve")
-    if said is not None and said != CURVE:
-        raise unusable(f"The keystore's key is on the curve {said!r}, but operators sign on {CURVE!r}.")
+    declared = keystore.get("curveType") or keystore.get("curve")
+    if declared is not None and declared != CURVE:
+        raise unusable(f"The keystore's key is on the curve {declared!r}, but operators sign on {CURVE!r}.")
     public = keystore.get("pubkey") or keystore.get("publicKey")
     if isinstance(public, str) and len(public.removeprefix("0x")) in BLS12_381_KEY_DIGITS:
         raise unusable(
@@ -179,9 +179,9 @@ def _check_curve(keystore: Mapping[str, Any]) -> None:
 
 
 def _check_public(stored: str, computed: PublicKey) -> None:
-    said = stored.removeprefix("0x").lower()
+    declared = stored.removeprefix("0x").lower()
     g1, g2 = computed.g1.to_bytes().hex(), computed.g2.to_bytes().hex()
     # The checksum does not cover the IV, so only this comparison detects a file that decrypts to the wrong key.
     in_decimal = f"e([{computed.g1.x},{computed.g1.y}])"
-    if said not in (g2, g1, computed.key_data.hex(), compressed(computed.g1).hex(), in_decimal):
-        raise unusable(f"The keystore's public key is {said or 'missing'}, but the key inside has {g2}.")
+    if declared not in (g2, g1, computed.key_data.hex(), compressed(computed.g1).hex(), in_decimal):
+        raise unusable(f"The keystore's public key is {declared or 'missing'}, but the key inside has {g2}.")

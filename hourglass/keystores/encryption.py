@@ -61,12 +61,12 @@ def parse(data: bytes) -> Mapping[str, Any]:
     if len(data) > MAX_KEYSTORE_BYTES:
         raise unusable(f"A keystore has at most {MAX_KEYSTORE_BYTES} bytes, not {len(data)}.")
     try:
-        found = json.loads(data)
+        document = json.loads(data)
     except MALFORMED as error:
         raise unusable("The file is not a keystore: it is not JSON.") from error
-    if not isinstance(found, dict):
+    if not isinstance(document, dict):
         raise unusable("The file is not a keystore: it is not a JSON object.")
-    return found
+    return document
 
 
 def decrypt(
@@ -79,14 +79,14 @@ def decrypt(
 ) -> bytes:
     """Decrypt the secret. Raises ConfigError(KEY_UNUSABLE), and the errors in MALFORMED."""
     # Some writers treat the iv as a number, and lose its leading zeros.
-    sealed, start = from_hex(ciphertext), from_hex(iv).rjust(IV_BYTES, b"\0")
-    if not 0 < len(sealed) <= MAX_SECRET_BYTES or len(start) != IV_BYTES:
+    encrypted, iv_bytes = from_hex(ciphertext), from_hex(iv).rjust(IV_BYTES, b"\0")
+    if not 0 < len(encrypted) <= MAX_SECRET_BYTES or len(iv_bytes) != IV_BYTES:
         raise ValueError("the ciphertext or iv has an invalid length")
     key = derive(kdf, parameters, password)
     kind, stored = checksum
-    if not hmac.compare_digest(kind.compute(key, sealed), from_hex(stored)):
+    if not hmac.compare_digest(kind.compute(key, encrypted), from_hex(stored)):
         raise unusable("The password is wrong.")
-    return aes(key, start, sealed)
+    return aes(key, iv_bytes, encrypted)
 
 
 def without_capitals(fields: Mapping[str, Any]) -> dict[str, Any]:
@@ -175,10 +175,10 @@ def aes(key: bytes, iv: bytes, data: bytes) -> bytes:
     return bytes(AES.new(key[:CIPHER_KEY_BYTES], AES.MODE_CTR, counter=counter).encrypt(data))
 
 
-def check_named(part: str, said: Any, known: str | int) -> None:
+def check_named(part: str, value: Any, supported: str | int) -> None:
     """Raise ConfigError(KEY_UNUSABLE) unless a keystore field has the supported value."""
-    if said != known:
-        raise unusable(f"The keystore's {part} is {said!r}, but this release only reads {known!r}.")
+    if value != supported:
+        raise unusable(f"The keystore's {part} is {value!r}, but this release only reads {supported!r}.")
 
 
 def unusable(detail: str) -> ConfigError:
@@ -191,9 +191,9 @@ def from_hex(text: str) -> bytes:
     return bytes.fromhex(text.removeprefix("0x").removeprefix("0X"))
 
 
-def whole(said: Any) -> int:
+def whole(value: Any) -> int:
     """Parse an integer written as 8192, 8192.0 or "8192". Raises ValueError."""
-    number = int(said, 10) if isinstance(said, str) else said
+    number = int(value, 10) if isinstance(value, str) else value
     if isinstance(number, bool) or not isinstance(number, int | float) or number != int(number):
         raise ValueError("the value is not a whole number")
     return int(number)
@@ -206,6 +206,8 @@ def _number(parameters: Mapping[str, Any], name: str) -> int:
     return number
 
 
-def _check_bound(what: str, asked: int, most: int) -> None:
-    if asked > most:
-        raise unusable(f"The keystore's {what} would be {asked}, but the limit of this release is {most}.")
+def _check_bound(parameter: str, requested: int, limit: int) -> None:
+    if requested > limit:
+        raise unusable(
+            f"The keystore's {parameter} would be {requested}, but the limit of this release is {limit}."
+        )

@@ -51,10 +51,10 @@ def read_ethereum_keystore(data: bytes, password: str) -> bytes:
     Raises ConfigError(KEY_UNUSABLE) if the file is not an Ethereum keystore, the password is wrong, parameters are out
     of bounds, or the key does not match the file's address.
     """
-    found = parse(data)
-    if not is_ethereum_keystore(found):
+    document = parse(data)
+    if not is_ethereum_keystore(document):
         raise unusable("The file is not a keystore of an Ethereum account.")
-    keystore = without_capitals(found)
+    keystore = without_capitals(document)
     try:
         if keystore["version"] == FIRST_VERSION:
             secret = _decrypt_v1(keystore["crypto"], password)
@@ -77,15 +77,15 @@ def read_ethereum_keystore(data: bytes, password: str) -> bytes:
 
 def _decrypt_v1(crypto: Mapping[str, Any], password: str) -> bytes:
     key = derive(crypto["kdf"], crypto["kdfparams"], password.encode("utf-8"))
-    sealed = from_hex(crypto["ciphertext"])
-    if not hmac.compare_digest(Checksum.KECCAK.compute(key, sealed), from_hex(crypto["mac"])):
+    encrypted = from_hex(crypto["ciphertext"])
+    if not hmac.compare_digest(Checksum.KECCAK.compute(key, encrypted), from_hex(crypto["mac"])):
         raise unusable("The password is wrong.")
     cipher = AES.new(
         keccak(key[:CIPHER_KEY_BYTES])[:CIPHER_KEY_BYTES],
         AES.MODE_CBC,
         from_hex(crypto["cipherparams"]["iv"]),
     )
-    return bytes(unpad(cipher.decrypt(sealed), AES.block_size))
+    return bytes(unpad(cipher.decrypt(encrypted), AES.block_size))
 
 
 def secret_in(text: str) -> bytes:
@@ -107,16 +107,16 @@ def write_ethereum_keystore(
 
     `salt` (32 bytes) and `iv` (16 bytes) must be random. Other lengths raise ValueError.
     """
-    written = {
+    keystore = {
         "address": bytes(address_of(secret)).hex(),
         "crypto": encrypt_v3(secret, password, salt, iv, scrypt_n),
         "id": str(uuid.UUID(bytes=salt[:16], version=4)),
         "version": VERSION,
     }
-    return json.dumps(written, indent=2).encode()
+    return json.dumps(keystore, indent=2).encode()
 
 
 def _check_address(stored: Any, computed: Address) -> None:
-    said = str(stored or "").removeprefix("0x").lower()
-    if said and said != bytes(computed).hex():
-        raise unusable(f"The keystore's address is 0x{said}, but the key inside is that of {computed}.")
+    declared = str(stored or "").removeprefix("0x").lower()
+    if declared and declared != bytes(computed).hex():
+        raise unusable(f"The keystore's address is 0x{declared}, but the key inside is that of {computed}.")

@@ -46,15 +46,15 @@ def contract_address(name: str) -> Address:
         ConfigError: A project file in a parent or world-writable folder belongs to another user and is not trusted.
     """
     # Locate the project from the caller's file, as importlib.resources.files does.
-    asking = sys._getframe(1).f_globals.get("__file__")
-    code = Path(asking).resolve() if asking else None
+    caller_file = sys._getframe(1).f_globals.get("__file__")
+    code = Path(caller_file).resolve() if caller_file else None
     start = code.parent if code else Path.cwd()
     folder = project_folder(start)
     if folder != start or (start.is_dir() and start.stat().st_mode & stat.S_IWOTH):
         files = (folder / PROJECT, folder / ADDRESSES)
         # Code in an archive has no file of its own.
-        its_file = code if code and code.is_file() else None
-        require_own((one for one in files if one.exists()), allow=folder, beside=its_file)
+        source_file = code if code and code.is_file() else None
+        require_own((path for path in files if path.exists()), allow=folder, beside=source_file)
     asked.add((folder, name))
     chain_id = int(os.environ.get(CHAIN, LOCAL_CHAIN))
     known = read_addresses(folder, chain_id).get(name)
@@ -65,20 +65,20 @@ def contract_address(name: str) -> Address:
             f"{folder / ADDRESSES} has no address of {name!r} on chain {chain_id}: deploy the contract with "
             "`hourglass deploy contracts`, or add its address to the file."
         )
-    made_up = Address(keccak(f"hourglass contract {name}".encode())[-ADDRESS_BYTES:])
-    return _noted(made_up, folder, name, chain_id)
+    placeholder = Address(keccak(f"hourglass contract {name}".encode())[-ADDRESS_BYTES:])
+    return _noted(placeholder, folder, name, chain_id)
 
 
 def require_own_chain(data: bytes, chain_id: int) -> None:
     """Raise ConfigError if `data` contains an address that `contract_address` returned for a different chain."""
-    for address, (folder, name, other) in _given.items():
-        if other == chain_id or data.find(address) < 0:
+    for address, (folder, name, lookup_chain_id) in _given.items():
+        if lookup_chain_id == chain_id or data.find(address) < 0:
             continue
         if read_addresses(folder, chain_id).get(name) == address:
             continue
         raise ConfigError(
             Reason.INVALID_CONFIG,
-            f"The workflow was loaded for chain {other}, where {name!r} is {address}, but this is chain {chain_id}: "
+            f"The workflow was loaded for chain {lookup_chain_id}, where {name!r} is {address}, but this is chain {chain_id}: "
             f"set {CHAIN}={chain_id} before the program imports the workflow.",
         )
 
@@ -86,8 +86,8 @@ def require_own_chain(data: bytes, chain_id: int) -> None:
 def contracts_asked_for(chain_id: int) -> dict[Path, dict[str, Address]]:
     """Return the addresses that `contract_address` has returned for this chain, by project folder and name."""
     found: dict[Path, dict[str, Address]] = {}
-    for address, (folder, name, other) in _given.items():
-        if other == chain_id:
+    for address, (folder, name, lookup_chain_id) in _given.items():
+        if lookup_chain_id == chain_id:
             found.setdefault(folder, {})[name] = address
     return found
 
@@ -99,7 +99,7 @@ def _noted(address: Address, folder: Path, name: str, chain_id: int) -> Address:
 
 def project_folder(start: Path) -> Path:
     """Return the nearest folder at or above `start` that contains `hourglass.yaml`, or `start` if there is none."""
-    return next((one for one in (start, *start.parents) if (one / PROJECT).is_file()), start)
+    return next((path for path in (start, *start.parents) if (path / PROJECT).is_file()), start)
 
 
 def read_addresses(folder: Path, chain_id: int) -> dict[str, Address]:

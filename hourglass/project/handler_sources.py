@@ -25,37 +25,42 @@ def note_sources(specs: list[str]) -> dict[str, str]:
     The agent later compares the hashes with the files on disk. Installed packages are skipped unless they contain a
     workflow.
     """
-    read: dict[str, str] = {}
+    hashes: dict[str, str] = {}
     installed = tuple(sysconfig.get_path(name) for name in ("stdlib", "platstdlib", "purelib", "platlib"))
-    named = {spec.partition(":")[0].partition(".")[0] for spec in specs}
-    look = SourceFileLoader.path_stats
+    workflow_packages = {spec.partition(":")[0].partition(".")[0] for spec in specs}
+    original_path_stats = SourceFileLoader.path_stats
 
-    def noting(self: SourceFileLoader, path: str) -> Mapping[str, Any]:
+    def recording_path_stats(self: SourceFileLoader, path: str) -> Mapping[str, Any]:
         top = self.name.partition(".")[0]
-        if top in named or not (top == "hourglass" or path.startswith(installed) or "site-packages" in path):
+        if top in workflow_packages or not (
+            top == "hourglass" or path.startswith(installed) or "site-packages" in path
+        ):
             digest = sha256(Path(path).read_bytes())
-            read[path] = digest.hexdigest()
+            hashes[path] = digest.hexdigest()
             # Python validates cached bytecode by mtime (in seconds) and size, which an edit may leave unchanged.
-            return {**look(self, path), "mtime": int.from_bytes(digest.digest()[:MTIME_BYTES], "big")}
-        return look(self, path)
+            return {
+                **original_path_stats(self, path),
+                "mtime": int.from_bytes(digest.digest()[:MTIME_BYTES], "big"),
+            }
+        return original_path_stats(self, path)
 
     # Python calls this just before it reads each source file. Hashing after the import would be wrong for a file that
     # was saved in between.
-    SourceFileLoader.path_stats = noting  # type: ignore[method-assign]
-    return read
+    SourceFileLoader.path_stats = recording_path_stats  # type: ignore[method-assign]
+    return hashes
 
 
 def mistake(error: Exception, sources: dict[str, str]) -> str:
     """Describe an error in workflow code with its file and line. A missing module's path is added to `sources`."""
-    words = error.detail.removesuffix(".") if isinstance(error, HourglassError) else exception_text(error)
+    message = error.detail.removesuffix(".") if isinstance(error, HourglassError) else exception_text(error)
     if isinstance(error, SyntaxError):
         return f"{error.filename}, line {error.lineno}: {type(error).__name__}: {error.msg}"
-    lines = [one for one in traceback.extract_tb(error.__traceback__) if one.filename in sources]
+    lines = [frame for frame in traceback.extract_tb(error.__traceback__) if frame.filename in sources]
     if not lines:
-        return words
+        return message
     if isinstance(error, ModuleNotFoundError) and error.name:
         sources[str(Path(lines[0].filename).with_name(error.name.rpartition(".")[2] + ".py"))] = ""
-    return f"{lines[-1].filename}, line {lines[-1].lineno}: {words}{variable_hint(error)}"
+    return f"{lines[-1].filename}, line {lines[-1].lineno}: {message}{variable_hint(error)}"
 
 
 def exception_text(error: BaseException) -> str:

@@ -37,9 +37,9 @@ def is_own(path: Path) -> bool:
     return not POSIX or path.lstat().st_uid in _own_ids()
 
 
-def untrusted(what: str, allow: Path) -> ConfigError:
+def untrusted(problem: str, allow: Path) -> ConfigError:
     """Build an UNTRUSTED_FILE error that includes the `hourglass trust` command to run."""
-    return ConfigError(Reason.UNTRUSTED_FILE, f"{what} To allow it: `hourglass trust {quote(str(allow))}`")
+    return ConfigError(Reason.UNTRUSTED_FILE, f"{problem} To allow it: `hourglass trust {quote(str(allow))}`")
 
 
 def is_trusted(path: Path) -> bool:
@@ -56,16 +56,16 @@ def trust(path: Path) -> Path:
 
     Raises ConfigError(INVALID_CONFIG) if the user has no home folder, and OSError on I/O failure.
     """
-    listed = _list()
-    if listed is None:
+    list_path = _list()
+    if list_path is None:
         raise ConfigError(
             Reason.INVALID_CONFIG, "This user has no home folder in which to store the trust list: set HOME."
         )
     real = path.resolve(strict=True)
     digest = "" if real.is_dir() else _digest(real)
-    kept = [one for one in _allowed() if one[0] != real]
+    kept = [entry for entry in _allowed() if entry[0] != real]
     lines = (json.dumps([str(known), content]) for known, content in (*kept, (real, digest)))
-    return write_secret(listed, "".join(f"{line}\n" for line in lines))
+    return write_secret(list_path, "".join(f"{line}\n" for line in lines))
 
 
 def _allowed() -> Iterator[tuple[Path, str]]:
@@ -93,9 +93,9 @@ def _digest(path: Path) -> str:
 
 def _own_ids() -> set[int]:
     """Return the user IDs that count as the current user. Under `sudo`, this includes the invoking user."""
-    me = os.geteuid()
+    uid = os.geteuid()
     caller = os.environ.get("SUDO_UID", "")
-    return {me, int(caller)} if me == ROOT and caller.isascii() and caller.isdecimal() else {me}
+    return {uid, int(caller)} if uid == ROOT and caller.isascii() and caller.isdecimal() else {uid}
 
 
 def _name_of(owner: int) -> str:

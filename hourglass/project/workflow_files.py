@@ -29,25 +29,25 @@ _executed = ExecutedFiles()
 
 def load_workflow(spec: str) -> Workflow:
     """Load a workflow for a command. Raises ConfigError(UNKNOWN_NAME | CODE_DOES_NOT_LOAD) or DefinitionError."""
-    where, name = _parts(spec)
+    location, name = _parts(spec)
     asked.clear()
     try:
         # Keep import-time prints out of stdout, which scripts may parse.
         with redirect_stdout(sys.stderr):
-            module = _import(where, _beside_ours)
+            module = _import(location, _beside_ours)
     except HourglassError:
         raise
     except Exception as error:
-        raise ConfigError(Reason.CODE_DOES_NOT_LOAD, mistake_in(where, error)) from error
-    return _chosen(module, where, name)
+        raise ConfigError(Reason.CODE_DOES_NOT_LOAD, mistake_in(location, error)) from error
+    return _chosen(module, location, name)
 
 
 def load_for_handlers(spec: str) -> Workflow:
     """Load a workflow in the handler process. Raises ConfigError(UNKNOWN_NAME), or any error from the workflow's code."""
-    where, name = _parts(spec)
+    location, name = _parts(spec)
     # An edit restarts the process. Loading a second copy of a module here would break pickling and shared state.
     _executed.expires = False
-    return _chosen(_import(where, _first), where, name)
+    return _chosen(_import(location, _first), location, name)
 
 
 def load_file(path: Path) -> ModuleType:
@@ -60,15 +60,15 @@ def load_file(path: Path) -> ModuleType:
         raise ConfigError(Reason.CODE_DOES_NOT_LOAD, mistake_in(str(path), error)) from error
 
 
-def mistake_in(where: str, error: Exception) -> str:
+def mistake_in(location: str, error: Exception) -> str:
     """Describe an exception, with the last line of project code in its traceback."""
     frames = traceback.extract_tb(error.__traceback__)
     while isinstance(error, ExceptionGroup):
         error = error.exceptions[0]
         frames += traceback.extract_tb(error.__traceback__)
     if isinstance(error, SyntaxError):
-        return f"{error.filename or where}, line {error.lineno}: {type(error).__name__}: {error.msg}."
-    folder = Path(where).resolve().parent if where.endswith(".py") else Path.cwd()
+        return f"{error.filename or location}, line {error.lineno}: {type(error).__name__}: {error.msg}."
+    folder = Path(location).resolve().parent if location.endswith(".py") else Path.cwd()
     lines = [
         frame
         for frame in frames
@@ -76,41 +76,41 @@ def mistake_in(where: str, error: Exception) -> str:
         and "site-packages" not in frame.filename
         and not Path(frame.filename).is_relative_to(Path(__file__).parents[1])
     ]
-    place = f"{lines[-1].filename}, line {lines[-1].lineno}" if lines else where
-    return f"{place}: {exception_text(error).removesuffix('.')}."
+    position = f"{lines[-1].filename}, line {lines[-1].lineno}" if lines else location
+    return f"{position}: {exception_text(error).removesuffix('.')}."
 
 
 def _parts(spec: str) -> tuple[str, str]:
     """Split a workflow spec into its module or file, and the workflow's name (empty if omitted)."""
-    where, _, name = spec.rpartition(":")
-    if not where and name.endswith(".py"):
-        where, name = name, ""
-    elif not where or not name:
+    location, _, name = spec.rpartition(":")
+    if not location and name.endswith(".py"):
+        location, name = name, ""
+    elif not location or not name:
         raise ConfigError(Reason.UNKNOWN_NAME, f"Write {spec!r} as MODULE:NAME or FILE.py:NAME.")
-    if where.endswith(".py") and not Path(where).is_file():
-        raise ConfigError(Reason.UNKNOWN_NAME, f"{where} does not load: there is no such file.")
-    return where, name
+    if location.endswith(".py") and not Path(location).is_file():
+        raise ConfigError(Reason.UNKNOWN_NAME, f"{location} does not load: there is no such file.")
+    return location, name
 
 
-def _import(where: str, import_file: Callable[[Path], ModuleType]) -> ModuleType:
-    if where.endswith(".py"):
-        return import_file(Path(where).resolve())
+def _import(location: str, import_file: Callable[[Path], ModuleType]) -> ModuleType:
+    if location.endswith(".py"):
+        return import_file(Path(location).resolve())
     # Search the working directory like `python -m`, but last, so that it cannot shadow installed packages.
     sys.path.append(str(Path.cwd()))
     with _executed.recording():
-        return importlib.import_module(where)
+        return importlib.import_module(location)
 
 
-def _chosen(module: ModuleType, where: str, name: str) -> Workflow:
+def _chosen(module: ModuleType, location: str, name: str) -> Workflow:
     found = {key: value for key, value in vars(module).items() if isinstance(value, Workflow)}
     if not name and len(found) == 1:
         return next(iter(found.values()))
     if not name and found:
-        choice = " or ".join(f"{where}:{one}" for one in found)
-        raise ConfigError(Reason.UNKNOWN_NAME, f"{where} has several workflows: write {choice}.")
+        choice = " or ".join(f"{location}:{candidate}" for candidate in found)
+        raise ConfigError(Reason.UNKNOWN_NAME, f"{location} has several workflows: write {choice}.")
     if name not in found:
         wanted = f"workflow {name!r}; it has {', '.join(found) or 'none'}" if name else "workflow"
-        raise ConfigError(Reason.UNKNOWN_NAME, f"{where} has no {wanted}.")
+        raise ConfigError(Reason.UNKNOWN_NAME, f"{location} has no {wanted}.")
     return found[name]
 
 
@@ -121,7 +121,7 @@ def _first(path: Path) -> ModuleType:
     root, name = _module_at(path)
     sys.path[:0] = dict.fromkeys((str(path.parent), root))
     # Two folders may each have a workflow.py. The first keeps the name, by which pickle finds its functions.
-    namesakes = {
+    same_named_modules = {
         other.stem: sys.modules.pop(other.stem)
         for other in _executed.paths
         if other.parent != path.parent and path.with_name(other.name).is_file() and other.stem in sys.modules
@@ -130,11 +130,11 @@ def _first(path: Path) -> ModuleType:
         with _executed.recording(path):
             if name != path.stem:
                 return importlib.import_module(name)
-            if name not in namesakes:
+            if name not in same_named_modules:
                 return _run(path, name)
             return _run(path, f"{name}_{len(_executed.paths)}", alias=name)
     finally:
-        sys.modules.update(namesakes)
+        sys.modules.update(same_named_modules)
 
 
 def _beside_ours(path: Path) -> ModuleType:
@@ -189,21 +189,27 @@ def _free_name(stem: str) -> str:
 @contextmanager
 def _own_modules_first(folders: list[str], package: str) -> Iterator[None]:
     """Temporarily resolve the project's package and names such as `agent` or `messages` to the project's modules."""
-    theirs = {name for name in (*OURS, package) if name and PathFinder.find_spec(name, folders) is not None}
+    shadowing_names = {
+        name for name in (*OURS, package) if name and PathFinder.find_spec(name, folders) is not None
+    }
 
     class Finder:
         @staticmethod
         def find_spec(name: str, path: object = None, target: object = None) -> ModuleSpec | None:
-            return PathFinder.find_spec(name, folders) if name in theirs else None
+            return PathFinder.find_spec(name, folders) if name in shadowing_names else None
 
-    def taken() -> dict[str, ModuleType]:
-        return {name: sys.modules.pop(name) for name in [*sys.modules] if name.partition(".")[0] in theirs}
+    def pop_shadowed_modules() -> dict[str, ModuleType]:
+        return {
+            name: sys.modules.pop(name)
+            for name in [*sys.modules]
+            if name.partition(".")[0] in shadowing_names
+        }
 
-    ours = taken()
+    original_modules = pop_shadowed_modules()
     sys.meta_path.insert(0, Finder)
     try:
         yield
     finally:
         sys.meta_path.remove(Finder)
-        taken()
-        sys.modules.update(ours)
+        pop_shadowed_modules()
+        sys.modules.update(original_modules)

@@ -43,11 +43,11 @@ class _Queue(Generic[T, R]):
     _waiting: list[tuple[T, asyncio.Future[R | None]]] = field(default_factory=list)
     _is_busy: bool = False
 
-    async def checked(self, one: T, backend: Backend) -> R | None:
+    async def checked(self, item: T, backend: Backend) -> R | None:
         """Verify an item in the next batch. Return its result, or None if any item in the batch is invalid."""
         loop = asyncio.get_running_loop()
         result: asyncio.Future[R | None] = loop.create_future()
-        self._waiting.append((one, result))
+        self._waiting.append((item, result))
         if not self._is_busy:
             self._is_busy = True
             # Defer to the next loop iteration, so that other callers can join the batch.
@@ -57,8 +57,8 @@ class _Queue(Generic[T, R]):
     def _begin(self, backend: Backend) -> None:
         batch, self._waiting = self._waiting[:MAX_TOGETHER], self._waiting[MAX_TOGETHER:]
         entropy = secrets.token_bytes(len(batch) * COEFFICIENT_BYTES)
-        asked = [one for one, _ in batch]
-        work = asyncio.get_running_loop().run_in_executor(None, self.check, asked, backend, entropy)
+        items = [item for item, _ in batch]
+        work = asyncio.get_running_loop().run_in_executor(None, self.check, items, backend, entropy)
         work.add_done_callback(partial(self._end, [result for _, result in batch], backend))
 
     def _end(
@@ -68,8 +68,8 @@ class _Queue(Generic[T, R]):
         done: asyncio.Future[Sequence[R] | None],
     ) -> None:
         failed = done.cancelled() or done.exception() is not None
-        made = None if failed else done.result()
-        results: Sequence[R | None] = made or [None] * len(waiting)
+        verified = None if failed else done.result()
+        results: Sequence[R | None] = verified or [None] * len(waiting)
         for future, result in zip(waiting, results, strict=True):
             if not future.done():
                 future.set_result(result)

@@ -19,27 +19,27 @@ class TimeLimits:
     _next_look: float = inf
     """When the timer next fires. This is never later than the earliest deadline."""
 
-    async def wait(self, answer: asyncio.Future[T], limit_s: float) -> T:
+    async def wait(self, future: asyncio.Future[T], limit_s: float) -> T:
         """Wait for the future and return its result. Raises TimeoutError after `limit_s` seconds."""
-        self._ends[answer] = ends = asyncio.get_running_loop().time() + limit_s
-        if ends < self._next_look:
-            self._look_at(ends)
+        self._ends[future] = deadline = asyncio.get_running_loop().time() + limit_s
+        if deadline < self._next_look:
+            self._look_at(deadline)
         try:
-            return await answer
+            return await future
         finally:
-            del self._ends[answer]
+            del self._ends[future]
 
     def _look_at(self, when: float) -> None:
         self._next_look = when
         asyncio.get_running_loop().call_at(when, self._look, when)
 
-    def _look(self, planned: float) -> None:
-        if planned != self._next_look:
+    def _look(self, scheduled_at: float) -> None:
+        if scheduled_at != self._next_look:
             return  # This timer was superseded by an earlier one.
         now = asyncio.get_running_loop().time()
-        for answer, ends in self._ends.items():
-            if ends <= now and not answer.done():
-                answer.set_exception(TimeoutError())
+        for future, deadline in self._ends.items():
+            if deadline <= now and not future.done():
+                future.set_exception(TimeoutError())
         self._next_look = inf
-        if waiting := [ends for answer, ends in self._ends.items() if not answer.done()]:
+        if waiting := [deadline for future, deadline in self._ends.items() if not future.done()]:
             self._look_at(min(waiting))

@@ -152,9 +152,9 @@ def client_tls(ca: Path | None, certificate: Path | None, key: Path | None) -> s
             # An empty password makes an encrypted key fail instead of prompting for one.
             context.load_cert_chain(certificate, key, password="")
     except (OSError, ValueError) as error:
-        named = ", ".join(str(file) for file in (ca, certificate, key) if file is not None)
-        why = getattr(error, "strerror", None) or type(error).__name__
-        raise ConfigError(Reason.KEY_UNUSABLE, f"{named}: {why}.") from error
+        paths = ", ".join(str(file) for file in (ca, certificate, key) if file is not None)
+        cause = getattr(error, "strerror", None) or type(error).__name__
+        raise ConfigError(Reason.KEY_UNUSABLE, f"{paths}: {cause}.") from error
     return context
 
 
@@ -165,13 +165,13 @@ def share_as(path: Path, like: Path, but: int = 0) -> None:
     """
     if not POSIX:
         return
-    known, me = like.stat(), os.geteuid()
-    mode = stat.S_IMODE(known.st_mode) & ~but
-    if known.st_uid != me and me != 0:
+    reference, uid = like.stat(), os.geteuid()
+    mode = stat.S_IMODE(reference.st_mode) & ~but
+    if reference.st_uid != uid and uid != 0:
         # Only root can change a file's owner, so grant access through the group instead.
         mode |= stat.S_IRGRP
     try:
-        os.chown(path, known.st_uid if me == 0 else -1, known.st_gid)
+        os.chown(path, reference.st_uid if uid == 0 else -1, reference.st_gid)
     except PermissionError:
         detail = f"{like} belongs to another user: run this command as that user, or as root."
         raise ConfigError(Reason.KEY_UNUSABLE, detail) from None

@@ -161,7 +161,7 @@ def _escapable(piece: str) -> str:
     )
     escaped = [
         "".join(f"(?:%(?:25)?|{BACKSLASHES}x){byte:02x}" for byte in utf8),
-        "".join(f"{BACKSLASHES}u{utf16[at : at + 4]}" for at in range(0, len(utf16), 4)),
+        "".join(f"{BACKSLASHES}u{utf16[offset : offset + 4]}" for offset in range(0, len(utf16), 4)),
         f"{BACKSLASHES}(?:x{code:02x}|u{code:08x}|{SHORT_ESCAPES.get(piece) or re.escape(piece)})",
         f"&(?:#0*{code}|#x{code:x}|{ENTITIES.get(piece, 'apos')});",
     ]

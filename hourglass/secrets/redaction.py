@@ -110,17 +110,17 @@ def without_secrets(text: str) -> str:
 def _bare(url: re.Match[str]) -> str:
     scheme, rest = url.groups()
     authority, path = _split(rest)
-    credentials, at, place = authority.rpartition("@")
-    if at and not _is_place(place):
+    credentials, at, host = authority.rpartition("@")
+    if at and not _is_place(host):
         return f"{scheme}://{GONE}"
     if not at and not _is_place(authority):
         # The URL is truncated inside its credentials, or the credentials contain an unencoded slash.
-        place = rest.rpartition("@")[2].partition("/")[0] if "@" in rest else ""
-        return f"{scheme}://{GONE}@{place}" if _is_place(place) and place else f"{scheme}://{GONE}"
+        host = rest.rpartition("@")[2].partition("/")[0] if "@" in rest else ""
+        return f"{scheme}://{GONE}@{host}" if _is_place(host) and host else f"{scheme}://{GONE}"
     path, query, _ = path.partition("?")
     path, fragment, _ = path.partition("#")
-    segments = (one if PLAIN_SEGMENT.fullmatch(one) else GONE for one in path.split("/"))
-    shown = f"{GONE}@{place}" if credentials else place
+    segments = (segment if PLAIN_SEGMENT.fullmatch(segment) else GONE for segment in path.split("/"))
+    shown = f"{GONE}@{host}" if credentials else host
     return (
         f"{scheme}://{shown}{'/'.join(segments)}{f'?{GONE}' if query else ''}{f'#{GONE}' if fragment else ''}"
     )
@@ -128,7 +128,7 @@ def _bare(url: re.Match[str]) -> str:
 
 def _split(rest: str) -> tuple[str, str]:
     """Split a URL without its scheme into the authority and the remainder."""
-    end = next((place for place, one in enumerate(rest) if one in "/?#"), len(rest))
+    end = next((index for index, character in enumerate(rest) if character in "/?#"), len(rest))
     return rest[:end], rest[end:]
 
 
