@@ -205,7 +205,7 @@ def open_zeppelin() -> Iterator[CustomError]:
 
 def _table(errors: Iterable[CustomError], files_by_rule: dict[str, list[str]]) -> list[str]:
     return table(
-        ("error", "error", "reason", "earlier"),
+        ("error", "error", "reason", "checked locally in"),
         (
             (
                 f"`{error.declaration}`<br>`{error.selector}`",

@@ -21,7 +21,7 @@ max_payload: 1048576
 tls {{
   cert_file: {certificate}
   key_file: {key}
-  # TLS from the first byte, so that nobody in between can downgrade the connection.
+  # Start TLS from the first byte, which prevents downgrade attacks.
   handshake_first: true
 }}
 
@@ -70,20 +70,20 @@ cluster {{
   # The name that the other servers announce. By default they announce the IP address, which no certificate contains.
   advertise: {advertised}
   routes: {routes}
-  # Nodes have all servers in their own settings, by the names in the certificates.
+  # Do not advertise servers to clients: nodes already list them under the host names in the certificates.
   no_advertise: true
   tls {{
     cert_file: {certificate}
     key_file: {key}
     ca_file: {authority}
-    # A linked server can do anything, so each side must show a certificate that the authority signed for this cluster.
+    # Cluster peers have full access, so require mutual TLS with certificates from this cluster's CA.
     verify: true
   }}
 }}
 """
 LEAVES = """\
 
-# Sites' own servers: each connects with its key, and has the permissions of the nodes behind it.
+# Each site's leaf node authenticates with its own key, and has the combined permissions of the site's nodes.
 leafnodes {{
   listen: "0.0.0.0:{port}"
   no_advertise: true
@@ -97,10 +97,10 @@ leafnodes {{
 REMOTES = """\
 server_name: {name}
 
-# JetStream requests are renamed on the way: NATS servers do not pass them on under their own name.
+# Remap JetStream requests, because a leaf node does not forward them under their original subject.
 mappings {{ "{asked}>": "{passed}>" }}
 
-# Any server of the cluster.
+# Connect to any server of the cluster.
 leafnodes {{
   remotes: [
     {{

@@ -31,14 +31,14 @@ accounts {{
     ]
   }}
 
-  # Only this account receives the answers to its users.
+  # Replies to guest users stay inside this account.
   GUESTS {{
-    # For each connection. An operator's longest answer has 132 KiB, and a node has some ten subscriptions.
+    # Per-connection limits. An agent's largest response is 132 KiB, and a node has about ten subscriptions.
     limits: {{ max_payload: 262144, max_subscriptions: 100 }}
     users: [
 {guests}
     ]
-    # JetStream requests are renamed on the way: under their own name they would go to this account's JetStream.
+    # Remap JetStream requests, which would otherwise go to this account's own JetStream.
     mappings {{ "{asked}>": "{passed}>" }}
     imports: [
 {imports}
@@ -48,7 +48,7 @@ accounts {{
 """
 SITE = """\
 
-  # Only this account receives the messages of this site's own server. The imports below are all that it passes on.
+  # Messages from this site's leaf node stay inside this account, except for the imports below.
 
   {name} {{
     users: [ {{ nkey: {key}, allowed_connection_types: [LEAFNODE] }} ]
