@@ -754,7 +754,7 @@ class Reason(Enum):
     # ── Phase failures not caused by operators ────────────────────────────────────────────────────
     NOT_ASKED = (
         "not_asked", Fault.AGGREGATOR,
-        "No aggregator sent a request for the phase to the operators.",
+        "No aggregator sent the operators a request for the phase.",
         "All aggregators are down, disconnected from the bus or the chain, or configured for another contract.",
         "Start an aggregator. It resumes all open phases.",
     )

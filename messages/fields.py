@@ -151,7 +151,7 @@ def listed(shape: Shape, most: int) -> Shape:
 
 
 def row(make: Callable[..., Any], take: Callable[[Any], tuple[Any, ...]], **fields: Shape) -> Shape:
-    """Return a codec for a record that is encoded as a fixed-order list. Field names are used only for documentation."""
+    """Return a codec for a record encoded as a fixed-order list. Field names are used only for documentation."""
     packs = tuple(shape.pack for shape in fields.values())
     unpacks = tuple(shape.unpack for shape in fields.values())
 

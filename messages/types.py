@@ -94,7 +94,7 @@ class Proposal:
 
 @dataclass(frozen=True, slots=True)
 class TickCertificate:
-    """Announces that a tick of a CONTINUOUS phase reached quorum. Agents store it, so that no series can omit the tick."""
+    """Announces that a tick of a CONTINUOUS phase reached quorum. Agents store it so that no series omits the tick."""
 
     slot: ObservationSlot
     """The slot of the whole series (tick 0)."""

@@ -166,7 +166,7 @@ SECTIONS = (
 INTRODUCTION = """\
 This page lists the custom errors with which the contracts revert. The selector is the first four bytes of the revert
 data. *Reason* is the [reason code](../reasons.md) that commands, logs and status endpoints report for the error.
-*Checked locally in* names the Python module that rejects the same input before a transaction is sent. That module raises
+*Checked locally in* names the Python module that rejects the same input before a transaction is sent. It raises
 `DefinitionError`, with the name of the custom error as `rule`.
 """
 

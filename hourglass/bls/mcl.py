@@ -30,7 +30,7 @@ Buffer = ctypes.Array[ctypes.c_char]
 
 
 class MclBackend:
-    """Curve arithmetic in mcl. Points are (X, Y, Z) structs in Montgomery form; Z is 1 if affine, 0 for the identity."""
+    """The mcl backend. Points are (X, Y, Z) structs in Montgomery form; Z is 1 if affine, 0 for the identity."""
 
     name = "mcl"
 

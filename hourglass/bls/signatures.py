@@ -120,7 +120,7 @@ def verify(public_key: G2Point, digest: bytes, signature: G1Point, backend: Back
 
 
 def equation_holds(public_key: G2Point, digest: bytes, signature: G1Point, backend: Backend) -> bool:
-    """Check the pairing equation without rejecting the identity. Use only for partial sums, never as a final verdict."""
+    """Check the pairing equation without rejecting the identity. Use it for partial sums, not as a final verdict."""
     return backend.pairing_is_one([(signature, G2_GENERATOR), (-hash_to_g1(digest), public_key)])
 
 

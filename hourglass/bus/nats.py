@@ -271,7 +271,7 @@ class NatsBus(NatsConnection):
             return None
 
     async def last_seen(self, stream: str, durable: str) -> ConsumerState | None:
-        """Return the state of a node's consumer, or None. If key rotation left several, use the most recently active."""
+        """Return a node's consumer state, or None. If key rotation left several, use the most recently active."""
 
         async def fetch_state() -> ConsumerState | None:
             try:

@@ -149,7 +149,7 @@ class Backlog:
     """Upper bound on the node's time offline, by its monotonic clock. Infinite after a process start."""
 
     def age_s(self, stored_at: datetime) -> float:
-        """Return a message's age when the consumer connected, capped at `away_s` in case server clocks differ or jump."""
+        """Return a message's age at connection time, capped at `away_s` in case server clocks differ or jump."""
         return max(0.0, min((self.server_time - stored_at).total_seconds(), self.away_s))
 
 

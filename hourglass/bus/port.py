@@ -173,7 +173,7 @@ class Bus(Protocol):
         ...
 
     async def certified_until(self) -> float | None:
-        """Return the earliest Unix expiry time of the servers' TLS certificates, or None without TLS. Raises BusError."""
+        """Return the earliest Unix expiry time of the server certificates, or None without TLS. Raises BusError."""
         ...
 
 

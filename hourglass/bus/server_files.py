@@ -66,7 +66,7 @@ class ServerFiles:
             write(certificate, issued.certificate.decode())
         if not certificate.exists() and (place.leaves or place.servers[0].name):
             detail = (
-                f"{server_certificate} is your own certificate, but linked servers need certificates from one shared CA: move "
+                f"{server_certificate} is your own certificate, but linked servers need a shared CA: move "
                 "it away."
             )
             raise ConfigError(Reason.INVALID_CONFIG, detail)
@@ -205,6 +205,6 @@ def write(path: Path, text: str, *, secret: bool = False, like: Path | None = No
     if secret and like is not None and like.exists():
         share_as(temporary, like)
     elif secret and path.exists():
-        with suppress(ConfigError):  # another user wrote it, and this one needs it now
+        with suppress(ConfigError):  # the old file belongs to another user
             share_as(temporary, path, but=stat.S_IRWXO)
     temporary.replace(path)

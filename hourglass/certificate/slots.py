@@ -100,7 +100,7 @@ class ObservationSlot(NamedTuple):
 
 
 class Slot(NamedTuple):
-    """Identifies a signing position, in which an operator signs at most one digest. A phase's digest binds all fields."""
+    """A signing position, in which an operator signs at most one digest. A phase's digest binds all fields."""
 
     chain_id: ChainId
     state_machine: Address

@@ -81,7 +81,7 @@ def _allowed() -> Iterator[tuple[Path, str]]:
 
 
 def _list() -> Path | None:
-    """Return the trust list's path, or None without a home folder. Relative paths could point into an untrusted folder."""
+    """Return the trust list's path, or None without a home folder. A relative path is unsafe and is ignored."""
     configured = os.environ.get("XDG_CONFIG_HOME", "")
     base = configured if os.path.isabs(configured) else os.path.expanduser("~/.config")
     return Path(base, "hourglass", "trusted") if os.path.isabs(base) else None

@@ -43,7 +43,7 @@ def load_workflow(spec: str) -> Workflow:
 
 
 def load_for_handlers(spec: str) -> Workflow:
-    """Load a workflow in the handler process. Raises ConfigError(UNKNOWN_NAME), or any error from the workflow's code."""
+    """Load a workflow in the handler process. Raises ConfigError(UNKNOWN_NAME), or any error of the loaded code."""
     location, name = _parts(spec)
     # An edit restarts the process. Loading a second copy of a module here would break pickling and shared state.
     _executed.expires = False

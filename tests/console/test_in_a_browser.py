@@ -236,7 +236,7 @@ async def test_operators_are_told_by_what_they_did(shown: Scene, visit: Open) ->
     page = await visit(shown.url + "operators")
     worst = page.locator(".operators tbody tr").first
     await expect(worst).to_contain_text("operator-5")
-    await expect(worst).to_contain_text("The operator signed another value than the quorum.")
+    await expect(worst).to_contain_text("The operator signed a different value than the quorum.")
     await expect(page.locator(".operators tbody tr").last).to_contain_text("100 %")
     await expect(page.locator("#evidence")).to_contain_text("one and other")
 

@@ -150,7 +150,7 @@ async def test_a_server_that_stores_nothing_is_named_everywhere_until_it_is_rest
         await until_both_say(node, Reason.BUS_FULL, "restart the server")
     asked = ("why", "0x" + execution.hex(), "-n", str(network.network_file))
     why = await asyncio.to_thread(commands.run, *asked, cwd=network.folder)
-    assert "the bus stores no more messages" in why.stdout
+    assert "the bus has run out of storage" in why.stdout
 
     resource.prlimit(network.nats.process.pid, resource.RLIMIT_FSIZE, (UNLIMITED, UNLIMITED))
     who = str(aggregator.account.address)

@@ -54,7 +54,7 @@ async def test_a_second_agent_signs_nothing_until_the_first_has_gone(workflows: 
                 assert await play.until_ended(await play.execute(spec)) is ExecutionStatus.COMPLETED
                 assert not starting.done()
                 told = await asyncio.to_thread(complaint, f"http://127.0.0.1:{port}")
-                assert "bus key: Another process takes this agent's requests" in str(told)
+                assert "bus key: Another process is consuming this agent's requests" in str(told)
                 assert '"signed"' not in second.log.read_text()
                 await first.kill()
                 await starting

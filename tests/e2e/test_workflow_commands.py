@@ -86,7 +86,7 @@ def test_a_network_says_whether_its_operator_sets_can_do_the_work(shell: Shell) 
     assert rules(report, "warning") == [("price", "any_stake"), ("release", "one_can_stop_it")]
     assert [one["operator set"][-2:] for one in report["phases"]] == ["/1", "/1"]
     texts = [one["text"] for one in report["phases"][1]["findings"]]
-    assert "3 of 5 operators can decide." in texts
+    assert "3 of 5 operators can form a quorum." in texts
     shown = shell.run("workflow", "validate", f"{GATES}:gates").stdout
     assert "can't be met without operator-1." in shown, "operators by their names"
 

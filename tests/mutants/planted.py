@@ -156,8 +156,8 @@ MUTANTS = (
         "the threshold is halved",
         "half of the required stake suffices",
         "hourglass/certificate/stake_tally.py",
-        "        have * FULL >= threshold * whole for have, whole in zip(signed, total, strict=True)",
-        "        have * FULL >= threshold * whole // 2 for have, whole in zip(signed, total, strict=True)",
+        "        signed_weight * FULL >= threshold * total_weight",
+        "        signed_weight * FULL >= threshold * total_weight // 2",
     ),
     Mutant(
         "a phase needs every signer",
@@ -347,8 +347,8 @@ MUTANTS = (
         "every node may listen to all inboxes",
         "it can read the answers that are meant for others",
         PERMISSIONS,
-        '    return Permissions((*access.publishes, *asks), (f"{inbox}.>",))',
-        '    return Permissions((*access.publishes, *asks), (f"{INBOX}.>",))',
+        '    return Permissions((*access.publishes, *api_subjects), (f"{inbox}.>",))',
+        '    return Permissions((*access.publishes, *api_subjects), (f"{INBOX}.>",))',
     ),
     # Console
     Mutant(

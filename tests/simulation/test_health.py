@@ -115,7 +115,7 @@ async def test_a_node_cut_off_from_the_bus_says_so_and_need_not_be_started_again
         assert [name for name, one in told["checks"].items() if not one["passes"]] == ["bus"]
         code, said = await probe(port)
         assert code == 1
-        assert said.startswith("bus: The bus does not answer.")
+        assert said.startswith("bus: The bus does not respond.")
         assert await probe(port, "/livez") == (0, "")
 
 

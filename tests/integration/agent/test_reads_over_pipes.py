@@ -106,6 +106,6 @@ async def test_they_read_side_by_side_and_nobody_signs_what_a_failed_read_made_o
         with pytest.raises(HandlerError) as late:
             await perform("waits", timeout_s=0.3)
         assert late.value.reason is Reason.HANDLER_TIMED_OUT
-        with pytest.raises(HandlerError, match="none is available here"):
+        with pytest.raises(HandlerError, match="no chain is available here"):
             await perform("reads", is_told=False)
         assert INTS.decode(await perform("reads"))

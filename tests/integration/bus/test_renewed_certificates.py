@@ -40,7 +40,7 @@ async def test_the_command_renews_a_running_server_s_certificate_and_no_node_is_
         await bus.connect(agent(ALICE))
 
         (tmp_path / "authority.key").unlink()
-        with pytest.raises(ConfigError, match="back for this run"):
+        with pytest.raises(ConfigError, match="for this run: the CA key is needed"):
             CliRunner().invoke(app, ["bus", "renew", str(tmp_path)], catch_exceptions=False)
 
 

@@ -110,7 +110,7 @@ async def test_with_a_disabled_root_nothing_is_started_and_validate_says_why(wor
         (found,) = (
             one for one in check_operator_sets(ONE_PHASE, [state], ChainTime(0)) if one.rule == "RootDisabled"
         )
-        assert "Wait for the next one" in found.text
+        assert "Wait for the next table" in found.text
         await world.transport()
         await require_valid_tables(chain, workflow)
 

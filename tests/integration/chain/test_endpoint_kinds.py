@@ -171,7 +171,7 @@ async def test_an_endpoint_that_redirects_for_ever_is_left() -> None:
 async def test_what_is_no_header_is_refused_and_not_shown(lines: str, tmp_path: Path) -> None:
     file = tmp_path / "headers"
     file.write_text(lines)
-    with pytest.raises(ConfigError, match="a header's name, a colon, and its value") as refused:
+    with pytest.raises(ConfigError, match="must have the form `Header-Name: value`") as refused:
         async with open_endpoint(EndpointConfig("http://a", HeadersConfig(file=file)), 1.0):
             pass
     assert "s3cr3t" not in str(refused.value)

@@ -261,7 +261,7 @@ def no_folder(settings: dict[str, Any], folder: Path) -> None:
     [
         (key_of_another, "operator set", Reason.KEY_UNREGISTERED, "`bls_key` that is registered", Grade.F),
         (wrong_password, "keys", Reason.KEY_UNUSABLE, "the password", Grade.F),
-        (absent_signer, "keys", Reason.SIGNER_UNREACHABLE, "Start it", Grade.F),
+        (absent_signer, "keys", Reason.SIGNER_UNREACHABLE, "Start the remote signer", Grade.F),
         (other_chain, "endpoint", Reason.WRONG_CHAIN, "`chain.chain_id`", Grade.F),
         (no_endpoint, "endpoint", Reason.CHAIN_UNREACHABLE, "`chain.rpc_url`", Grade.F),
         (dead_fallback, "endpoint", Reason.CHAIN_UNREACHABLE, "`chain.fallback_rpc_urls[0]`", Grade.B),

@@ -135,9 +135,9 @@ def test_an_operator_is_indispensable_if_all_others_together_do_not_suffice(
 
 def test_a_set_that_can_do_the_work_is_left_in_peace_and_described() -> None:
     assert said(phase("only")) == []
-    assert text("operators", phase("only")) == "2 of 5 operators can decide."
+    assert text("operators", phase("only")) == "2 of 5 operators can form a quorum."
     assert "holds 150 stake" in text("stake", phase("only"))
-    assert text("freshness", phase("only")) == "Its table never goes stale."
+    assert text("freshness", phase("only")) == "The operator table never goes stale."
 
 
 def test_a_set_without_a_table_can_work_nothing() -> None:
@@ -212,7 +212,7 @@ def test_a_verifier_that_keeps_its_rows_to_itself_leaves_the_number_of_operators
 
 def test_with_several_kinds_of_stake_the_number_is_a_lower_bound() -> None:
     two = state(((10, 1), (10, 1), (10, 98)))
-    assert text("operators", phase("only"), two) == "At least 2 of 3 operators can decide."
+    assert text("operators", phase("only"), two) == "At least 2 of 3 operators can form a quorum."
 
 
 @pytest.mark.parametrize(("late_s", "warned"), [(700, False), (701, True)])

@@ -79,7 +79,7 @@ def test_nothing_in_it_can_be_changed(changes: dict[str, Any]) -> None:
     ],
 )
 def test_another_stream_s_value_is_none_of_this_one(changes: dict[str, Any]) -> None:
-    with pytest.raises(RefusedError, match="something else"):
+    with pytest.raises(RefusedError, match="does not sign this stream value"):
         check(signed(source=replace(SOURCE, **changes)))
 
 
@@ -89,5 +89,5 @@ def test_too_little_stake_proves_nothing() -> None:
 
 
 def test_a_phase_s_result_is_no_value() -> None:
-    with pytest.raises(RefusedError, match="something else"):
+    with pytest.raises(RefusedError, match="does not sign this stream value"):
         check(signed(replace(VALUE, tick=Tick(0))))

@@ -82,7 +82,7 @@ async def test_a_command_that_reads_loads_no_more_than_it_needs(
         chain = {"rpc_url": url, "chain_id": 1, "state_machine": str(MACHINE)}
         network.write_text(json.dumps({"chain": chain}), "utf-8")
         modules, problem = await loaded(*arguments, "--network", str(network))
-    assert b"The chain endpoint does not answer" in problem, "it came to reading the chain"
+    assert b"The chain endpoint does not respond" in problem, "it came to reading the chain"
     assert not_needed & modules == set()
 
 

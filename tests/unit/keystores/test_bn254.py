@@ -257,7 +257,7 @@ def test_a_keystore_of_eigenlayer_cli_is_read_as_it_stands() -> None:
     public = SECRET.public_key(MCL).g1
     keystore = {"pubKey": f"E([{public.x},{public.y}])", "crypto": LEGACY["crypto"]}
     assert read_keystore(json.dumps(keystore).encode(), "pw", MCL).scalar == SECRET.scalar
-    with pytest.raises(ConfigError, match="Its public key is"):
+    with pytest.raises(ConfigError, match="The keystore's public key is"):
         read_keystore(json.dumps(keystore | {"pubKey": "E([1,2])"}).encode(), "pw", MCL)
 
 

@@ -51,7 +51,7 @@ def test_each_chain_has_its_own(project: Path, monkeypatch: pytest.MonkeyPatch) 
     monkeypatch.setenv(CHAIN, "17000")
     assert feed_of(project) == OTHER
     monkeypatch.setenv(CHAIN, "1")
-    with pytest.raises(DefinitionError, match=r"no address of 'PriceFeed' on chain 1: `hourglass deploy"):
+    with pytest.raises(DefinitionError, match=r"no address of 'PriceFeed' on chain 1: deploy the contract"):
         feed_of(project)
 
 
@@ -72,7 +72,7 @@ def test_what_was_loaded_for_one_chain_is_not_sent_to_another(
     sent = b"setConsumer " + feed_of(project)
     require_own_chain(sent, 17_000)
     with pytest.raises(
-        ConfigError, match=rf"chain 17000, where 'PriceFeed' is {OTHER}, and this is chain 1: set"
+        ConfigError, match=rf"chain 17000, where 'PriceFeed' is {OTHER}, but this is chain 1: set"
     ):
         require_own_chain(sent, 1)
     write_addresses(project, 1, {"PriceFeed": OTHER})

@@ -148,7 +148,7 @@ def test_a_workflow_may_be_in_a_package(
 
 LOAD_ALL = """
 import pickle, sys
-from hourglass import workflow_files
+from hourglass.project import workflow_files
 workflows = [getattr(workflow_files, sys.argv[1])(spec) for spec in sys.argv[2:]]
 for workflow in workflows:
     if sys.argv[1] == "load_for_handlers":

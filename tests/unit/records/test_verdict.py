@@ -156,7 +156,7 @@ def test_observers_without_a_proposal_wait_for_an_aggregator() -> None:
     full = (Problem(Reason.BUS_FULL.code, Source.AGGREGATOR),)
     unproposed = explain(is_open, Answers(observed, full, from_aggregator=True))
     assert unproposed.cause is Reason.BUS_FULL
-    assert "which is enough: the bus stores no more messages" in sentence(unproposed)
+    assert "which is enough: the bus has run out of storage" in sentence(unproposed)
 
 
 def test_operators_are_not_blamed_for_answers_that_the_bus_does_not_store_now() -> None:
@@ -204,7 +204,7 @@ def test_nobody_is_blamed_who_was_first_asked_after_the_deadline() -> None:
     late = explain(attempt(), replace(with_problems(back), is_complete=True, asked_at=DEADLINE + 34.0))
     assert (late.cause, late.misses) == (Reason.NOT_ASKED, ())
     assert sentence(late).startswith(
-        "Phase 0 (agree) timed out at 0.0 % of the 66.67 % it needed: no aggregator asked the operators about the "
+        "Phase 0 (agree) timed out at 0.0 % of the 66.67 % it needed: no aggregator sent the operators a request for the "
         "phase (the first request came 34 s after the deadline"
     )
     one_was_there = joined((late.answers, Answers(asked_at=STARTED_AT + 1.0)))

@@ -100,9 +100,9 @@ def test_a_token_goes_nowhere_but_where_it_was_sent() -> None:
 
 def test_an_answer_without_end_is_given_up(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(http_fetch, "MOST_BYTES", 1_000_000)
-    with serving() as url, pytest.raises(OSError, match="more than"):
+    with serving() as url, pytest.raises(OSError, match="larger than"):
         fetch(Request(f"{url}/endless"), 5, 60)
-    with serving() as url, pytest.raises(TimeoutError, match="takes too long"):
+    with serving() as url, pytest.raises(TimeoutError, match="timed out"):
         fetch(Request(f"{url}/dripping"), 5, 0.2)
 
 

@@ -152,7 +152,9 @@ def test_an_address_that_its_capitals_belie_is_refused(tmp_path: Path) -> None:
         (tmp_path / "settings.yaml").write_text(CHAIN.replace("0x" + "5a" * 20, written))
         assert load_settings(tmp_path / "settings.yaml", NetworkConfig).chain.state_machine == right
     said = refusal(tmp_path, CHAIN.replace("0x" + "5a" * 20, right.replace("E94C9", "E94C8")))
-    assert said == "line 4, column 3: `chain.state_machine`: invalid checksum (EIP-55); copy it again."
+    assert (
+        said == "line 4, column 3: `chain.state_machine`: invalid checksum (EIP-55); copy the address again."
+    )
 
 
 def test_all_that_is_wrong_is_told_line_by_line(tmp_path: Path) -> None:
