@@ -982,7 +982,7 @@ class Reason(Enum):
 ),
         (
 "Wait: these executions resume within 24 hours. To change the limit, see "
-            "docs/operators/run-an-aggregator.md#what-strangers-can-cost."
+            "docs/operators/run-an-aggregator.md#spending-limit-for-third-party-executions."
 ),
     )
     STREAM_DECLINED = (

@@ -394,7 +394,7 @@ async def test_a_server_without_tls_is_refused_by_name_if_the_settings_want_it(
         config = BusConfig(url=f"{scheme}://127.0.0.1:{plain.port}", tls=tls, connect_timeout_s=NEVER_S)
         error = await refusal(NatsBus.connect(config).__aenter__())
     assert error.reason is Reason.BUS_UNTRUSTED
-    assert "offers no TLS" in error.detail
+    assert "does not support TLS" in error.detail
 
 
 async def test_a_server_that_leaves_tls_to_its_clients_is_spoken_to_with_it(tmp_path: Path) -> None:

@@ -39,7 +39,7 @@ async def test_the_webhook_gets_an_alert_and_its_end_and_a_wrong_token_is_told_w
         assert PATH not in refused
         assert "another token" not in refused
     away = await asyncio.to_thread(commands.run, *ask, cwd=tmp_path)
-    assert "does not answer" in commands.refusal(away, code=3)
+    assert "does not respond" in commands.refusal(away, code=3)
 
 
 def test_settings_that_name_nobody_or_no_alert_are_told_apart(tmp_path: Path) -> None:

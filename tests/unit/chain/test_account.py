@@ -144,7 +144,7 @@ def test_a_secret_that_has_not_arrived_is_no_password(
 
 def test_a_variable_that_is_not_there_is_named(tmp_path: Path) -> None:
     (tmp_path / "key").write_text(json.dumps(KEYSTORE))
-    with pytest.raises(ConfigError, match="no NOT_THERE"):
+    with pytest.raises(ConfigError, match="NOT_THERE is not set"):
         load_account(KeyConfig(file=tmp_path / "key", password_env="NOT_THERE"))
 
 

@@ -204,8 +204,8 @@ def test_nobody_is_blamed_who_was_first_asked_after_the_deadline() -> None:
     late = explain(attempt(), replace(with_problems(back), is_complete=True, asked_at=DEADLINE + 34.0))
     assert (late.cause, late.misses) == (Reason.NOT_ASKED, ())
     assert sentence(late).startswith(
-        "Phase 0 (agree) timed out at 0.0 % of the 66.67 % it needed: no aggregator sent the operators a request for the "
-        "phase (the first request came 34 s after the deadline"
+        "Phase 0 (agree) timed out at 0.0 % of the 66.67 % it needed: no aggregator sent the operators a request "
+        "for the phase (the first request came 34 s after the deadline"
     )
     one_was_there = joined((late.answers, Answers(asked_at=STARTED_AT + 1.0)))
     in_time = explain(attempt(), one_was_there)
