@@ -1,4 +1,4 @@
-"""What an operator can have done about a phase attempt, and the SLA tiers that come of it."""
+"""Generates the reference page on participation outcomes and SLA tiers."""
 
 from inspect import cleandoc
 
@@ -8,13 +8,14 @@ from hourglass.cli.config.schema import one_line
 from hourglass.records.scores import Tier
 from hourglass.records.standings import Standing
 
-INTRODUCTION = """\
-What `hourglass operator score` counts and says. How, and from what: [participation.md](../operators/participation.md).
-"""
+INTRODUCTION = (
+    'This page lists the participation outcomes ("standings") and SLA tiers that `hourglass operator score` '
+    "reports. [The participation guide](../operators/participation.md) explains how they are computed.\n"
+)
 
 
 def page() -> str:
-    """docs/reference/participation.md."""
+    """Return the contents of docs/reference/participation.md."""
     lines = [NOTE + "# Participation: standings and SLA tiers\n", INTRODUCTION, "## Standings\n"]
     lines += table(
         ("standing", "counts", "meaning"),

@@ -1,9 +1,11 @@
-"""The `hourglass` command, one file per noun. A command that waits for something is a coroutine.
+"""The `hourglass` command-line interface. Commands that wait for I/O are coroutines.
 
-`commands.py` loads a command's file when the command runs, and `context.py` has what commands need of a network.
+`commands.py` imports a command's module only when the command runs. `common/context.py` gives commands access to the
+network's settings, chain and account.
 """
 
 import gc
 
-# Loading a command makes up to 100,000 objects and no garbage. Python would look for some after every 700 of them.
+# Importing a command allocates up to 100,000 objects and creates no garbage. Raise the threshold, because by default
+# the garbage collector runs after every 700 allocations.
 gc.set_threshold(200_000)

@@ -1,4 +1,4 @@
-"""`python -m hourglass.cli`."""
+"""Entry point for `python -m hourglass.cli`."""
 
 from hourglass.cli.app import main
 

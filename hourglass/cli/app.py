@@ -1,4 +1,4 @@
-"""The root of the command. Only this module turns errors into messages and exit codes."""
+"""Entry point of the `hourglass` command. Converts uncaught errors into messages and exit codes."""
 
 import atexit
 import errno
@@ -19,12 +19,12 @@ from hourglass.errors import HourglassError
 INTERRUPTED = 130
 """The exit code that shells expect after Ctrl-C."""
 FULL = frozenset({errno.ENOSPC, errno.EDQUOT})
-"""The disk, or the user's quota, is full."""
+"""Error numbers for a full disk or an exceeded disk quota."""
 
 app = typer.Typer(
     name="hourglass",
     cls=Root,
-    help="Multi-phase workflows for EigenLayer AVSs, with a BLS quorum of stake behind every phase.",
+    help="Run multi-phase workflows for EigenLayer AVSs, with each phase certified by a stake quorum.",
     no_args_is_help=True,
     pretty_exceptions_enable=False,
     rich_markup_mode="rich",
@@ -43,14 +43,14 @@ def root(
         bool, typer.Option("--version", callback=_show_version, is_eager=True, help="Show the version.")
     ] = False,
 ) -> None:
-    """Multi-phase workflows for EigenLayer AVSs, with a BLS quorum of stake behind every phase.
+    """Run multi-phase workflows for EigenLayer AVSs, with each phase certified by a stake quorum.
 
-    Exit codes: 0 fine, 1 the workflow failed, 2 usage, 3 unreachable, 4 timeout.
+    Exit codes: 0 success, 1 workflow failed, 2 usage error, 3 service unreachable, 4 timeout.
     """
 
 
 def _cause(error: Exception) -> Exception:
-    """The first error in the groups that tasks raise. A file that can't be used was named by the user."""
+    """Unwrap exception groups to their first error, and convert file errors to ConfigError."""
     while isinstance(error, ExceptionGroup):
         error = error.exceptions[0]
     if isinstance(error, OSError) and error.filename is not None:
@@ -59,15 +59,15 @@ def _cause(error: Exception) -> Exception:
 
 
 def _tell_mined_calls() -> None:
-    """Money may have been spent before a command fails."""
+    """Print the transactions that were already mined, because a failed command may have spent money."""
     sending = sys.modules.get("hourglass.cli.common.sending")
     if sending is not None and (told := sending.mined_calls_text()):
         typer.echo(told, err=True)
 
 
 def main() -> None:
-    """Run the command. Every failure becomes a sentence that says what to do, never a traceback."""
-    # Collecting garbage at exit takes a fifth of a second where a command has loaded much.
+    """Run the CLI. Failures are reported as error messages with a suggested fix instead of tracebacks."""
+    # Skip garbage collection at exit, which takes about 0.2 s after large imports.
     atexit.register(gc.freeze)
     print_anything()
     try:

@@ -1,6 +1,6 @@
-"""All commands, imported only when needed.
+"""Registry of the top-level commands, which are imported lazily.
 
-So a command starts without the libraries of the others, and shell completion is fast.
+Lazy imports let a command start without loading other commands' dependencies, and keep shell completion fast.
 """
 
 from collections.abc import Iterator, Mapping
@@ -156,11 +156,11 @@ SECTIONS = {
 """The commands by audience, in the order of `hourglass --help`."""
 COMMANDS = {name: entry for section in SECTIONS.values() for name, entry in section.items()}
 DEVTOOLS = "hourglass.devtools"
-"""An installation may omit this package."""
+"""The developer tools package, which an installation may omit."""
 
 
 class OnDemand(Mapping[str, Any]):
-    """Imports each command at its first use."""
+    """A mapping of command names to commands that imports each command on first access."""
 
     def __getitem__(self, name: str) -> Any:
         """Raises KeyError for an unknown command."""
@@ -175,7 +175,7 @@ class OnDemand(Mapping[str, Any]):
 
 @cache
 def _made(name: str, entry: Entry) -> Any:
-    # The list of commands loads none of what they share.
+    # Imported here so that listing the commands does not load their shared code.
     from hourglass.cli.common.context import with_options
 
     module, _, attribute = entry.target.partition(":")
@@ -191,7 +191,7 @@ def _made(name: str, entry: Entry) -> Any:
 
 
 class Root(Group):
-    """The `hourglass` command itself."""
+    """The root command group of the `hourglass` CLI."""
 
     def __init__(self, **attributes: Any) -> None:
         super().__init__(**attributes)
@@ -224,7 +224,7 @@ class Root(Group):
             self.commands = whole
 
     def shell_complete(self, ctx: Any, incomplete: str) -> list[Any]:
-        """Complete names only: descriptions would need every command's import."""
+        """Complete command names without descriptions, which would require importing every command."""
         from typer._click.shell_completion import CompletionItem
 
         found = [CompletionItem(name) for name in COMMANDS if name.startswith(incomplete)]

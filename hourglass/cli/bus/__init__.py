@@ -1,1 +1,1 @@
-"""`hourglass bus`: nodes' keys, and settings of secured NATS servers."""
+"""`hourglass bus`: manages node keys and the configuration of secured NATS servers."""

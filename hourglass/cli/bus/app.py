@@ -1,4 +1,4 @@
-"""`hourglass bus`: creates nodes' keys, and settings of NATS servers that admit only these nodes."""
+"""`hourglass bus`: generates node keys, and NATS server configuration that admits only those nodes."""
 
 from datetime import UTC, datetime
 from pathlib import Path
@@ -25,13 +25,13 @@ app.command()(renew)
 
 @app.command()
 def key(
-    file: Annotated[Path, typer.Argument(help="The file with the private key.")],
+    file: Annotated[Path, typer.Argument(help="Path to the private key file.")],
     output: Output = Format.table,
 ) -> None:
-    """Print the public half of a node's bus key. Create the key if the file does not exist.
+    """Print the public key for a node's bus key file. Generate the key if the file does not exist.
 
-    Send the public half to whoever runs the bus, and to nobody else. Keep the file on this host, and name it as
-    `bus.nkey_seed_file`.
+    Send the public key only to the bus administrator. Keep the private key file on this host, and set
+    `bus.nkey_seed_file` to its path.
     """
     if not file.exists():
         write_new(file, f"{new_seed()}\n".encode())
@@ -41,41 +41,50 @@ def key(
 @app.command()
 async def init(
     context: Context,
-    folder: Annotated[Path, typer.Argument(help="The folder to write. Existing keys are kept.")],
+    folder: Annotated[Path, typer.Argument(help="Output directory. Existing keys are kept.")],
     operator_sets: Annotated[
         list[str] | None,
         typer.Option(
             "--operator-set",
-            help="AVS/NUMBER, or a NUMBER in the state machine's own AVS. Required the first time. *",
+            help="Operator set, as AVS/NUMBER or as a NUMBER in the state machine's AVS. Required on the "
+            "first run. *",
         ),
     ] = None,
     operators: Annotated[
         list[str] | None,
         typer.Option(
-            "--operator", help="An operator's address. Default: the operators in the sets' newest tables."
+            "--operator",
+            help="Operator address to admit. Default: all operators in the latest operator tables.",
         ),
     ] = None,
     aggregators: Annotated[
         list[str] | None,
-        typer.Option("--aggregator", help="An aggregator's address. Default: the state machine's list."),
+        typer.Option(
+            "--aggregator",
+            help="Aggregator address to admit. Default: the aggregators listed in the state machine.",
+        ),
     ] = None,
     observers: Annotated[
         list[str] | None,
-        typer.Option("--observer", help="A name for a node that reads everything and publishes nothing. *"),
+        typer.Option(
+            "--observer", help="Name of a read-only node, which can read all messages but not publish. *"
+        ),
     ] = None,
     public_keys: Annotated[
         list[str] | None,
         typer.Option(
             "--public-key",
             metavar="NODE=KEY",
-            help="NODE=KEY for a node that made its own key with `hourglass bus key`. Others get one.",
+            help="Public key of a node that generated its own key with `hourglass bus key`. Keys are "
+            "generated for all other nodes.",
         ),
     ] = None,
     hosts: Annotated[
         list[str] | None,
         typer.Option(
             "--host",
-            help="The single server's name or address. Nodes connect to the first. Default: this machine. *",
+            help="Host name or address of a standalone server. Nodes connect to the first one given. "
+            "Default: localhost. *",
         ),
     ] = None,
     servers: Annotated[
@@ -83,57 +92,65 @@ async def init(
         typer.Option(
             "--server",
             metavar="NAME=HOST",
-            help="A server of a cluster of three or five. Further names and addresses follow after commas. *",
+            help="Server in a cluster of three or five. Separate additional host names or addresses with "
+            "commas. *",
         ),
     ] = None,
     leaves: Annotated[
         list[str] | None,
-        typer.Option("--leaf", metavar="NAME=HOST", help="A site's own server, linked to the others. *"),
+        typer.Option(
+            "--leaf",
+            metavar="NAME=HOST",
+            help="Leaf server: a site-local server that links to the main servers. *",
+        ),
     ] = None,
     behind: Annotated[
         list[str] | None,
-        typer.Option("--behind", metavar="NODE=LEAF", help="A node that connects to its site's server. *"),
+        typer.Option("--behind", metavar="NODE=LEAF", help="Connect this node through this leaf server. *"),
     ] = None,
     port: Annotated[
-        int | None, typer.Option(min=1, max=65_535, help="The servers' port for nodes. Default: 4222. *")
+        int | None, typer.Option(min=1, max=65_535, help="Port that nodes connect to. Default: 4222. *")
     ] = None,
     listen: Annotated[
         str | None,
         typer.Option(
             metavar="ADDRESS",
-            help="The address on which the single server listens. Default: 127.0.0.1 without any other --host, else "
-            "0.0.0.0. In a container use 0.0.0.0. *",
+            help="Listen address of a standalone server. Default: 127.0.0.1 if every --host is a loopback "
+            "address, otherwise 0.0.0.0. In a container, use 0.0.0.0. *",
         ),
     ] = None,
     with_former_keys: Annotated[
         bool,
         typer.Option(
             "--with-former-keys",
-            help="Until the next run, also accept the keys that this run replaces, so that no node is cut off.",
+            help="Keep accepting the keys that this run replaces until the next run, so that no node is "
+            "disconnected.",
         ),
     ] = False,
     installed_in: Annotated[
         Path | None,
         typer.Option(
-            "--installed-in", help="The folder of a node's files on its own host. Default: /etc/hourglass. *"
+            "--installed-in",
+            help="Directory where each node's files are installed on its host. Default: /etc/hourglass. *",
         ),
     ] = None,
     servers_installed_in: Annotated[
         Path | None,
         typer.Option(
             "--servers-installed-in",
-            help="The same for a server of a cluster or a site. Default: /etc/nats. *",
+            help="Directory where a cluster or leaf server's files are installed. Default: /etc/nats. *",
         ),
     ] = None,
     output: Output = Format.table,
 ) -> None:
-    """Write settings for NATS servers that know each node by its key, and permit it only its own work.
+    """Generate NATS server configuration that authenticates each node by key and grants it only the permissions it
+    needs.
 
-    Run it again whenever an operator set changes, and reload the servers. Remaining nodes keep their keys, new ones
-    get one, and removed ones are no longer admitted. The command prints what has changed.
+    Run this command again whenever an operator set changes, then reload the servers. Existing nodes keep their keys,
+    new nodes get a key, and removed nodes lose access. The command prints the changes.
 
-    It remembers options marked *: omit one to keep it, repeat it for several values, or give an empty value to remove
-    it.
+    Options marked * are saved between runs. Omit an option to keep its saved value, repeat it to give several values,
+    or pass an empty value to clear it.
     """
     choices = load_options(
         folder,
@@ -160,13 +177,13 @@ async def init(
         choices.observers,
         tuple(public_keys or ()),
     )
-    with working("Asking the chain for the sets' operators"):
+    with working("Reading the operator sets from the chain"):
         members = await find_members(wanted, context.chain)
-    # Options of earlier runs may name an operator that has left since.
+    # Validate only the options given in this run: saved options may name an operator that has since left.
     told = {one.partition("=")[0] for one in behind or () if one}
     if strange := sorted(told - {one.name for one in members}):
         names = ", ".join(one.name for one in members)
-        raise unknown_name(f"--behind {strange[0]}: unknown node; there are {names}.")
+        raise unknown_name(f"--behind {strange[0]}: unknown node; expected one of {names}.")
     changes = write_bus(folder, members, place, datetime.now(UTC), with_former_keys)
     save_options(folder, choices)
     show(output, f"Nodes of the bus in {folder}", _rows(changes))
@@ -199,8 +216,14 @@ def _next_steps(folder: Path, place: Topology, changes: BusChanges) -> str:
         lines.append(f"Copy each folder in {folder}/servers to its server, as {place.servers_in}.")
     if len(place.servers) > 1:
         lines += [
-            f"Restart one server at a time: nats-server --signal ldm={there}/nats.pid, start it when it has exited,",
-            f"and go on when http://127.0.0.1:{MONITOR_PORT}/healthz returns 200 on its host.",
+            (
+                f"Restart one server at a time: run nats-server --signal ldm={there}/nats.pid, and start the server "
+                "again after it exits."
+            ),
+            (
+                f"Continue with the next server when http://127.0.0.1:{MONITOR_PORT}/healthz returns 200 on the "
+                "restarted host."
+            ),
         ]
         lines += [
             f'{folder_of(folder, server.name) / OWN} has no port for /healthz: add http: "127.0.0.1:{MONITOR_PORT}" '
@@ -211,7 +234,7 @@ def _next_steps(folder: Path, place: Topology, changes: BusChanges) -> str:
     if changes.relinked:
         lines.append("Restart running servers, one by one: a reload does not apply all changes.")
     lines += [
-        f"{one} expires within 60 days: put authority.key back for a moment, and run `hourglass bus renew`."
+        f"{one} expires within 60 days: temporarily restore authority.key, and run `hourglass bus renew`."
         for one in changes.ending
     ]
     return "\n".join(lines)

@@ -1,4 +1,4 @@
-"""Finds the members of a secured bus: by operator sets on the chain, or by name."""
+"""Resolves the members of a secured bus from command-line options and on-chain operator sets."""
 
 import re
 from collections.abc import Awaitable, Callable
@@ -22,7 +22,7 @@ Sets = tuple[OperatorSetId, ...]
 
 @dataclass(frozen=True, slots=True)
 class NamedMembers:
-    """The members as the command line names them."""
+    """The bus members given on the command line."""
 
     operator_sets: tuple[str, ...]
     operators: tuple[str, ...]
@@ -34,9 +34,9 @@ class NamedMembers:
 async def find_members(
     wanted: NamedMembers, connect: Callable[[], Awaitable[EvmChain]]
 ) -> tuple[BusMember, ...]:
-    """Find all members; those not named are read from the chain. Raises ChainError or ConfigError.
+    """Return all bus members, reading from the chain those not given explicitly. Raises ChainError or ConfigError.
 
-    `connect` opens the chain once, and is only called if something is not named.
+    `connect` returns the shared chain connection. It is called only if a chain read is needed.
     """
     home = ""
     if not (wanted.operators and wanted.aggregators and all("/" in one for one in wanted.operator_sets)):
@@ -47,7 +47,8 @@ async def find_members(
     aggregators = tuple(map(address_of, wanted.aggregators)) or await (await connect()).aggregators()
     if not aggregators:
         raise invalid_config(
-            "The state machine lists no aggregator, and only aggregators create the streams: name --aggregator."
+            "The state machine lists no aggregator, and only aggregators create the NATS streams: pass "
+            "--aggregator."
         )
     plans = {agent_consumer(one): agent_access(one, its) for one, its in sets_of.items()}
     plans |= {aggregator_consumer(one): aggregator_access(one, sets) for one in aggregators}
@@ -55,13 +56,13 @@ async def find_members(
     keys = dict(map(_public_key, wanted.public_keys))
     if strangers := sorted(keys.keys() - plans.keys()):
         raise unknown_name(
-            f"--public-key {strangers[0]}: unknown node; there are {', '.join(sorted(plans))}."
+            f"--public-key {strangers[0]}: unknown node; expected one of {', '.join(sorted(plans))}."
         )
     return tuple(BusMember(name, plan, keys.get(name)) for name, plan in plans.items())
 
 
 async def _operators(chain: EvmChain, sets: Sets) -> dict[Address, Sets]:
-    """Each operator in the sets' newest tables, with its sets."""
+    """Map each operator in the latest operator tables to the operator sets that it belongs to."""
     sets_of: dict[Address, Sets] = {}
     for which in sets:
         table = (await operator_set_state(chain, which)).table
@@ -76,7 +77,8 @@ async def _operators(chain: EvmChain, sets: Sets) -> dict[Address, Sets]:
 def _public_key(text: str) -> tuple[str, str]:
     name, _, key = text.partition("=")
     if "-" not in name:
-        # Every node's name has a hyphen, and no seed has one. This may be a seed, so it is not repeated.
+        # Node names always contain a hyphen and NKEY seeds never do. This value may be a secret seed, so do not echo
+        # it.
         raise invalid_config("--public-key: expected NODE=KEY, a node and its public NKEY.")
     try:
         return name, check_public_key(key)

@@ -1,4 +1,4 @@
-"""`hourglass bus renew`: new TLS certificates for the bus's servers, while they run."""
+"""`hourglass bus renew`: renews the TLS certificates of running NATS servers."""
 
 import asyncio
 import os
@@ -28,12 +28,13 @@ RELOAD_S, LOOK_S = 10.0, 0.1
 
 
 def renew(
-    folder: Annotated[Path, typer.Argument(help="The folder that `hourglass bus init` wrote.")],
+    folder: Annotated[Path, typer.Argument(help="Directory created by `hourglass bus init`.")],
     output: Output = Format.table,
 ) -> None:
-    """Renew the certificates of all servers, for a year. Nodes stay connected, and need no new files.
+    """Renew the TLS certificates of all servers for one year. Nodes stay connected and need no new files.
 
-    A server that runs in this folder reloads its certificate at once. For others the command says what to copy.
+    A standalone server that runs from this directory reloads its certificate immediately. For other servers, the
+    command prints which files to copy.
     """
     folder = folder.resolve()
     place = load_options(folder, {}).place()
@@ -45,7 +46,7 @@ def renew(
     running = _running_in(folder) if is_alone else None
     if running is not None:
         os.kill(running, signal.SIGHUP)
-        with working("Waiting for the server to show the new certificate"):
+        with working("Waiting for the server to present the new certificate"):
             asyncio.run(_until_shown(folder, place.servers[0], ends))
     show(output, "", [{"certificate": str(one), "expires": clock(ends)} for one in renewed])
     if output is Format.table:
@@ -57,17 +58,17 @@ def renew(
 
 
 def _running_in(folder: Path) -> int | None:
-    """The process of the server in this folder, if it runs on this machine."""
+    """Return the PID of the NATS server that runs from this directory on this machine, or None."""
     try:
         pid = int((folder / PID).read_text("ascii"))
-        # After a crash another process may have the number.
+        # After a crash, the PID may have been reused by another process.
         return pid if Path(f"/proc/{pid}/comm").read_text("utf-8").strip() == PROGRAM else None
     except (OSError, ValueError):
         return None
 
 
 async def _until_shown(folder: Path, server: Server, ends: int) -> None:
-    """Wait until the server shows the certificate with this end. Raises BusError if it does not."""
+    """Wait until the server presents a certificate with the given expiry time. Raises BusError on timeout."""
     url = server.url(server.port)
     config = BusConfig(url=url, tls=BusTlsConfig(ca_file=folder / AUTHORITY))
     try:
@@ -75,5 +76,7 @@ async def _until_shown(folder: Path, server: Server, ends: int) -> None:
             while await certificate_end(config) != ends:
                 await asyncio.sleep(LOOK_S)
     except TimeoutError as error:
-        detail = f"{url} still shows its former certificate. The server's log says why it did not reload."
+        detail = (
+            f"{url} still presents its old certificate. Check the server's log to see why the reload failed."
+        )
         raise BusError(Reason.INVALID_CONFIG, detail) from error

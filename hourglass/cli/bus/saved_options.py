@@ -1,4 +1,4 @@
-"""The options of `hourglass bus init`, saved in its folder. Omitted options keep their saved values."""
+"""Saves and loads the options of `hourglass bus init`, so that omitted options keep their previous values."""
 
 import re
 from collections.abc import Iterable, Mapping
@@ -21,13 +21,15 @@ SITE = re.compile(r"[A-Za-z0-9][A-Za-z0-9_-]*")
 
 
 class BusOptions(StrictModel):
-    """The options, as they are typed."""
+    """The options of `hourglass bus init`, unparsed."""
 
     operator_sets: tuple[str, ...] = ()
     hosts: tuple[str, ...] = HOSTS
     port: int = PORT
     listen: str = EVERYWHERE
-    """Where an earlier release has written the file, BY_HOST: loopback only if the server has no other name."""
+    """The listen address. The default applies to files saved by earlier releases. New files use `LISTEN_AUTO`, which
+    selects loopback if all of the server's hosts are loopback addresses.
+    """
     servers: tuple[str, ...] = ()
     leaves: tuple[str, ...] = ()
     behind: tuple[str, ...] = ()
@@ -36,10 +38,11 @@ class BusOptions(StrictModel):
     servers_installed_in: Path = Path("/etc/nats")
 
     def place(self) -> Topology:
-        """Where servers and files are. Raises ConfigError for an invalid option."""
+        """Build the server topology from these options. Raises ConfigError for an invalid option."""
         is_local = self.listen == BY_HOST and all(map(_is_loopback, self.hosts))
         address = LOOPBACK if is_local else EVERYWHERE if self.listen == BY_HOST else self.listen
-        # A server with a port of its own may share its host with another. Those of a cluster cannot.
+        # A standalone server on a custom port may share its host with another server, so it gets no monitoring port.
+        # Cluster servers always get one.
         monitor_port = MONITOR_PORT if self.port == PORT else None
         servers = _servers("--server", self.servers, self.port, MONITOR_PORT) or (
             Server(self.hosts, self.port, listens_on=address, monitor_port=monitor_port),
@@ -53,8 +56,8 @@ class BusOptions(StrictModel):
             raise unknown_name(f"--behind …={strange[0]}: no --leaf has this name.")
         if watching := sorted(node for node in site_of if node.startswith("observer-")):
             raise invalid_config(
-                f"--behind {watching[0]}: an observer would miss messages at a site, which gets only those it asks "
-                "for. Connect it elsewhere."
+                f"--behind {watching[0]}: an observer would miss messages on a leaf server, which receives only the "
+                "messages that its clients subscribe to. Connect the observer to a main server."
             )
         leaves = tuple(
             Leaf(site, tuple(node for node, name in site_of.items() if name == site.name)) for site in sites
@@ -63,21 +66,21 @@ class BusOptions(StrictModel):
 
 
 def load_options(folder: Path, told: Mapping[str, Any]) -> BusOptions:
-    """The saved options, updated by those given now; None: not given. Raises ConfigError."""
+    """Return the saved options, overridden by the given values that are not None. Raises ConfigError."""
     file = folder / FILE
     try:
         before = yaml.safe_load(file.read_text("utf-8")) if file.exists() else {}
         chosen = before | {name: _plain(one) for name, one in told.items() if one is not None}
         if not before:
             chosen = {"listen": BY_HOST} | chosen
-        # An option that is taken away gets its default: a bus needs a host.
+        # A cleared option reverts to its default, because a bus needs at least one host.
         return BusOptions.model_validate({name: one for name, one in chosen.items() if one != []})
     except (OSError, yaml.YAMLError, ValidationError, TypeError) as error:
         raise invalid_config(f"{file} was not written by `hourglass bus init`.") from error
 
 
 def save_options(folder: Path, choices: BusOptions) -> None:
-    """Save the options for the next run. Raises ConfigError if they can't be written; the earlier ones then remain."""
+    """Save the options for the next run. Raises ConfigError if the write fails, leaving the previous file intact."""
     try:
         write(folder / FILE, yaml.safe_dump(choices.model_dump(mode="json"), sort_keys=False))
     except OSError as error:
@@ -85,7 +88,7 @@ def save_options(folder: Path, choices: BusOptions) -> None:
 
 
 def _plain(told: Any) -> Any:
-    """An empty value removes all values of an option that may be repeated."""
+    """Drop empty strings from a repeatable option, so that passing an empty value clears the option."""
     return [one for one in told if one] if isinstance(told, list) else told
 
 

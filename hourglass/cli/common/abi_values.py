@@ -1,8 +1,8 @@
-"""Encodes written values, such as `(5,"hello")`, and calls, such as `setCap(uint256)` with `5`, for the ABI. Pure.
+"""Parses and ABI-encodes command-line values, such as `(5,"hello")`, and calls, such as `setCap(uint256)` with `5`.
 
-The notation is Foundry's: tuples in parentheses, arrays in brackets; strings with or without quotes, and without
-escapes; bytes in hexadecimal; numbers as 10, 0x10, 1e18, "1.5 ether". A task's payload is encoded like a function's
-only argument.
+The notation follows Foundry: tuples in parentheses, arrays in brackets, strings with optional quotes and no escapes,
+bytes in hexadecimal, and numbers as 10, 0x10, 1e18 or "1.5 ether". A task's payload is encoded like the single argument
+of a function.
 """
 
 import re
@@ -26,12 +26,12 @@ NUMBER = re.compile(
     re.VERBOSE,
 )
 UNITS = {"": 0, "wei": 0, "gwei": 9, "nano": 9, "nanoether": 9, "ether": 18}
-"""Powers of ten."""
+"""The power of ten that each unit suffix multiplies by."""
 HEX = re.compile(r"0[xX](?:[0-9a-fA-F]{2})*|(?:[0-9a-fA-F]{2})+")
 
 
 def encode_value(signature: str, text: str) -> bytes:
-    """Encode a value of this type. Raises ConfigError(INVALID_CONFIG) with the mistake."""
+    """Parse `text` as the ABI type `signature`, and encode it. Raises ConfigError(INVALID_CONFIG) if either is invalid."""
     try:
         kind = type_of(signature)
     except ValueError as error:
@@ -49,7 +49,7 @@ def encode_value(signature: str, text: str) -> bytes:
 
 
 def value_in(kind: AbiType, text: str) -> Any:
-    """A value of this type in the encoder's form. Raises ValueError."""
+    """Parse `text` into the Python value that the ABI encoder expects for `kind`. Raises ValueError."""
     return _Reader(text).whole(kind)
 
 
@@ -98,7 +98,7 @@ class _Reader:
         if (quote := self._next()) in QUOTES:
             end = self.text.find(quote, self.at + 1)
             if end < 0:
-                raise ValueError(f"a {quote} is missing at its end")
+                raise ValueError(f"the closing quote {quote} is missing")
             value, self.at = self.text[self.at + 1 : end], end + 1
             return value
         start = self.at
@@ -161,8 +161,12 @@ def _bytes(word: str, size: str) -> bytes:
 
 
 def calldata_of(call: str, arguments: str = "") -> bytes:
-    """Encode a call. `call`: the function with its types, or complete calldata in hexadecimal; `arguments`: its
-    arguments, separated by commas. Raises ConfigError(INVALID_CONFIG)."""
+    """Build calldata for a function call. Raises ConfigError(INVALID_CONFIG).
+
+    Args:
+        call: A function signature, or complete calldata in hexadecimal.
+        arguments: The function's arguments, separated by commas.
+    """
     if call.startswith("0x") and not arguments:
         return data_of(call, "--call")
     try:
@@ -177,6 +181,6 @@ def calldata_of(call: str, arguments: str = "") -> bytes:
         return known.selector
     types = known.signature[known.signature.index("(") :]
     encoded = encode_value(types, f"({arguments})")
-    # A tuple is encoded as one argument; here its members are the arguments.
+    # The arguments were encoded as a single tuple. Strip the offset word that precedes a dynamic tuple.
     is_dynamic = any(type_of(kind).is_dynamic for kind in known.takes)
     return known.selector + (encoded[WORD_BYTES:] if is_dynamic else encoded)

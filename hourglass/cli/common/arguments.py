@@ -1,4 +1,4 @@
-"""The arguments that commands share: executions, phases, addresses and keys, and how each is read."""
+"""Shared command-line arguments (executions, phases, addresses, keys) and their parsers."""
 
 import re
 from collections.abc import Callable, Iterable, Mapping
@@ -31,60 +31,69 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 BEGINNING = re.compile(r"(0x)?([0-9a-f]{4,63})…?")
-"""The beginning of an execution's id, as lists and logs show it. Four digits are rarely ambiguous."""
+"""Matches a prefix of an execution ID, as shown in lists and logs. Four hex digits are usually unambiguous."""
 LOOKUP_S = 10.0
 
 Spec = Annotated[
-    str, typer.Argument(metavar="MODULE:NAME", help="Or FILE.py:NAME.", autocompletion=workflows)
+    str,
+    typer.Argument(
+        metavar="MODULE:NAME",
+        help="The workflow to load, as MODULE:NAME or FILE.py:NAME.",
+        autocompletion=workflows,
+    ),
 ]
 ExecutionArgument = Annotated[
-    str, typer.Argument(help="The execution's id, 0x and 64 hexadecimal digits.", autocompletion=executions)
+    str, typer.Argument(help="Execution ID: 0x followed by 64 hexadecimal digits.", autocompletion=executions)
 ]
 BEGUN_EXECUTION = typer.Argument(
-    metavar="EXECUTION", help="The execution's id, or its beginning.", autocompletion=executions
+    metavar="EXECUTION", help="Execution ID, or a unique prefix of a recent ID.", autocompletion=executions
 )
 MaybeExecution = Annotated[str | None, BEGUN_EXECUTION]
 KnownExecution = Annotated[str, BEGUN_EXECUTION]
-PhaseName = Annotated[str, typer.Argument(metavar="PHASE", help="The phase's name, or its number from 0.")]
+PhaseName = Annotated[str, typer.Argument(metavar="PHASE", help="Phase name or zero-based index.")]
 KeyOption = Annotated[
     Path | None,
     typer.Option(
         "--key",
-        help="The account's key: a file with 64 hexadecimal digits, or a keystore. Default: the network's.",
+        help="Account key: a keystore, or a file with 64 hexadecimal digits. Default: the key in the "
+        "network file.",
     ),
 ]
 KeyPassword = Annotated[
-    Path | None, typer.Option("--password-file", help="A file with the keystore's password.")
+    Path | None, typer.Option("--password-file", help="File that contains the keystore password.")
 ]
 RegisteredWorkflowArgument = Annotated[
     str,
-    typer.Argument(
-        metavar="WORKFLOW", help="The registered workflow: its name, or any id.", autocompletion=workflows
-    ),
+    typer.Argument(metavar="WORKFLOW", help="Name or ID of a registered workflow.", autocompletion=workflows),
 ]
 StreamOption = Annotated[
-    str | None, typer.Option("--phase", help='The phase with keep="latest". Default: the only one.')
+    str | None,
+    typer.Option(
+        "--phase", help='The phase with keep="latest". Optional if the workflow has only one such phase.'
+    ),
 ]
 StreamInput = Annotated[
-    str, typer.Option("--input", help="What the executions are started with: text, 0x…, or @FILE.")
+    str, typer.Option("--input", help="Input of the executions: text, 0x-prefixed hex, or @FILE.")
 ]
 DeployOnChain = Annotated[
     int | None,
     typer.Option(
         "--chain",
         metavar="ID",
-        help="Deploy it on this chain of the network file's `chains`. Default: the state machine's own.",
+        help="ID of the chain to deploy on, from `chains` in the network file. Default: the state "
+        "machine's chain.",
     ),
 ]
 FeedDescription = Annotated[
-    str, typer.Option(help='What the price is of, such as "ETH / USD". Default: the workflow\'s name.')
+    str,
+    typer.Option(help='Description of the price feed, such as "ETH / USD". Default: the workflow\'s name.'),
 ]
 WorkflowOption = Annotated[
     str | None,
     typer.Option(
         "--workflow",
         "--workflow-id",
-        help="The workflow's id, or its name if the network's account registered it.",
+        help="Workflow ID, or its name if the network file's account registered it.",
     ),
 ]
 ExecutionOption = Annotated[
@@ -92,29 +101,33 @@ ExecutionOption = Annotated[
     typer.Option(
         "--execution",
         "--execution-id",
-        help="One execution; otherwise all of the workflow's.",
+        help="Limit the output to this execution. Default: all executions.",
         autocompletion=executions,
     ),
 ]
 LogFiles = Annotated[
     list[Path] | None,
     typer.Option(
-        "--log", help="A node's JSON log. Repeat for more. Default: those beside the network's file."
+        "--log", help="A node's JSON log file. Repeatable. Default: the log files next to the network file."
     ),
 ]
 CreatorOption = Annotated[
-    str | None, typer.Option(help="The account that registered the workflow. Default: the network's own.")
+    str | None,
+    typer.Option(help="Address that registered the workflow. Default: the network file's account."),
 ]
 ConfigFile = Annotated[
     Path | None,
     typer.Option(
-        "--config", "-c", help="The node's YAML file. HOURGLASS_… variables override or replace it."
+        "--config",
+        "-c",
+        help="The node's YAML settings file. HOURGLASS_… environment variables override it, or can be used "
+        "without it.",
     ),
 ]
 
 
 def execution_of(text: str) -> ExecutionId:
-    """Read an execution's id. Raises ConfigError(UNKNOWN_NAME)."""
+    """Parse a full execution ID. Raises ConfigError(UNKNOWN_NAME)."""
     raw = hexadecimal(text)
     if raw is None or len(raw) != WORD_BYTES:
         raise unknown_name(f"{text!r} is not an execution id: expected 0x and 64 hexadecimal digits.")
@@ -122,7 +135,7 @@ def execution_of(text: str) -> ExecutionId:
 
 
 def one_of(argument: str | None, option: str | None) -> str | None:
-    """The value that was given, if any. Raises BadParameter if argument and option differ."""
+    """Return the execution given as an argument or as an option, or None. Raises BadParameter if the two differ."""
     given = {one for one in (argument, option) if one is not None}
     if len(given) > 1:
         raise typer.BadParameter("Name only one execution, as an argument or as an option.")
@@ -130,9 +143,9 @@ def one_of(argument: str | None, option: str | None) -> str | None:
 
 
 async def execution_known(text: str, chain: "ChainConfig") -> ExecutionId:
-    """Read an execution's id, or the beginning of a recent one's. Raises ConfigError(UNKNOWN_NAME).
+    """Resolve a full execution ID, or a prefix of a recent execution's ID. Raises ConfigError(UNKNOWN_NAME).
 
-    Only for commands that read: to cancel or pay, users must give the whole id.
+    Use this only in read-only commands. Commands that cancel or pay must require the full ID.
     """
     begun = BEGINNING.fullmatch(text.strip().lower())
     if begun is None:
@@ -143,7 +156,7 @@ async def execution_known(text: str, chain: "ChainConfig") -> ExecutionId:
         raise
     except (OSError, ValueError, KeyError, ChainError) as error:
         raise unknown_name(
-            f"The endpoint cannot complete the execution id {text!r}: give 0x and all 64 digits."
+            f"The RPC endpoint could not resolve the execution id prefix {text!r}: give 0x and all 64 digits."
         ) from error
     found = [one for one in lately if one.startswith("0x" + begun[2])]
     if len(found) > 1:
@@ -161,7 +174,7 @@ async def _started_lately(chain: "ChainConfig") -> list[str]:
     from hourglass.chain.endpoints.opening import open_endpoints
     from hourglass.chain.endpoints.rpc import RpcRefusedError
 
-    # Without a quorum: the list only completes a prefix, and the execution is read afterwards.
+    # No endpoint quorum is needed: this list only expands a prefix, and the execution itself is read afterwards.
     connection = chain.model_copy(update={"request_timeout_s": LOOKUP_S, "quorum": 1})
     async with AsyncExitStack() as stack:
         rpc = await open_endpoints(connection, stack, lazy=True)
@@ -173,8 +186,10 @@ async def _started_lately(chain: "ChainConfig") -> list[str]:
 
 
 def address_of(text: str) -> Address:
-    """Read an address. Raises ConfigError(UNKNOWN_NAME), also for a wrong checksum (EIP-55): money sent to a mistyped
-    address is lost."""
+    """Parse an address. Raises ConfigError(UNKNOWN_NAME) if it is malformed or has a bad EIP-55 checksum.
+
+    The checksum is enforced because funds sent to a mistyped address are lost.
+    """
     try:
         return address_in(text)
     except ValueError as error:
@@ -182,7 +197,7 @@ def address_of(text: str) -> Address:
 
 
 def operator_set_of(text: str, home: str = "") -> OperatorSetId:
-    """Read AVS/NUMBER, or a NUMBER in the AVS `home`. Raises ConfigError(UNKNOWN_NAME)."""
+    """Parse an operator set given as AVS/NUMBER, or as a NUMBER in `default_avs`. Raises ConfigError(UNKNOWN_NAME)."""
     avs, _, number = text.rpartition("/")
     if not number.isdecimal():
         raise unknown_name(f"--operator-set {text}: expected AVS/NUMBER.")
@@ -190,10 +205,10 @@ def operator_set_of(text: str, home: str = "") -> OperatorSetId:
 
 
 def operator_of(text: str, names: Mapping[str, str]) -> Address:
-    """Find an operator by its name in the network's file, or by address. Raises ConfigError(UNKNOWN_NAME)."""
+    """Resolve an operator's address, or its name in the network file. Raises ConfigError(UNKNOWN_NAME)."""
     if not text.startswith("0x") and text not in names.values():
-        known = ", ".join(names.values()) or "no operator: give an address"
-        raise unknown_name(f"The network's file names no {text!r}; it names {known}.")
+        known = ", ".join(names.values()) or "none: give an address"
+        raise unknown_name(f"The network file has no operator named {text!r}. Known operators: {known}.")
     return address_of(next((address for address, name in names.items() if name == text), text))
 
 
@@ -206,8 +221,8 @@ def span_of(text: str, option: str) -> int:
 
 
 def since_of(text: str, now: ChainTime) -> ChainTime:
-    """The start of a time span before now, or of a day. Raises ConfigError(INVALID_CONFIG)."""
-    # A plain number could be a year, a date or a Unix time.
+    """Parse `--since`, a duration before `now` or a date, into a timestamp. Raises ConfigError(INVALID_CONFIG)."""
+    # Require a unit, because a bare number could be a year, a date or a Unix time.
     if has_unit(text):
         return ChainTime(max(0, now - span_of(text, "--since")))
     try:
@@ -233,9 +248,9 @@ def phase_of(definition: "WorkflowDefinition", text: str) -> PhaseIndex:
 async def registered_workflow(
     chain: "Chain", text: str, creator: Callable[[], Address]
 ) -> "RegisteredWorkflow":
-    """A workflow by its id, or the newest version of the name that `creator` registered.
+    """Look up a workflow by ID, or by name as the latest version that `creator` registered.
 
-    Raises ConfigError(UNKNOWN_NAME).
+    Raises ConfigError(UNKNOWN_NAME) if there is no such workflow.
     """
     if text.startswith("0x"):
         raw = hexadecimal(text)
@@ -251,7 +266,7 @@ async def registered_workflow(
 
 
 async def executed_workflow(chain: "Chain", execution: ExecutionId) -> "RegisteredWorkflow":
-    """The workflow that an execution runs. Raises ConfigError(UNKNOWN_NAME)."""
+    """Return the workflow that an execution runs. Raises ConfigError(UNKNOWN_NAME) for an unknown execution."""
     view = await chain.execution(execution)
     found = None if view is None else await chain.workflow(view.workflow_id)
     if found is None:
@@ -260,7 +275,7 @@ async def executed_workflow(chain: "Chain", execution: ExecutionId) -> "Register
 
 
 def payload_of(text: str, option: str = "--input") -> bytes:
-    """Read a payload: text as UTF-8, 0x-hexadecimal as bytes, or @FILE. Raises ConfigError(INVALID_CONFIG)."""
+    """Parse a payload given as UTF-8 text, 0x-prefixed hex or @FILE. Raises ConfigError(INVALID_CONFIG)."""
     try:
         if text.startswith("@"):
             return Path(text[1:]).read_bytes()
@@ -270,7 +285,7 @@ def payload_of(text: str, option: str = "--input") -> bytes:
 
 
 def assignments(texts: Iterable[str]) -> dict[str, str]:
-    """Read NAME=VALUE texts. Raises ConfigError(INVALID_CONFIG) with the name only, as the value may be secret."""
+    """Parse NAME=VALUE pairs. Raises ConfigError(INVALID_CONFIG), which omits the value because it may be secret."""
     parts = [text.partition("=") for text in texts]
     if wrong := [name for name, equals, _ in parts if not name or not equals]:
         raise invalid_config(f"{wrong[0]!r}: expected NAME=VALUE.")
@@ -278,8 +293,10 @@ def assignments(texts: Iterable[str]) -> dict[str, str]:
 
 
 def read_file(path: Path, decode: Callable[[bytes], T], what: str, most: int = -1) -> T:
-    """The content of a file, of which this many bytes are read. Raises ConfigError(INVALID_CONFIG) if it is not
-    `what`."""
+    """Read up to `max_bytes` of a file and decode them.
+
+    Raises ConfigError(INVALID_CONFIG) if decoding fails. `description` names the expected content in that error.
+    """
     with path.open("rb") as opened:
         data = opened.read(most)
     try:
@@ -297,7 +314,7 @@ def data_of(text: str, option: str) -> bytes:
 
 
 def hexadecimal(text: str) -> bytes | None:
-    """The bytes in hexadecimal digits, with or without 0x; None for other text."""
+    """Decode hexadecimal digits, with or without 0x. Return None if the text is not valid hex."""
     try:
         return bytes.fromhex(text.removeprefix("0x"))
     except ValueError:

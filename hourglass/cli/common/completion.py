@@ -1,7 +1,8 @@
 """Shell completion of arguments and options.
 
-It must be fast, and offers nothing where it can't find anything in time. It reads files that may be anybody's: it runs
-no code of theirs, asks no server that only they name, and offers no word that means more than itself to a shell.
+Completion must be fast, so it returns no candidates if a lookup times out. The files it reads may be untrusted: it
+never executes them, never contacts a server named only in an untrusted file, and never returns a candidate that
+contains shell metacharacters.
 """
 
 import ast
@@ -18,47 +19,48 @@ from hourglass.cli.common.network import find_network, is_trusted_network
 from hourglass.errors import ConfigError
 
 PATIENCE_S = 0.5
-"""Limit for the chain's endpoint, since the user waits at the prompt."""
+"""Timeout for RPC requests. It is short because the user is waiting at the prompt."""
 RECENT_BLOCKS = 5_000
 MOST = 20
-"""How many executions are offered, the newest first."""
+"""Maximum number of executions to suggest, latest first."""
 MOST_FILES = 500
-"""How many Python files are searched."""
+"""Maximum number of Python files to search."""
 MOST_BYTES = 1024 * 1024
-"""Larger Python files are not read."""
+"""Python files larger than this are skipped."""
 WORD = r"[\w@%+=:,./][\w@%+=:,./-]*"
 PLAIN = re.compile(f"{WORD}( {WORD})*")
-"""What shells take as it is. They would run `$(…)` in a word that they insert or evaluate."""
+"""Matches text without shell metacharacters. A shell could execute `$(…)` in a candidate that it inserts or evaluates.
+"""
 STARTED = "WorkflowExecutionStarted(bytes32,bytes32,address,bytes)"
 
 
 def operators(ctx: typer.Context, incomplete: str) -> list[str]:
-    """Operators' names in the network's file."""
+    """Complete operator names from the network file."""
     names = _network(ctx).get("names")
     found = map(str, names.values()) if isinstance(names, dict) else ()
     return [name for name in found if name.startswith(incomplete) and PLAIN.fullmatch(name)]
 
 
 def executions(ctx: typer.Context, incomplete: str) -> list[str]:
-    """Recent executions."""
+    """Complete the IDs of recent executions."""
     chain = _network(ctx, to_ask=True).get("chain")
     if chain is None or not "0x".startswith(incomplete[:2]):
         return []
     try:
         found = _started(chain)[:MOST]
     except (OSError, ValueError, LookupError, TypeError, AttributeError):
-        # The endpoint did not answer in time, or not as a chain does: offer nothing.
+        # The endpoint timed out or returned an invalid response, so there are no candidates.
         return []
     return [one for one in map(str, found) if one.startswith(incomplete) and PLAIN.fullmatch(one)]
 
 
 def executions_by_id(ctx: typer.Context, incomplete: str) -> list[str]:
-    """The same for an argument that may also be a file, which the shell completes itself."""
+    """Complete execution IDs for an argument that may also be a file. The shell completes file names itself."""
     return executions(ctx, incomplete) if incomplete.startswith("0x") else []
 
 
 def workflows(incomplete: str) -> list[str]:
-    """FILE.py:NAME of every workflow in matching files and folders."""
+    """Complete FILE.py:NAME for every workflow in the matching files and directories."""
     begun = Path(incomplete)
     folder = begun if incomplete.endswith("/") or not incomplete else begun.parent
     found = (
@@ -70,9 +72,10 @@ def workflows(incomplete: str) -> list[str]:
 
 
 def _network(ctx: typer.Context, to_ask: bool = False) -> Mapping[str, Any]:
-    """The file's raw content: its model loads too slowly for completion.
+    """Return the network file's raw YAML content. Its pydantic model is too slow to import during completion.
 
-    `to_ask`: nothing of a file that was found and is not trusted, since its servers would be asked.
+    Set `require_trust` if the caller will contact the file's servers. An auto-discovered file that is not trusted then
+    yields an empty mapping.
     """
     from hourglass.cli.config.yaml_text import YamlText, YamlTextError
 
@@ -88,7 +91,7 @@ def _network(ctx: typer.Context, to_ask: bool = False) -> Mapping[str, Any]:
 
 
 def _started(chain: Mapping[str, Any]) -> list[str]:
-    """Recent executions, the newest first. Raises OSError, ValueError or KeyError without a valid answer."""
+    """Fetch recent execution IDs, latest first. Raises OSError, ValueError or KeyError without a valid response."""
     urls = chain["rpc_url"]
     url = urls if isinstance(urls, str) else urls[0]
     wanted = recent_starts(chain["state_machine"], _asked(url, "eth_blockNumber"))
@@ -96,7 +99,7 @@ def _started(chain: Mapping[str, Any]) -> list[str]:
 
 
 def recent_starts(state_machine: str, newest_block: str) -> dict[str, Any]:
-    """The eth_getLogs query for recent executions."""
+    """Build the eth_getLogs filter for recently started executions."""
     from hourglass.common.keccak import keccak
 
     first = max(0, int(newest_block, 16) - RECENT_BLOCKS)
@@ -105,7 +108,7 @@ def recent_starts(state_machine: str, newest_block: str) -> dict[str, Any]:
 
 
 def executions_in(logs: list[Any]) -> list[str]:
-    """The executions' ids, the newest first."""
+    """Extract the execution IDs from start event logs, latest first."""
     return [log["topics"][1] for log in reversed(logs)]
 
 
@@ -117,7 +120,7 @@ def _asked(url: str, method: str, *parameters: Any) -> Any:
 
 
 def _python_files(folder: Path, begun: str) -> Iterator[Path]:
-    """Python files in this folder and below, without hidden folders and installed packages."""
+    """Yield the Python files under `folder`, skipping hidden directories and installed packages."""
     looked_into = 0
     for place, folders, files in os.walk(folder):
         here = Path(place)
@@ -137,9 +140,9 @@ def _python_files(folder: Path, begun: str) -> Iterator[Path]:
 
 
 def _workflows_in(path: Path) -> list[str]:
-    """The names that a module assigns a `Workflow(…)`, found without running it."""
+    """Return the module-level names that are assigned a `Workflow(…)`, without executing the module."""
     try:
-        # A link may lead to a device that never ends.
+        # Read only regular files: a symlink could point to a device with endless output.
         text = path.read_text("utf-8") if path.is_file() and path.stat().st_size <= MOST_BYTES else ""
         tree = ast.parse(text) if "Workflow(" in text else ast.Module([], [])
     except (OSError, ValueError, SyntaxError, RecursionError, MemoryError):

@@ -1,4 +1,4 @@
-"""Asks before a command changes what is hard to undo."""
+"""Prompts for confirmation before a command makes a change that is hard to undo."""
 
 import sys
 from typing import Annotated
@@ -8,18 +8,18 @@ import typer
 from hourglass.cli.common.exit_codes import Exit
 from hourglass.cli.common.output import complain
 
-Yes = Annotated[bool, typer.Option("--yes", "-y", help="Do it without asking.")]
+Yes = Annotated[bool, typer.Option("--yes", "-y", help="Skip the confirmation prompt.")]
 
 
 def require_consent(question: str, yes: bool) -> None:
-    """Ask on the terminal, unless `yes`.
+    """Prompt for confirmation on the terminal, unless `yes` is set.
 
-    Ends the command with exit code 1 if the answer is no, and with 2 if nobody can answer.
+    Exits with code 1 if the user declines, and with code 2 if stdin is not a terminal.
     """
     if yes:
         return
     if not sys.stdin.isatty():
-        complain("Nothing was changed: the command cannot ask without a terminal. → Run it again with --yes.")
+        complain("Nothing was changed: confirmation requires a terminal. → Run the command again with --yes.")
         raise typer.Exit(Exit.USAGE)
     if not typer.confirm(question, err=True):
         typer.echo("Nothing was changed.", err=True)

@@ -1,7 +1,7 @@
-"""What a command works with: a network, its chain, and an account that pays.
+"""The command context: a network's settings, its chain connection and the paying account.
 
-A command that needs them takes a `Context` as its first parameter, and Typer gets the context's options instead. The
-command opens what it needs once it has read its own arguments. All is closed at the command's end.
+A command that needs these declares a `Context` as its first parameter, which Typer sees as the context's options.
+Resources are opened lazily, after the command has parsed its own arguments, and are closed when the command ends.
 """
 
 import asyncio
@@ -16,7 +16,7 @@ from hourglass.cli.common.arguments import KeyOption, KeyPassword, address_of, r
 from hourglass.cli.common.network import NetworkOption, find_network, load_network, paying_account
 from hourglass.cli.common.refusals import invalid_config
 
-# Most commands only read, and shell completion loads this file: the chain's client waits until it is needed.
+# Import the chain client lazily, because shell completion loads this module and must stay fast.
 if TYPE_CHECKING:
     from hourglass.chain.calls import SigningAccount
     from hourglass.chain.client import EvmChain
@@ -33,7 +33,7 @@ T = TypeVar("T")
 
 
 class Context:
-    """The network that a command's options name, and what the command has opened there."""
+    """The network selected by a command's options, and the connections that the command has opened to it."""
 
     options: ClassVar[Mapping[str, Any]] = {"network": NetworkOption}
 
@@ -45,13 +45,13 @@ class Context:
         password_file: Path | None = None,
     ) -> None:
         self.named = network
-        """The network's file, if an option names it."""
+        """Path of the network file if it was given explicitly, otherwise None."""
         self._stack, self._key, self._password_file = stack, key, password_file
         self._chain: EvmChain | None = None
 
     @cached_property
     def file(self) -> Path:
-        """The network's file. Raises ConfigError if there is none."""
+        """Path of the network file. Raises ConfigError if none is found."""
         return find_network(self.named)
 
     @cached_property
@@ -61,15 +61,15 @@ class Context:
 
     @cached_property
     def account(self) -> "SigningAccount":
-        """The account of --key, or the network's own. Raises ConfigError if there is neither."""
+        """The account from --key, or from the network file. Raises ConfigError if neither provides a key."""
         return paying_account(self.network, self._key, self._password_file)
 
     def address(self, named: str | None) -> "Address":
-        """The named address, or the account's. Raises ConfigError."""
+        """Parse the given address, or return the account's address if none is given. Raises ConfigError."""
         return address_of(named) if named else self.account.address
 
     async def chain(self) -> "EvmChain":
-        """The network's chain, connected once. Raises ConfigError, ChainError."""
+        """Return the chain client, connecting on first use. Raises ConfigError or ChainError."""
         from hourglass.chain.client import EvmChain
 
         if self._chain is None:
@@ -78,33 +78,34 @@ class Context:
         return self._chain
 
     async def workflow(self, text: str, creator: str | None = None) -> "RegisteredWorkflow":
-        """A workflow by its id, or the newest version of the name that this address, or the account, registered.
+        """Look up a workflow by ID, or by name as the latest version that `creator` registered.
 
-        Raises ConfigError, ChainError.
+        `creator` defaults to the context's account. Raises ConfigError or ChainError.
         """
         return await registered_workflow(await self.chain(), text, lambda: self.address(creator))
 
     def other_chain(self, chain_id: int) -> "OtherChainConfig":
-        """Another chain of the network's file. Raises ConfigError if that does not name it."""
+        """Return a destination chain's settings from the network file. Raises ConfigError if the chain is not listed."""
         named = next((one for one in self.network.chains if one.chain_id == chain_id), None)
         if named is None:
             raise invalid_config(f"{self.file} has no chain {chain_id} in `chains`.")
         return named
 
     async def opened(self, what: AbstractAsyncContextManager[T]) -> T:
-        """Something that is closed at the command's end."""
+        """Enter an async context manager that is closed when the command ends."""
         return await self._stack.enter_async_context(what)
 
     async def remote(self, chain_id: int) -> "EvmRemoteDeliveries":
-        """The contract that delivers on another chain of the network's file. Raises ConfigError."""
+        """Connect to the `RemoteDeliveries` contract on a destination chain. Raises ConfigError."""
         from hourglass.extensions.delivery.contracts.remote_deliveries import open_remote
 
         return await self.opened(open_remote(self.other_chain(chain_id).settings(), monotonic=True))
 
     async def payer(self, on_chain: int | None = None) -> "Payer":
-        """The account, ready to send on the state machine's chain, or on this other one.
+        """Return a `Payer` for the state machine's chain, or for the destination chain `on_chain`.
 
-        On another chain the contract that delivers has the state machine's place. Raises ConfigError, ChainError.
+        On a destination chain, `RemoteDeliveries` takes the place of the state machine as the chain client's contract.
+        Raises ConfigError or ChainError.
         """
         from hourglass.cli.common.sending import payer_with
 
@@ -117,7 +118,7 @@ class Context:
 
 
 class AccountContext(Context):
-    """A context whose user may choose the account."""
+    """A context that also offers --key and --password-file to select the account."""
 
     options: ClassVar[Mapping[str, Any]] = {
         "key": KeyOption,
@@ -127,15 +128,15 @@ class AccountContext(Context):
 
 
 async def find_workflow(chain: "Chain", network: "NetworkConfig", text: str) -> "RegisteredWorkflow":
-    """A workflow by its id, or the newest version of the name that the network's own account registered.
+    """Look up a workflow by ID, or by name as the latest version that the network file's account registered.
 
-    Raises ConfigError(UNKNOWN_NAME).
+    Raises ConfigError(UNKNOWN_NAME) if there is no such workflow.
     """
     return await registered_workflow(chain, text, lambda: paying_account(network).address)
 
 
 async def find_versions(chain: "Chain", network: "NetworkConfig", text: str) -> "frozenset[WorkflowId]":
-    """One version by its id, or all versions of a name. Raises ConfigError(UNKNOWN_NAME)."""
+    """Return the given workflow ID, or the IDs of all versions of a named workflow. Raises ConfigError(UNKNOWN_NAME)."""
     from hourglass.certificate.digests import workflow_id
 
     newest = await find_workflow(chain, network, text)
@@ -149,7 +150,7 @@ async def find_versions(chain: "Chain", network: "NetworkConfig", text: str) -> 
 
 
 def with_options(command: Any) -> Any:
-    """The function that Typer calls for a command: a coroutine gets an event loop, and its context."""
+    """Wrap an async command for Typer: run it in an event loop, and pass it a `Context` if it declares one."""
     if not inspect.iscoroutinefunction(command):
         return command
     own = list(inspect.signature(command, eval_str=True).parameters.values())

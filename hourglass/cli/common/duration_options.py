@@ -14,7 +14,7 @@ def duration_option(*names: str, help: str, min: float = 0, max: float = inf, wh
 
 
 def parse_seconds(given: str | float, least: float = 0, most: float = inf, whole: bool = False) -> float:
-    """Parse an option's value or default. Raises typer.BadParameter."""
+    """Parse a duration option's value or default into seconds. Raises typer.BadParameter."""
     from hourglass.workflow.durations import parse_duration, whole_seconds
 
     try:

@@ -9,7 +9,7 @@ AWAY = frozenset({Reason.SIGNER_UNREACHABLE, Reason.WEBHOOK_UNREACHABLE, Reason.
 
 
 class Exit(IntEnum):
-    """What a command's exit code means."""
+    """Exit codes of the `hourglass` command."""
 
     FINE = 0
     FAILED = 1
@@ -19,7 +19,7 @@ class Exit(IntEnum):
 
 
 def exit_code(error: HourglassError) -> Exit:
-    """Unreachable services differ from errors that the user can correct, such as a contract's refusal."""
+    """Return UNREACHABLE for an unavailable service, or USAGE for an error that the user can fix, such as a revert."""
     if isinstance(error, RevertedError):
         return Exit.USAGE
     away = isinstance(error, ChainError | BusError) or error.reason in AWAY

@@ -9,7 +9,7 @@ from typing import Any
 from typer.core import TyperCommand, TyperGroup
 
 SOFT_BREAK = re.compile(r"(?<=\S)\n(?![\s*-]|\d+\. )")
-"""A line break within a paragraph. List items and indented lines keep theirs."""
+"""Matches a line break inside a paragraph, except before a list item or an indented line."""
 
 
 class Command(TyperCommand):

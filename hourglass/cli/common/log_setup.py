@@ -1,4 +1,4 @@
-"""Sets up logs: JSON lines for programs, colours for people, always on standard error, without known secrets."""
+"""Configures logging to stderr: coloured text on a terminal, JSON lines otherwise, with known secrets redacted."""
 
 import json
 import logging
@@ -17,13 +17,16 @@ if TYPE_CHECKING:
 
 
 def log_only(least: int) -> None:
-    """Call in a command that reports errors itself. Most write no line, and start faster without structlog."""
+    """Configure logging lazily, for commands that report errors themselves.
+
+    Most commands never log, and they start faster without importing structlog.
+    """
     before_first_line(partial(set_up_logs, least))
     _ignore_lost_connections()
 
 
 def set_up_logs(least: int = logging.INFO) -> None:
-    """Call once at a node's start."""
+    """Configure logging. Call this once when a node starts."""
     import structlog
 
     _ignore_lost_connections()
@@ -62,12 +65,12 @@ def _redacted(_: object, __: str, line: Any) -> str:
 
 
 def _ignore_lost_connections() -> None:
-    """asyncio logs a line for every TLS connection that the NATS client loses; it is harmless."""
+    """Suppress the harmless warning that asyncio logs whenever the NATS client loses a TLS connection."""
     logging.getLogger("asyncio").addFilter(lambda record: "eof_received()" not in record.getMessage())
 
 
 JSON = json.JSONEncoder(default=str)
-"""`json.dumps` would make one for each line."""
+"""A shared encoder, because `json.dumps` would create a new encoder for every log line."""
 
 
 def _add_time(_: object, __: str, event: "EventDict") -> "EventDict":
@@ -84,7 +87,7 @@ def _as_json(logger: object, method: str, event: "EventDict") -> str:
 
 
 def _harmless(_: object, __: str, event: "EventDict") -> "EventDict":
-    """JSON escapes control characters; lines for people need it here."""
+    """Replace control characters in terminal log output. JSON output already escapes them."""
     from hourglass.cli.common.output import harmless
 
     return {
@@ -93,8 +96,7 @@ def _harmless(_: object, __: str, event: "EventDict") -> "EventDict":
 
 
 class _Lines:
-    """Writes each line as a whole, and drops what it can't write: a full disk or closed pipe must not stop a node,
-    least of all while it logs an error."""
+    """A logger that writes whole lines and ignores write errors, so that a full disk or closed pipe cannot stop a node."""
 
     def __init__(self, stream: TextIO) -> None:
         self._stream = stream

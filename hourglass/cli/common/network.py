@@ -1,4 +1,4 @@
-"""Finds the network that a command uses: from an option, the environment, or a file in this folder or above."""
+"""Locates and loads the network file, from an option, the environment, or the current directory and its parents."""
 
 import os
 import stat
@@ -27,7 +27,8 @@ NetworkOption = Annotated[
         "--network",
         "-n",
         envvar=VARIABLE,
-        help=f"The network's YAML file. Default: {NEAR_BY} in this folder or above, as `hourglass dev` writes it.",
+        help=f"Network file (YAML). Default: {NEAR_BY} in the current or a parent directory, as written by "
+        "`hourglass dev`.",
     ),
 ]
 NetworkOrNone = Annotated[
@@ -37,14 +38,14 @@ NetworkOrNone = Annotated[
         "-n",
         envvar=VARIABLE,
         metavar=f"FILE|{NO_NETWORK}",
-        help=f"The network's YAML file, or `{NO_NETWORK}`. Default: {NEAR_BY} in this folder or above, if there is "
-        "one.",
+        help=f"Network file (YAML), or `{NO_NETWORK}`. Default: {NEAR_BY} in the current or a parent "
+        "directory, if it exists.",
     ),
 ]
 
 
 def find_network(path: Path | None) -> Path:
-    """The given file, or the one in this folder or above. Raises ConfigError if there is none."""
+    """Return `path`, or search the current directory and its parents. Raises ConfigError if no file is found."""
     found = path if path is not None else _near_by()
     if found is None:
         raise invalid_config(
@@ -55,13 +56,16 @@ def find_network(path: Path | None) -> Path:
 
 
 def load_network(path: Path | None) -> "NetworkConfig":
-    """Load the network's file. Raises ConfigError if there is none, and for one that was found and names secrets
-    elsewhere."""
+    """Load the network file.
+
+    Raises ConfigError if no file is found, or if an auto-discovered, untrusted file references secrets outside its
+    directory.
+    """
     return _read(find_network(path), was_found=path is None)
 
 
 def load_network_if_any(wish: str | None) -> "NetworkConfig | None":
-    """The network's settings; None if the user wants none or there is no file. Raises as `load_network`."""
+    """Like `load_network`, but return None for `--network none` or if no file is found."""
     if wish == NO_NETWORK:
         return None
     path = Path(wish) if wish is not None else _near_by()
@@ -69,12 +73,12 @@ def load_network_if_any(wish: str | None) -> "NetworkConfig | None":
 
 
 def is_trusted_network(path: Path) -> bool:
-    """Whether a network's file that was found is of a local network that runs here, or allowed by the user."""
+    """Return True if an auto-discovered network file belongs to `hourglass dev`, or the user has trusted it."""
     return _local_network(path) is not None or is_trusted(path)
 
 
 def token_of(network: "NetworkConfig") -> str:
-    """The aggregators' access token; empty if they need none. Raises ConfigError(KEY_UNUSABLE)."""
+    """Read the aggregators' access token, or return an empty string if none is set. Raises ConfigError(KEY_UNUSABLE)."""
     from hourglass.secrets.files import read_open
 
     return "" if network.token_file is None else read_open(network.token_file)
@@ -88,13 +92,16 @@ def _read(path: Path, was_found: bool) -> "NetworkConfig":
     settings = check_settings(given, NetworkConfig)
     if was_found:
         _check_secrets(path, given, settings)
-    # For workflows that this command loads, whose contracts are on this chain.
+    # Workflows that this command loads use the chain ID to find their contract addresses.
     os.environ[CHAIN] = str(settings.chain.chain_id)
     return settings
 
 
 def _near_by() -> Path | None:
-    """Raises ConfigError(UNTRUSTED_FILE) for another user's file."""
+    """Search the current directory and its parents for a network file.
+
+    Raises ConfigError(UNTRUSTED_FILE) if the file belongs to another user.
+    """
     here = Path.cwd()
     for folder in (here, *here.parents):
         if (folder / NEAR_BY).is_file():
@@ -104,8 +111,10 @@ def _near_by() -> Path | None:
 
 
 def _check_secrets(path: Path, given: "GivenSettings", settings: "NetworkConfig") -> None:
-    """Raises ConfigError(UNTRUSTED_FILE) for a file that names secrets outside its own folder: they would go to the
-    servers that it names as well."""
+    """Raise ConfigError(UNTRUSTED_FILE) if an untrusted file references secrets outside its own directory.
+
+    Such a file could send the secrets to servers of its author's choice.
+    """
     from hourglass.cli.config.model_fields import spelled
     from hourglass.cli.config.secret_references import secret_references
 
@@ -117,9 +126,10 @@ def _check_secrets(path: Path, given: "GivenSettings", settings: "NetworkConfig"
 
 
 def _local_network(pointer: Path) -> Path | None:
-    """The folder of the local network that `hourglass dev` has linked here; None if it was not that command.
+    """Return the local network's directory if `pointer` is a symlink created by `hourglass dev`, otherwise None.
 
-    A link in somebody else's project can't lead to such a folder: it would have to be private to this user.
+    A symlink in a third-party project cannot pass this check, because the target directory must be private to this
+    user.
     """
     if not pointer.is_symlink() or not pointer.readlink().is_absolute():
         return None
@@ -132,12 +142,12 @@ def _local_network(pointer: Path) -> Path | None:
 def paying_account(
     network: "NetworkConfig", key: Path | None = None, password_file: Path | None = None
 ) -> "SigningAccount":
-    """The account of this key file, or the network's own. Raises ConfigError if there is neither."""
+    """Load the account from `key`, or from the network file. Raises ConfigError if neither provides a key."""
     from hourglass.chain.transactions.account import load_account
     from hourglass.chain.transactions.account_config import KeyConfig
 
     if key is not None:
         return load_account(KeyConfig(file=key, password_file=password_file))
     if network.key is None:
-        raise invalid_config("The network's file has no `key`: set it, or give --key.")
+        raise invalid_config("The network file has no `key`: set it, or pass --key.")
     return load_account(network.key)

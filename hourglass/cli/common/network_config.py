@@ -1,4 +1,4 @@
-"""The model of a network's file, which commands read."""
+"""The settings model of the network file, which CLI commands read."""
 
 from urllib.parse import urlsplit
 
@@ -12,28 +12,28 @@ from hourglass.settings.types import FilePath, StrictModel, WrittenAddress
 
 
 class NetworkConfig(StrictModel):
-    """A network that commands use."""
+    """Settings that CLI commands use to connect to a network."""
 
     chain: ChainConfig
     key: KeyConfig | None = None
     """The account that registers and executes workflows."""
     chains: tuple[OtherChainConfig, ...] = ()
-    """Other chains on which results take effect."""
+    """Destination chains that results are delivered to."""
     judge: WrittenAddress | None = None
     """Address of the `EquivocationJudge`, to which evidence is submitted."""
     aggregators: tuple[str, ...] = ()
-    """URLs of aggregators' status APIs, which show operators' answers and refusals."""
+    """URLs of the aggregators' status APIs, which report operators' responses, including refusals."""
     token_file: FilePath | None = None
-    """A file with the token of the aggregators' consoles."""
+    """A file that contains the access token for the aggregators' consoles."""
     bus: BusConfig | None = None
-    """The bus, for commands that read operators' answers from it with an observer's key."""
+    """Message bus connection with an observer key, for commands that read operators' responses from the bus."""
     names: dict[WrittenAddress, str] = Field(default={})
     """Operators' names by address, for display."""
 
     @field_validator("aggregators")
     @classmethod
     def _are_urls(cls, values: tuple[str, ...]) -> tuple[str, ...]:
-        """Paths are appended to these URLs, and an invalid one would look like an aggregator without data."""
+        """Validate the URLs early, because an invalid URL would later look like an aggregator with no data."""
         for value in values:
             parts = urlsplit(value)
             if parts.scheme not in ("http", "https") or not parts.hostname:

@@ -1,6 +1,7 @@
-"""Prints commands' output: tables for people, JSON for programs.
+"""Prints command output as tables or JSON.
 
-Rich takes a tenth of the time of a short command, so this does without. `screen.py` uses it.
+This module avoids Rich, whose import takes a tenth of a short command's run time. `screen.py` has the Rich-based
+output.
 """
 
 import codecs
@@ -27,21 +28,23 @@ class Format(Enum):
     json = "json"
 
 
-Output = Annotated[Format, typer.Option("--output", "-o", help="A table for people or JSON for programs.")]
+Output = Annotated[
+    Format, typer.Option("--output", "-o", help="Output format: a human-readable table, or JSON.")
+]
 
 ANY_WIDTH = 10_000
-"""Wider than any table."""
+"""A width larger than any table, used to disable wrapping."""
 
 MOST_OF_A_RESULT = 120
-"""Characters on a terminal; JSON and the console show all."""
+"""Maximum number of characters of a result in table output. JSON output and the web console show the full result."""
 
 IN_ASCII = str.maketrans("┏┳┓┡╇┩└┴┘━─┃│", "+-+|+|+-+--||")
-"""For terminals without Unicode."""
+"""ASCII replacements for box-drawing characters, for terminals without Unicode."""
 SIMILAR = dict(zip("✓✗→≈≤–—·━│█░‖", "+x>~<----|#.|", strict=True)) | {"…": "..."}
-"""The same for single characters."""
+"""ASCII replacements for other non-ASCII symbols."""
 C0, DELETE, C1 = range(0x20), 0x7F, range(0x80, 0xA0)
 DIRECTIONS, LINES = (*range(0x202A, 0x202F), *range(0x2066, 0x206A)), (0x2028, 0x2029)
-"""They show the text after them in another order, and begin lines."""
+"""Unicode bidirectional controls, which reorder the following text, and Unicode line separators."""
 HARMLESS = {
     code: "\N{REPLACEMENT CHARACTER}"
     for code in (*C0, DELETE, *C1, *DIRECTIONS, *LINES)
@@ -50,12 +53,12 @@ HARMLESS = {
 
 
 def harmless(text: str) -> str:
-    """The text without control characters, which could move the cursor, read the clipboard or reorder the text."""
+    """Replace control characters, which could move the cursor, access the clipboard or reorder text on a terminal."""
     return text.translate(HARMLESS)
 
 
 def print_anything() -> None:
-    """Print characters that the terminal's encoding lacks as similar ones, or as `?`."""
+    """Configure stdout and stderr to replace unencodable characters with ASCII lookalikes or `?`."""
 
     def similar(error: UnicodeError) -> tuple[str, int]:
         assert isinstance(error, UnicodeEncodeError), "the streams are only written to"
@@ -64,14 +67,14 @@ def print_anything() -> None:
 
     codecs.register_error("similar", similar)
     for stream in (sys.stdout, sys.stderr):
-        # A local network's nodes are forked with other files for these streams, which can't be reconfigured.
+        # Forked nodes of a local network have these streams redirected to files that cannot be reconfigured.
         with suppress(OSError):
             if isinstance(stream, TextIOWrapper):
                 stream.reconfigure(errors="similar")
 
 
 def show(format: Format, title: str, rows: Sequence[dict[str, Any]]) -> None:
-    """Print rows with the same keys."""
+    """Print rows, which must all have the same keys, as a table or as JSON."""
     if format is Format.json:
         typer.echo(json.dumps(list(rows), indent=2))
     elif told := listing(title, rows):
@@ -79,7 +82,7 @@ def show(format: Format, title: str, rows: Sequence[dict[str, Any]]) -> None:
 
 
 def listing(title: str, rows: Sequence[dict[str, Any]]) -> str:
-    """Rows with the same keys, without empty columns: as a table if it fits the terminal, or one after another."""
+    """Format rows as a table, or as one paragraph per row if the table is too wide. Empty columns are omitted."""
     lines = [styled(harmless(title), italic=True)] if title else []
     filled = [column for column in (rows[0] if rows else ()) if any(str(row[column]) for row in rows)]
     if filled:
@@ -94,7 +97,7 @@ def _told(row: dict[str, Any], columns: Sequence[str]) -> str:
 
 
 def _table(rows: Sequence[Sequence[str]]) -> list[str]:
-    """The lines of a table. Its first row is the head."""
+    """Render a table as a list of lines. The first row is the header."""
     cells = [
         [[harmless(line) for line in cell.expandtabs().splitlines()] or [""] for cell in row] for row in rows
     ]
@@ -118,7 +121,7 @@ def _table(rows: Sequence[Sequence[str]]) -> list[str]:
 
 
 def _cells(text: str) -> int:
-    """The width on a terminal, where some characters take two cells and others none."""
+    """Return the text's width in terminal cells. Some characters take two cells, and others none."""
     if text.isascii():
         return len(text)
     from rich.cells import cell_len
@@ -127,21 +130,21 @@ def _cells(text: str) -> int:
 
 
 def styled(text: str, **style: Any) -> str:
-    """Text for `typer.echo`, which removes the style where the output is not a terminal."""
+    """Apply a style for `typer.echo`, which strips the style if the output is not a terminal."""
     if os.environ.get("NO_COLOR"):  # https://no-color.org
         style.pop("fg", None)
     return text if not style or os.environ.get("TERM") == "dumb" else typer.style(text, **style)
 
 
 def readable(result: str) -> str:
-    """A phase's result, given in hexadecimal, in its most likely readable form, as the console shows it."""
+    """Format a hex-encoded phase result in its most likely readable form, as the web console does."""
     from hourglass.records.result_text import cut, read
 
     return cut(read(bytes.fromhex(result.removeprefix("0x"))).text, MOST_OF_A_RESULT) if result else ""
 
 
 def show_one(format: Format, fields: dict[str, Any]) -> None:
-    """Print the fields of one thing."""
+    """Print a single record, as aligned name-value lines or as a JSON object."""
     if format is Format.json:
         typer.echo(json.dumps(fields, indent=2))
         return
@@ -152,12 +155,12 @@ def show_one(format: Format, fields: dict[str, Any]) -> None:
 
 
 def say(text: str, **style: bool) -> None:
-    """Print a sentence."""
+    """Print text, wrapped to the terminal's width."""
     typer.echo(styled("\n".join(_wrapped(text, _width())), **style))
 
 
 def complain(text: str, label: str = "Error:") -> None:
-    """Print an error. In a log it has its own lines; on a terminal they are wrapped between words."""
+    """Print an error to stderr with secrets redacted. The text is wrapped only on a terminal."""
     from hourglass.secrets.redaction import redact  # commands that succeed start faster without it
 
     is_terminal = sys.stderr is not None and sys.stderr.isatty()
@@ -167,12 +170,12 @@ def complain(text: str, label: str = "Error:") -> None:
 
 
 def clock(seconds: int) -> str:
-    """A time of a block or journal, in UTC."""
+    """Format a Unix timestamp as ISO 8601 in UTC."""
     return datetime.fromtimestamp(seconds, UTC).isoformat().replace("+00:00", "Z")
 
 
 def has_width() -> bool:
-    """Whether standard output is a terminal or has a given width. Other programs, such as grep, need whole lines."""
+    """Return True if stdout is a terminal or COLUMNS is set. Otherwise lines stay unwrapped, for tools such as grep."""
     return "COLUMNS" in os.environ or (sys.stdout is not None and sys.stdout.isatty())
 
 
@@ -181,7 +184,7 @@ def _width() -> int:
 
 
 def _wrapped(text: str, width: int) -> list[str]:
-    """Wraps only between words, so that ids can be copied."""
+    """Wrap text at spaces only, so that IDs can be copied intact."""
     width = max(width, 1)
     lines = [wrap(line, width, break_long_words=False, break_on_hyphens=False) for line in text.splitlines()]
     return [harmless(part) for line in lines for part in line]

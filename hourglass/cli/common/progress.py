@@ -1,4 +1,4 @@
-"""Shows a command's progress on standard error, only on a terminal, and removes it afterwards."""
+"""Shows a temporary progress spinner on stderr, if stderr is a terminal."""
 
 import sys
 from collections.abc import Awaitable, Iterator
@@ -11,11 +11,11 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 SOON_S = 0.4
-"""Faster steps show nothing, as it would only flicker. They don't load Rich either."""
+"""Delay before the spinner appears. Faster steps show nothing, which avoids flicker and the import of Rich."""
 
 
 class _Step:
-    """What is under way."""
+    """A step in progress, with its label and spinner."""
 
     def __init__(self, what: str) -> None:
         self.what = what
@@ -29,12 +29,12 @@ class _Step:
 
 
 _shown: list[_Step] = []
-"""At most one: a terminal has only one last line."""
+"""The step currently displayed. There is at most one, because the spinner occupies the terminal's last line."""
 
 
 @contextmanager
 def working(what: str) -> Iterator[None]:
-    """Show this text while the block runs. The block must not print to stdout, or ask the user anything."""
+    """Show a spinner with this label while the block runs. The block must not print to stdout or prompt the user."""
     if _shown or sys.stderr is None or not sys.stderr.isatty():
         yield
         return
@@ -47,7 +47,7 @@ def working(what: str) -> Iterator[None]:
         yield
     finally:
         timer.cancel()
-        # It may be drawing at this moment.
+        # The timer thread may be drawing the spinner right now, so wait for it.
         timer.join()
         if step.drawn is not None:
             step.drawn.stop()
@@ -55,7 +55,7 @@ def working(what: str) -> Iterator[None]:
 
 
 async def during(what: str, work: Awaitable[T]) -> T:
-    """Await this while showing the text."""
+    """Await `work` while showing a spinner with this label."""
     with working(what):
         return await work
 

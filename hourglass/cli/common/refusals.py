@@ -1,19 +1,19 @@
-"""Errors about what a user has given. Each is told as a sentence with its remedy, and ends the command with code 2."""
+"""Constructors for errors in user input. The CLI prints each error with its remedy and exits with code 2."""
 
 from hourglass.errors import ConfigError
 from hourglass.reasons import Reason
 
 
 def invalid_config(detail: str) -> ConfigError:
-    """A setting, option or file that can't be used."""
+    """Return an error for an invalid setting, option or file."""
     return ConfigError(Reason.INVALID_CONFIG, detail)
 
 
 def unknown_name(detail: str) -> ConfigError:
-    """A name, id or address that nothing has."""
+    """Return an error for an unknown or malformed name, ID or address."""
     return ConfigError(Reason.UNKNOWN_NAME, detail)
 
 
 def unusable_key(detail: str) -> ConfigError:
-    """A key or password that can't be used."""
+    """Return an error for an unusable key or password."""
     return ConfigError(Reason.KEY_UNUSABLE, detail)

@@ -1,4 +1,4 @@
-"""Rich's consoles: for coloured text, and for what is redrawn in place."""
+"""Rich consoles for coloured text and live-updating output."""
 
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -20,7 +20,7 @@ class Screen(Console):
             yield segment if segment.control else Segment(harmless(segment.text), segment.style)
 
 
-# Text is text: what users write may look like Rich's markup. What is styled goes through `marked`.
+# Markup is disabled because user-supplied text may look like Rich markup. Styled text goes through `parse_markup`.
 out = Screen(width=None if has_width() else ANY_WIDTH, highlight=False, markup=False, emoji=False)
 err = Screen(stderr=True, highlight=False, markup=False, emoji=False)
 
@@ -31,8 +31,10 @@ def note(text: str) -> None:
 
 
 def marked(text: str) -> Text:
-    """Text with Rich's markup, in which users' text is escaped. A project's story may have mistakes in it: then it is
-    shown as it is."""
+    """Parse Rich markup, in which user-supplied text must already be escaped.
+
+    Invalid markup, as a project's demo script may contain, is shown literally.
+    """
     try:
         return Text.from_markup(text, emoji=False)
     except MarkupError:
@@ -41,7 +43,7 @@ def marked(text: str) -> Text:
 
 @contextmanager
 def screen(live: bool) -> Iterator[Callable[[RenderableType], None]]:
-    """A function that draws: once, or repeatedly in place."""
+    """Yield a draw function. It redraws in place if `live` is set and stdout is a terminal, and prints otherwise."""
     if not live or not out.is_terminal:
         yield out.print
         return

@@ -1,4 +1,4 @@
-"""Sends a command's transactions. Each is shown before, and if the command fails later, those that stand."""
+"""Sends a command's transactions. Prints each before sending, and lists the mined ones if the command later fails."""
 
 import logging
 from collections.abc import AsyncIterator, Iterable, Iterator
@@ -37,7 +37,7 @@ CALLED = (
     "LocalCore",
     "EquivocationJudge",
 )
-"""Contracts beside the state machine that commands call."""
+"""Contracts that commands call besides the state machine. Their ABIs are used to describe calls."""
 ONCE = frozenset(
     {
         *("registerWorkflow", "registerWorkflowWithOptions", "storeHashesOnly", "setConsumer", "setStarter"),
@@ -46,17 +46,17 @@ ONCE = frozenset(
         *("create", "createForEvents", "createForEventsFrom", "deploy", "approve"),
     }
 )
-"""What a command doesn't repeat if it is run again."""
+"""Contract functions that a command skips when it is run again, so that rerunning is safe."""
 MOST_SHOWN = 2**128
-"""Higher numbers stand for "everything"."""
+"""Numbers at or above this limit mean "unlimited" and are omitted from call descriptions."""
 
 mined_calls: list[tuple[str, str]] = []
-"""This command's mined transactions: the function, and the whole in words."""
+"""The transactions mined during this command, as (function name, description)."""
 
 
 @dataclass(slots=True, kw_only=True)
 class ShownSender(TransactionSender):
-    """The sender of a command's account."""
+    """A transaction sender that prints each call before sending it, and records the mined calls."""
 
     advise: Advise = attrgetter("advice")
 
@@ -65,7 +65,7 @@ class ShownSender(TransactionSender):
         assert isinstance(self.chain, EvmChain)
         function, text = in_words(call, self.chain)
         note(f"On chain {self.chain.chain_id}: {text}")
-        # Slots make another class of this one, which `super()` does not know.
+        # `slots=True` recreates the class, which breaks `super()` without arguments.
         with advised(self.advise):
             receipt = await TransactionSender.send(self, call, cause)
         mined_calls.append((function, f"{text} (transaction 0x{receipt.tx_hash.hex()})"))
@@ -86,18 +86,21 @@ class Payer:
         return self.sender.account.address
 
     async def send(self, call: Call, doing: str = "Sending the transaction") -> Receipt:
-        """Returns when the transaction is mined. Raises ChainError."""
+        """Send a transaction and wait until it is mined. Raises ChainError."""
         return await during(doing, self.sender.send(call))
 
     async def deploy(self, name: str, code: bytes) -> tuple[Address, int]:
-        """Deploy a contract unless it exists: its address, and the gas used. Raises ConfigError, ChainError."""
+        """Deploy a contract unless it already exists. Return its address and the gas used.
+
+        Raises ConfigError or ChainError.
+        """
         gas_used = await during(f"Deploying {name}", deploy_once(self.chain, self.sender, code))
         return address_of_creation(code), gas_used
 
 
 @asynccontextmanager
 async def quiet_payer(network: NetworkConfig) -> AsyncIterator[Payer]:
-    """The network's own account, for programs that tell by themselves what they do. Raises ConfigError, ChainError."""
+    """Yield a payer for the network file's account that does not print its calls. Raises ConfigError or ChainError."""
     account = paying_account(network)
     async with EvmChain.connect(network.chain, monotonic=True) as chain:
         yield Payer(network, chain, TransactionSender.from_config(chain, account, network.chain))
@@ -106,14 +109,14 @@ async def quiet_payer(network: NetworkConfig) -> AsyncIterator[Payer]:
 def payer_with(
     account: SigningAccount, chain: EvmChain, network: NetworkConfig, other: OtherChainConfig | None = None
 ) -> Payer:
-    """A payer with the network's limits, or with those of this other chain."""
+    """Create a payer with the network's transaction limits, or with those of the destination chain `other`."""
     if other is not None:
         network = network.model_copy(update={"chain": other.settings()})
     return Payer(network, chain, sender_of(chain, network, account))
 
 
 def sender_of(chain: EvmChain, network: NetworkConfig, account: SigningAccount) -> ShownSender:
-    """A sender with the network's limits, which shows each transaction first."""
+    """Create a sender that applies the network's transaction limits and prints each call before sending it."""
     log_only(logging.ERROR)
     sender = ShownSender.from_config(chain, account, network.chain)
     sender.advise = network.chain.advice_for
@@ -121,7 +124,7 @@ def sender_of(chain: EvmChain, network: NetworkConfig, account: SigningAccount) 
 
 
 def in_words(call: Call, chain: EvmChain) -> tuple[str, str]:
-    """The function, and the call with its receiver and ether."""
+    """Return the called function's name, and a description of the call with its recipient and value."""
     to, wei, data = receiver_of(call, chain.state_machine), value_of(call), calldata(chain.machine, call)
     ether = f", with {ETHER.shown(wei)}" if wei else ""
     if to == FACTORY:
@@ -137,19 +140,23 @@ def in_words(call: Call, chain: EvmChain) -> tuple[str, str]:
 
 
 def mined_calls_text() -> str:
-    """What this command has done, for an error that follows; empty if nothing."""
+    """Summarize the transactions mined so far, for display after an error. Empty if there are none."""
     if not mined_calls:
         return ""
     lines = "\n".join(f"  {text}" for _, text in mined_calls)
     is_safe = all(function in ONCE for function, _ in mined_calls)
     again = (
-        "Run the command again: it goes on from there." if is_safe else "To run the command again repeats it."
+        "Run the command again: it goes on from there."
+        if is_safe
+        else "Running the command again would repeat these transactions."
     )
-    return f"This was done before, and stands:\n{lines}\n→ {again}"
+    return f"These transactions were already mined:\n{lines}\n→ {again}"
 
 
 def _shown(arguments: Iterable[Any]) -> Iterator[str]:
-    """Names, addresses and numbers, also those in a struct or list."""
+    """Yield the displayable arguments: strings, addresses and numbers, and the strings and addresses in structs or
+    lists.
+    """
     for one in arguments:
         match one:
             case Address() | str() | bool():

@@ -1,4 +1,4 @@
-"""Runs a node until it is told to stop, then waits for its clean-up."""
+"""Runs a node until it receives a termination signal, then shuts it down gracefully."""
 
 import asyncio
 import gc
@@ -15,40 +15,42 @@ from typing import Any
 import typer
 
 INSIST_S = 2.0
-"""Pause between repeated cancellations: a library that swallows one would keep the node alive for ever."""
+"""Interval between repeated cancellations. Without them, a library that swallows a cancellation would block shutdown.
+"""
 
 RARELY = (50_000, 20, 20)
-"""New objects until the collector looks at them, and looks until it looks at older ones."""
+"""Garbage collector thresholds for `gc.set_threshold`, raised so that collections are infrequent."""
 
 CLEAN_UP_S = 10.0
-"""Longer than any clean-up: a node that still runs has swallowed its cancellation."""
+"""Time allowed for cleanup. A node still running after this has swallowed its cancellation and is cancelled again."""
 
 
 @dataclass(slots=True)
 class Stop:
-    """Asks a node to finish its work, with a time limit."""
+    """A graceful shutdown request, with the time that the node has to drain its work."""
 
     asked: asyncio.Event = field(default_factory=asyncio.Event)
     grace_s: float = 0.0
-    """0 until the node works, as it has nothing to finish before."""
+    """The drain timeout in seconds. It is 0 until the node has started, because there is nothing to drain before then.
+    """
 
 
 def say_ready(port: int | None) -> None:
-    """Print `ready` for the process that started the node. The node works on if the output can't be written."""
+    """Print `ready` for the parent process. A failed write does not stop the node."""
     try:
         typer.echo("ready" if port is None else f"ready {port}")
     except OSError:
-        # Unwritten output would be flushed again at exit, and turn that into a failure.
+        # Redirect stdout to the null device. Otherwise the flush at exit would fail again and change the exit code.
         with Path(os.devnull).open("wb") as nowhere:
             os.dup2(nowhere.fileno(), sys.stdout.fileno())
 
 
 def run_node(node: Coroutine[Any, Any, None], stop: Stop) -> None:
-    """Run it until it is told to stop, as `until_told_to_stop` does, on the faster of two event loops."""
+    """Run a node with `run_until_signal`, on uvloop if it is installed."""
     new_event_loop: Callable[[], asyncio.AbstractEventLoop] = asyncio.new_event_loop
-    with suppress(ImportError):  # it has no wheel for every platform
+    with suppress(ImportError):  # uvloop has no wheel for some platforms
         new_event_loop = import_module("uvloop").new_event_loop
-    # A node makes few cycles of objects, and Python looks for them after every 700 new ones.
+    # A node creates few reference cycles, so collecting after every 700 allocations (the default) wastes time.
     gc.set_threshold(*RARELY)
     with asyncio.Runner(loop_factory=new_event_loop) as runner:
         runner.run(until_told_to_stop(node, stop=stop))
@@ -57,10 +59,10 @@ def run_node(node: Coroutine[Any, Any, None], stop: Stop) -> None:
 async def until_told_to_stop(
     node: Coroutine[Any, Any, None], grace_s: float = 0.0, stop: Stop | None = None
 ) -> None:
-    """Run the node until SIGINT, SIGTERM or SIGHUP, then cancel it and wait for its clean-up.
+    """Run the node until SIGINT, SIGTERM or SIGHUP, then cancel it and wait for its cleanup.
 
-    With a `stop`, the first signal asks the node to finish within `grace_s`; the end of that time, or a second signal,
-    cancels it. Tasks that still run some seconds later are cancelled repeatedly until all have ended.
+    If `stop` is given, the first signal requests a graceful shutdown. The node is cancelled after `stop.grace_s`, or on
+    a second signal. Tasks still running a few seconds after that are cancelled repeatedly until they end.
     """
     loop = asyncio.get_running_loop()
     task = asyncio.create_task(node)

@@ -1,4 +1,4 @@
-"""`hourglass config`: shows a node's settings with their origins, and all possible settings."""
+"""`hourglass config`: shows a node's effective settings with their sources, and prints settings schemas."""
 
 import json
 import os
@@ -26,29 +26,29 @@ WORDS = {"null": "none", "[]": "empty", "{}": "empty"}
 
 
 HIDDEN = "(not shown)"
-"""Shown instead of possible secrets: the environment of handlers and performers."""
+"""Placeholder for values that may be secret, such as the environment variables of handlers and performers."""
 DEFAULT = "default"
 
 
 @dataclass(frozen=True, slots=True)
 class Explained:
-    """A setting in force."""
+    """An effective setting, with its value and source."""
 
     setting: str
     value: object
-    """The value as JSON. URLs are cut after the host, since a key may follow."""
+    """The value in JSON form. URLs are truncated after the host, because the rest may contain an API key."""
     origin: str
-    """`FILE:LINE`, a variable's name, or DEFAULT."""
+    """The source of the value: `FILE:LINE`, the name of an environment variable, or DEFAULT."""
 
 
 def explained(settings: BaseModel, given: GivenSettings) -> Iterator[Explained]:
-    """All settings, in the order of the documentation."""
+    """Yield all effective settings, in the order in which they are documented."""
     for path, value in values_in(settings):
         if isinstance(value, dict) and value:
             for name in value:
                 yield Explained(spelled((*path, name)), HIDDEN, _told(given, (*path, name)))
         elif value == () or not isinstance(value, BaseModel | tuple):
-            # The name decides, since a URL without its scheme may hold a secret, too.
+            # Detect URLs by the setting's name, because a URL without a scheme can also contain a secret.
             is_url = name_of(path).endswith(("url", "urls"))
             yield Explained(spelled(path), _shown(value, is_url), _told(given, path))
 
@@ -76,7 +76,7 @@ def _shown(value: object, is_url: bool) -> object:
 def _masked(url: str) -> str:
     try:
         return masked(url) if "://" in url or socket_path(url) else masked(f"//{url}").removeprefix("://")
-    except ValueError:  # a port that is none
+    except ValueError:  # invalid port
         return HIDDEN
 
 
@@ -85,15 +85,15 @@ app = typer.Typer()
 
 @app.command()
 def explain(
-    node: Annotated[NodeType, typer.Argument(help="`agent`, `aggregator` or `signer`.")],
+    node: Annotated[NodeType, typer.Argument(help="Node type: `agent`, `aggregator` or `signer`.")],
     config: ConfigFile = None,
     output: Output = Format.table,
 ) -> None:
-    """Check a node's settings, and show each value and its origin: a line of the file, an environment variable, or
+    """Validate a node's settings, and show each value with its source: a line in the file, an environment variable, or
     the default.
 
-    Opens no key and asks no server. Shows only the host of a URL, and no values of the handlers' environment. Exits
-    with 2 if the node could not start with these settings.
+    The command does not open keys or contact servers. It shows only the host of each URL, and hides the values of the
+    handlers' environment variables. It exits with code 2 if the settings are invalid.
     """
     model = model_of(node)
     given = given_to_node(config, model, os.environ)
@@ -115,7 +115,12 @@ def explain(
 
 @app.command()
 def schema(
-    kind: Annotated[SettingsKind, typer.Argument(help="`agent`, `aggregator`, `signer` or `network`.")],
+    kind: Annotated[
+        SettingsKind,
+        typer.Argument(
+            help="Type of settings file: `agent`, `aggregator`, `signer`, `network` or `project`."
+        ),
+    ],
 ) -> None:
     """Print the JSON schema of a settings file, for editors and for tools that write such files."""
     typer.echo(json.dumps(schema_of(kind), indent=2))

@@ -1,4 +1,4 @@
-"""Explains wrong settings: each error names place and remedy, but no value."""
+"""Formats settings validation errors. Each message gives the location and the fix, but never the value."""
 
 import re
 from datetime import date
@@ -11,11 +11,11 @@ from hourglass.cli.config.model_fields import SettingPath, meant_by, names_in, p
 from hourglass.cli.config.variables import INTO, variable_of
 
 MAX_NAMED = 10
-"""How many wrong settings are reported at once."""
+"""Maximum number of invalid settings reported at once."""
 NAME = re.compile(r"[\w-]{1,42}")
-"""What may be shown as a name: an address matches, a key does not. Other text may be a misplaced value."""
+"""Matches text that is safe to show as a setting name: an address fits, but a private key is too long."""
 SUBJECT = re.compile(r"^\w+ (?=should )")
-"""The subjects with which pydantic's sentences begin: Input, String, Tuple."""
+"""Matches the subject that starts a pydantic message, such as "Input", "String" or "Tuple"."""
 WANTED: dict[str, str] = {
     "string_type": "should be text",
     "model_type": "should be a block of settings",
@@ -29,7 +29,7 @@ WANTED: dict[str, str] = {
 
 
 def error_texts(error: ValidationError, given: GivenSettings, model: type[BaseModel]) -> list[str]:
-    """One sentence per wrong setting, up to MAX_NAMED."""
+    """Return one message per invalid setting, up to `MAX_REPORTED_ERRORS`."""
     wrong = error.errors(include_url=False)
     told = [_sentence(one, given, model) for one in wrong[:MAX_NAMED]]
     return told if len(wrong) <= MAX_NAMED else [*told, f"{len(wrong) - MAX_NAMED} more settings are wrong."]
@@ -45,7 +45,7 @@ def _sentence(one: Any, given: GivenSettings, model: type[BaseModel]) -> str:
             remedy = f"set {_variables(model, path)}" if given.file is None else "add it there"
             return f"{given.nearest(path)}: {name} is missing: {remedy}."
         case "value_error":
-            # A rule about several settings may be broken by one that a variable has changed.
+            # A rule that spans several settings may fail because of an environment variable, so name those variables.
             changed = ", ".join(given.variables_in(path)) if given.file else ""
             where = f"{given.nearest(path)}{f' with {changed}' if changed else ''}"
             subject = f"{name}: " if path else ""
@@ -58,7 +58,7 @@ def _sentence(one: Any, given: GivenSettings, model: type[BaseModel]) -> str:
 
 
 def _variables(model: type[BaseModel], path: SettingPath) -> str:
-    """The variables that can set this; for a block, those of its parts."""
+    """Return the environment variable for this setting. For a section, return the prefix of its variables."""
     inside = f"{INTO}…" if section(part_at(model, path)) else ""
     return f"{variable_of(model, path)}{inside}"
 
@@ -75,7 +75,7 @@ def _spelled(path: SettingPath) -> str:
 
 
 def _without(value: object, words: str) -> str:
-    """The rule's words, without the texts that it may quote."""
+    """Remove quoted input values from a validation message, because they may be secret."""
     for text in texts_in(value):
         words = words.replace(repr(text), "…")
     return words

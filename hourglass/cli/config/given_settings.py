@@ -1,4 +1,4 @@
-"""A node's settings from file and environment, before their model checks them."""
+"""A node's raw settings from its file and the environment, before validation."""
 
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass, field
@@ -13,11 +13,11 @@ from hourglass.cli.config.yaml_text import TextPosition, YamlText
 
 @dataclass(frozen=True, slots=True)
 class Line:
-    """A place in the settings file."""
+    """A location in a settings file."""
 
     file: Path
     place: TextPosition | None
-    """None: the whole file."""
+    """The line and column, or None to refer to the whole file."""
 
     def __str__(self) -> str:
         where = "" if self.place is None else f", line {self.place.line}, column {self.place.column}"
@@ -26,18 +26,18 @@ class Line:
 
 @dataclass(frozen=True, slots=True)
 class GivenSettings:
-    """Values with their origins."""
+    """Unvalidated settings values, with the source of each."""
 
     values: object
     file: Path | None
     text: YamlText | None = None
     variables: Mapping[SettingPath, str] = field(default_factory=dict)
-    """The variables that set something, by setting."""
+    """The name of the environment variable that overrides each setting, by setting path."""
     unfit: tuple[Unfit, ...] = ()
-    """Variables that look like settings but set nothing."""
+    """Environment variables that look like settings but have no effect."""
 
     def overridden(self, environment: Mapping[str, str], model: type[BaseModel]) -> "GivenSettings":
-        """These settings, overridden by the environment."""
+        """Return a copy of these settings with the environment variable overrides applied."""
         values, variables = self.values, {}
         found, unfit = overrides(environment, model)
         for one in found:
@@ -48,13 +48,13 @@ class GivenSettings:
                 unfit.append(Unfit(one.variable, problem))
             else:
                 variables[one.path] = one.variable
-        # A variable that a setting names, such as `password_env`, is not a setting itself.
+        # A variable referenced by a setting, such as the value of `password_env`, is not itself a setting.
         named = set(texts_in(values))
         unfit = [one for one in unfit if one.variable not in named]
         return GivenSettings(values, self.file, self.text, variables, tuple(unfit))
 
     def origin(self, path: SettingPath) -> Line | str | None:
-        """The line or variable that sets this; None: it has its default."""
+        """Return the file location or environment variable that sets `path`, or None if the default applies."""
         for length in range(len(path), 0, -1):
             if path[:length] in self.variables:
                 return self.variables[path[:length]]
@@ -62,19 +62,19 @@ class GivenSettings:
         return None if place is None or self.file is None else Line(self.file, place)
 
     def nearest(self, path: SettingPath) -> Line | str:
-        """The setting's origin, or that of the block it would be in."""
+        """Return the source of the setting, or else the source of its closest enclosing section."""
         for length in range(len(path), 0, -1):
             if (found := self.origin(path[:length])) is not None:
                 return found
         return "the environment" if self.file is None else Line(self.file, None)
 
     def variables_in(self, path: SettingPath) -> list[str]:
-        """The variables that set something in this block."""
+        """Return the environment variables that override settings inside the section at `path`."""
         return [name for one, name in self.variables.items() if one[: len(path)] == path and one != path]
 
 
 def texts_in(values: object) -> Iterator[str]:
-    """All texts in these values. Parts that YAML shares by reference are read once."""
+    """Yield every string in a nested structure. Nodes shared through YAML aliases are visited once."""
     waiting, seen = [values], set()
     while waiting:
         value = waiting.pop()

@@ -1,4 +1,4 @@
-"""Reads settings into their models. Errors name the setting's place and the remedy."""
+"""Loads and validates settings. Errors give the location of the invalid setting and how to fix it."""
 
 import os
 from collections.abc import Collection, Iterator, Mapping
@@ -29,7 +29,7 @@ def load_settings(path: Path, model: type[Model]) -> Model:
 
 
 def load_node_settings(path: Path | None, model: type[Model]) -> Model:
-    """Read a node's settings: the environment overrides the file. Raises as `load_settings`."""
+    """Load a node's settings from its file, with environment overrides. Raises ConfigError(INVALID_CONFIG)."""
     given = given_to_node(path, model, os.environ)
     for one in given.unfit:
         log.warning("a variable has no effect", variable=one.variable, advice=one.problem)
@@ -37,9 +37,10 @@ def load_node_settings(path: Path | None, model: type[Model]) -> Model:
 
 
 def given_to_node(path: Path | None, model: type[BaseModel], environment: Mapping[str, str]) -> GivenSettings:
-    """The unchecked settings, and variables that look like settings but may belong to other programs.
+    """Return a node's unvalidated settings from its file and the environment.
 
-    Raises ConfigError(INVALID_CONFIG) for invalid YAML, and for a variable that can only be a setting but sets nothing.
+    Raises ConfigError(INVALID_CONFIG) for invalid YAML, or for a variable that is clearly meant as a setting but has no
+    effect. Variables that may belong to other programs are only listed in the result.
     """
     given = GivenSettings(None, None) if path is None else given_by_file(path)
     given = given.overridden(environment, model)
@@ -51,7 +52,7 @@ def given_to_node(path: Path | None, model: type[BaseModel], environment: Mappin
 
 
 def given_by_file(path: Path) -> GivenSettings:
-    """The file's values. Raises ConfigError(INVALID_CONFIG) if it can't be read or is not valid YAML."""
+    """Read unvalidated settings from a file. Raises ConfigError(INVALID_CONFIG) if it is unreadable or not valid YAML."""
     try:
         text = decoded(path.read_bytes())
     except OSError as error:
@@ -62,7 +63,7 @@ def given_by_file(path: Path) -> GivenSettings:
 
 
 def given_by_text(text: str, path: Path) -> GivenSettings:
-    """The values in this file's text. Raises ConfigError(INVALID_CONFIG) if it is not valid YAML."""
+    """Parse unvalidated settings from a file's text. Raises ConfigError(INVALID_CONFIG) if it is not valid YAML."""
     try:
         read = YamlText.read(text)
     except YamlTextError as error:
@@ -71,20 +72,22 @@ def given_by_text(text: str, path: Path) -> GivenSettings:
 
 
 def check_settings(given: GivenSettings, model: type[Model]) -> Model:
-    """Check the values against the model. Raises as `load_settings`."""
+    """Validate raw settings against the model. Raises ConfigError(INVALID_CONFIG)."""
     try:
         with _no_plugins():
             return model.model_validate(given.values)
     except ValidationError as error:
         from hourglass.cli.config.error_texts import error_texts
 
-        # The cause is dropped, since it holds the values.
+        # Drop the original exception, because it contains the values, which may be secret.
         raise _refusal(error_texts(error, given, model)) from None
 
 
 @contextmanager
 def _no_plugins() -> Iterator[None]:
-    """Pydantic would search all installed packages for plugins, and show them the settings."""
+    """Disable pydantic plugins. Pydantic would otherwise scan all installed packages and pass the settings to any
+    plugins.
+    """
     before = os.environ.get(PLUGINS_OFF)
     os.environ[PLUGINS_OFF] = "1"
     try:
@@ -102,6 +105,6 @@ def _refusal(sentences: list[str]) -> ConfigError:
 
 
 def files_named(settings: BaseModel, names: Collection[str]) -> list[Path]:
-    """The files that settings of these names refer to, in any section, each once."""
+    """Return the distinct paths that settings with these names refer to, in any section."""
     files = ((path, value) for path, value in values_in(settings) if isinstance(value, Path))
     return sorted({file for path, file in files if name_of(path) in names})

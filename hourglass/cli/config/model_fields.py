@@ -1,4 +1,4 @@
-"""Finds the settings that a model accepts, by its annotations: sections, lists, maps and single values."""
+"""Inspects a settings model's type annotations to find its sections, lists, maps and scalar values."""
 
 from collections.abc import Iterator
 from difflib import get_close_matches
@@ -12,45 +12,45 @@ SettingPath = tuple[str | int, ...]
 
 
 def spelled(path: SettingPath) -> str:
-    """A setting's path as in the documentation: `operator_sets[0].avs`."""
+    """Format a setting's path as the documentation writes it, for example `operator_sets[0].avs`."""
     return "".join(f"[{part}]" if isinstance(part, int) else f".{part}" for part in path).removeprefix(".")
 
 
 def name_of(path: SettingPath) -> str:
-    """A setting's own name; for an entry of a list, the list's."""
+    """Return the last name in a setting's path. For a list entry, this is the name of the list."""
     return next(part for part in reversed(path) if isinstance(part, str))
 
 
 def is_optional(annotation: Any) -> bool:
-    """Whether the setting may be `null`."""
+    """Return True if the setting may be `null`."""
     return get_origin(annotation) in (UnionType, Union) and type(None) in get_args(annotation)
 
 
 def required(annotation: Any) -> Any:
-    """The annotation without `None` and validation rules."""
+    """Strip `None` and `Annotated` validators from a type annotation."""
     if is_optional(annotation):
         annotation = next(one for one in get_args(annotation) if one is not type(None))
     return get_args(annotation)[0] if get_origin(annotation) is Annotated else annotation
 
 
 def is_list(annotation: Any) -> bool:
-    """Whether the setting is a list of any length."""
+    """Return True if the setting is a variable-length list."""
     return get_origin(required(annotation)) is tuple
 
 
 def is_map(annotation: Any) -> bool:
-    """Whether the user chooses the names in it."""
+    """Return True if the setting is a map with user-defined keys."""
     return get_origin(required(annotation)) is dict
 
 
 def section(annotation: Any) -> type[BaseModel] | None:
-    """The model of a block with fixed names."""
+    """Return the model if the annotation is a settings section, otherwise None."""
     kind = required(annotation)
     return kind if isinstance(kind, type) and issubclass(kind, BaseModel) else None
 
 
 def part_of(annotation: Any, name: str | int) -> Any:
-    """The annotation of the part with this name or index; None if it can't exist."""
+    """Return the annotation of the child with this name or index, or None if no such child can exist."""
     if (model := section(annotation)) is not None:
         field = model.model_fields.get(str(name))
         return None if field is None else field.annotation
@@ -60,27 +60,27 @@ def part_of(annotation: Any, name: str | int) -> Any:
 
 
 def part_at(annotation: Any, path: SettingPath) -> Any:
-    """The same for a whole path."""
+    """Return the annotation at the end of `path`, or None if the path cannot exist."""
     for part in path:
         annotation = part_of(annotation, part)
     return annotation
 
 
 def names_in(annotation: Any) -> tuple[str, ...]:
-    """The names in a block; none if it is not a block."""
+    """Return a section's field names, or an empty tuple if the annotation is not a section."""
     block = section(annotation)
     return () if block is None else tuple(block.model_fields)
 
 
 def settings_of(annotation: Any, path: SettingPath = ()) -> Iterator[SettingPath]:
-    """All settings outside lists, with blocks."""
+    """Yield the path of every setting and section, without descending into lists."""
     for name in names_in(annotation):
         yield (*path, name)
         yield from settings_of(part_of(annotation, name), (*path, name))
 
 
 def values_in(value: object, path: SettingPath = ()) -> Iterator[tuple[SettingPath, object]]:
-    """Each block, list and single value in these settings with its path, before its own parts."""
+    """Yield (path, value) for every section, list and scalar in the settings, parents first."""
     yield path, value
     parts = value if isinstance(value, BaseModel) else enumerate(value) if isinstance(value, tuple) else ()
     for name, part in parts:
@@ -88,7 +88,7 @@ def values_in(value: object, path: SettingPath = ()) -> Iterator[tuple[SettingPa
 
 
 def meant_by(model: type[BaseModel], path: SettingPath) -> SettingPath | None:
-    """The existing setting that a misspelled one most likely means: similar, or with the same name elsewhere."""
+    """Suggest the setting that a misspelled path refers to: a similar name, or the same name in another section."""
     block, name = path[:-1], str(path[-1])
     for close in get_close_matches(name, names_in(part_at(model, block)), n=1):
         return (*block, close)

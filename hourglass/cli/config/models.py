@@ -7,7 +7,7 @@ from pydantic import BaseModel
 
 
 class NodeType(Enum):
-    """Nodes with settings from a file and the environment."""
+    """The node types, whose settings come from a file and the environment."""
 
     agent = "agent"
     aggregator = "aggregator"
@@ -15,7 +15,7 @@ class NodeType(Enum):
 
 
 class SettingsKind(Enum):
-    """Settings files: of a node, of a network for the commands, or of a project."""
+    """The types of settings file: one per node type, the network file, and the project file."""
 
     agent = "agent"
     aggregator = "aggregator"
@@ -31,11 +31,11 @@ MODELS = {
     "network": ("hourglass.cli.common.network_config", "NetworkConfig"),
     "project": ("hourglass.cli.project.settings", "ProjectConfig"),
 }
-"""Each kind's module and model. They are imported when needed, since they import half of the program."""
+"""The module and class of each settings model. They are imported lazily, because they pull in much of the codebase."""
 
 
 def model_of(kind: SettingsKind | NodeType) -> type[BaseModel]:
-    """The model of this kind of file."""
+    """Import and return the settings model for this type of file."""
     module, name = MODELS[kind.value]
     model: type[BaseModel] = getattr(import_module(module), name)
     return model

@@ -15,18 +15,18 @@ from hourglass.settings.types import StrictModel
 
 
 def schema_of(kind: SettingsKind) -> dict[str, Any]:
-    """The schema with which an editor completes and checks such a file."""
+    """Build the JSON schema that editors use to complete and validate this type of settings file."""
     schema = model_of(kind).model_json_schema(schema_generator=_Described)
     return {"$schema": _Described.schema_dialect, **schema}
 
 
 def words_of(model: type[BaseModel]) -> dict[str, str]:
-    """A description of each setting in a section whose name does not explain it."""
+    """Return the docstring of each documented setting in a section, by setting name."""
     from aggregator.config import PaceConfig
     from aggregator.leader_rotation import Pace
 
     if model is PaceConfig:
-        # It only carries Pace's values, which are documented there.
+        # PaceConfig mirrors the fields of Pace, where they are documented.
         return attribute_words(Pace)
     words: dict[str, str] = {}
     for one in reversed(model.__mro__):
@@ -36,7 +36,7 @@ def words_of(model: type[BaseModel]) -> dict[str, str]:
 
 
 class _Described(GenerateJsonSchema):
-    """Adds the settings' docstrings, and drops titles that repeat names."""
+    """A schema generator that adds the settings' docstrings as descriptions and omits redundant titles."""
 
     def field_title_should_be_set(self, schema: Any) -> bool:
         return False
@@ -53,7 +53,7 @@ class _Described(GenerateJsonSchema):
 
 
 def attribute_words(owner: ModuleType | type) -> dict[str, str]:
-    """The docstrings below assignments in a class or module, by name, one line each."""
+    """Return the attribute docstrings of a class or module by name, each collapsed to one line."""
     body = ast.parse(inspect.getsource(owner)).body
     match body:
         case [ast.ClassDef(body=inside)]:
@@ -70,5 +70,5 @@ def attribute_words(owner: ModuleType | type) -> dict[str, str]:
 
 
 def one_line(text: str | None) -> str:
-    """A docstring as one line."""
+    """Collapse a docstring to a single line."""
     return " ".join((text or "").split())

@@ -1,4 +1,4 @@
-"""Finds what settings bring along from elsewhere: files, environment variables, accounts in a signer."""
+"""Finds settings that reference external resources: files, sockets, environment variables and Web3Signer accounts."""
 
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -13,7 +13,7 @@ from hourglass.cli.config.model_fields import SettingPath, values_in
 
 @dataclass(frozen=True, slots=True)
 class SecretReference:
-    """A setting that names something outside its file."""
+    """A setting that references a possibly secret resource outside the settings file."""
 
     setting: SettingPath
     what: str
@@ -21,7 +21,7 @@ class SecretReference:
 
 
 def secret_references(settings: BaseModel) -> Iterator[SecretReference]:
-    """All such settings in these."""
+    """Yield every setting that references an external resource."""
     for path, value in values_in(settings):
         match value:
             case Web3SignerConfig():

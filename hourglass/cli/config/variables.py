@@ -1,9 +1,9 @@
 """Reads settings from environment variables.
 
-`HOURGLASS_BUS__URL` is `bus.url`: two underscores lead into a block, a list (`HOURGLASS_WORKFLOWS__0`) or a map, whose
-names are used unchanged (`HOURGLASS_ENVIRONMENT__PRICE_FEED_URL`). Texts are used as they are; other values are read as
-YAML. Misspelled names are reported. Names without two underscores may belong to other programs: for a service named
-hourglass-api Kubernetes sets HOURGLASS_API_PORT.
+`HOURGLASS_BUS__URL` sets `bus.url`. A double underscore descends into a section, a list (`HOURGLASS_WORKFLOWS__0`) or a
+map, whose keys keep their case (`HOURGLASS_ENVIRONMENT__PRICE_FEED_URL`). String values are used verbatim, and other
+values are parsed as YAML. Misspelled names are reported. Names without a double underscore may belong to other
+programs: for example, Kubernetes sets HOURGLASS_API_PORT for a service named hourglass-api.
 """
 
 from collections.abc import Mapping
@@ -33,14 +33,14 @@ from hourglass.cli.config.yaml_text import YamlText, YamlTextError
 PREFIX = "HOURGLASS_"
 INTO = "__"
 NOTHING = "null"
-"""Removes an optional setting."""
+"""The value that unsets an optional setting."""
 SURELY_MEANT = 0.85
-"""How similar (of 1) a name without INTO must be to a setting before it is reported as misspelled."""
+"""Minimum similarity (0 to 1) to a setting at which a name without a double underscore is reported as a misspelling."""
 
 
 @dataclass(frozen=True, slots=True)
 class Override:
-    """A variable that sets something."""
+    """An environment variable that overrides a setting."""
 
     variable: str
     path: SettingPath
@@ -49,20 +49,19 @@ class Override:
 
 @dataclass(frozen=True, slots=True)
 class Unfit:
-    """A variable that sets nothing, and the reason."""
+    """An environment variable that looks like a setting but has no effect, with the reason."""
 
     variable: str
     problem: str
     may_be_foreign: bool = False
-    """Whether it may belong to another program."""
+    """True if the variable may belong to another program."""
 
     def __str__(self) -> str:
         return f"{self.variable}: {self.problem}"
 
 
 def overrides(environment: Mapping[str, str], model: type[BaseModel]) -> tuple[list[Override], list[Unfit]]:
-    """The settings in the environment, blocks before their parts, and variables that look like settings but set
-    nothing."""
+    """Return the overrides in the environment, sections before their children, and the variables that have no effect."""
     found, unfit = [], []
     for variable, text in environment.items():
         if not variable.startswith(PREFIX):
@@ -72,12 +71,12 @@ def overrides(environment: Mapping[str, str], model: type[BaseModel]) -> tuple[l
                 found.append(one)
             case Unfit() as one:
                 unfit.append(one)
-    # List entries stand in order, since each may extend the list.
+    # Sort list entries by index, because each entry may append to the list.
     return sorted(found, key=lambda one: [part if isinstance(part, int) else 0 for part in one.path]), unfit
 
 
 def variable_of(model: type[BaseModel], path: SettingPath) -> str:
-    """The variable that sets this."""
+    """Return the name of the environment variable that sets `path`."""
     found: Any = model
     parts = []
     for part in path:
@@ -87,9 +86,9 @@ def variable_of(model: type[BaseModel], path: SettingPath) -> str:
 
 
 def with_override(values: Any, path: SettingPath, value: object) -> Any:
-    """A copy of the values with one changed. Raises LookupError if the path can't exist.
+    """Return a copy of `values` with the value at `path` replaced. Raises LookupError if the path cannot exist.
 
-    The old values must not change: two YAML settings may share a block.
+    The input is not mutated, because two settings may share a section through a YAML alias.
     """
     if not path:
         return value
@@ -120,13 +119,13 @@ def _read(variable: str, text: str, model: type[BaseModel]) -> Override | Unfit 
 
 
 def _followed(model: type[BaseModel], words: list[str]) -> tuple[SettingPath, Any]:
-    """Follow the words as far as they lead to a setting: the path, and its annotation, or None."""
+    """Resolve the parts of a variable name to a setting path and its annotation, which is None for an unknown setting."""
     found: Any = model
     path: SettingPath = ()
     for number, word in enumerate(words):
         if is_map(found):
             return (*path, INTO.join(words[number:])), part_of(found, word)
-        # In other letters it is another variable, and the order of the two would decide.
+        # Require upper case. If several spellings were accepted, their order in the environment would decide the value.
         named: str | int | None = next((name for name in names_in(found) if name.upper() == word), None)
         if is_list(found) and word.isascii() and word.isdigit():
             named = int(word)

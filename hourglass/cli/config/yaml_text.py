@@ -1,4 +1,4 @@
-"""Reads YAML, and remembers each setting's line."""
+"""Parses YAML and records the position of each setting."""
 
 import re
 from dataclasses import dataclass
@@ -18,22 +18,23 @@ NO_YAML = (
     TypeError,
     ValueError,
 )
-"""PyYAML's errors. For the 31st of February it raises a plain ValueError."""
+"""The exceptions that PyYAML raises for invalid input. An impossible date, for example, raises a plain ValueError."""
 MERGE = "tag:yaml.org,2002:merge"
 MAX_DEPTH = 64
-"""The limit for nested blocks, far above any real settings. PyYAML's time grows with each level."""
+"""Maximum nesting depth, far above any real settings file. PyYAML gets slower with each level."""
 MAX_VALUES = 100_000
-"""The limit for all names and values, with those that aliases and merged blocks stand for. A few lines can stand for
-billions, whose making would never end."""
+"""Maximum number of keys and values after expanding aliases and merges. A few lines of YAML can expand to billions of
+values.
+"""
 QUOTED = re.compile(r"""'[^']*'|"[^"]*\"""")
 TYPOGRAPHIC_QUOTES = "“”„‟«»‘’‚‛"
-"""Word processors and chats insert them for straight quotes. YAML takes them as text."""
+"""Quotes that word processors and chat apps substitute for straight quotes. YAML treats them as ordinary characters."""
 TAB = "found character '\\t' that cannot start any token"
-"""PyYAML's message."""
+"""The error message that PyYAML gives for a tab character."""
 
 
 class YamlTextError(Exception):
-    """The text is not valid YAML. The message quotes nothing of it."""
+    """The text is not valid YAML. The message never quotes the text, which may contain secrets."""
 
     def __init__(self, problem: str, place: "TextPosition | None") -> None:
         super().__init__(problem)
@@ -43,7 +44,7 @@ class YamlTextError(Exception):
 
 @dataclass(frozen=True, slots=True)
 class TextPosition:
-    """Line and column, from 1."""
+    """A one-based line and column."""
 
     line: int
     column: int
@@ -58,7 +59,7 @@ class YamlText:
 
     @classmethod
     def read(cls, text: str) -> "YamlText":
-        """Raises YamlTextError, also if a name appears twice in a block."""
+        """Parse YAML text. Raises YamlTextError for invalid YAML, including duplicate keys."""
         try:
             loader = _Loader(text)
             try:
@@ -72,7 +73,7 @@ class YamlText:
                 problem = "a tab is used for indentation, and YAML allows only spaces"
             mark = getattr(error, "problem_mark", None)
             place = None if mark is None else _place(mark)
-            # The cause is dropped, since it quotes lines, which may hold secrets.
+            # Drop the original exception, because it quotes lines that may contain secrets.
             raise YamlTextError(QUOTED.sub(_without_text, problem), place) from None
 
     def place(self, path: "SettingPath") -> TextPosition | None:
@@ -81,7 +82,7 @@ class YamlText:
         return None if mark is None else _place(mark)
 
     def written(self, path: "SettingPath") -> object:
-        """A setting with all its values as text, whatever YAML reads in them; None if it is missing."""
+        """Return a setting with all scalars as their source strings, without type conversion. None if it is missing."""
         return _written(self._found(path)[1])
 
     def _found(self, path: "SettingPath") -> tuple[yaml.Mark | None, yaml.Node | None]:
@@ -89,7 +90,7 @@ class YamlText:
         for part in path:
             match node, part:
                 case yaml.MappingNode(), _:
-                    # Of duplicate entries in merged blocks the last one counts.
+                    # If merged mappings contain the same key, the last entry wins.
                     found = next((one for one in reversed(node.value) if one[0].value == str(part)), None)
                     if found is None:
                         return None, None
@@ -103,15 +104,14 @@ class YamlText:
 
 
 class _Loader(yaml.SafeLoader):
-    """Rejects duplicate names, which YAML forbids, and blocks that stand for too much. PyYAML would silently drop the
-    first of two names."""
+    """A YAML loader that rejects duplicate keys and oversized documents. PyYAML would silently keep the last duplicate."""
 
     depth = 0
 
     def __init__(self, text: str) -> None:
         super().__init__(text)
         self._sizes: dict[yaml.Node, int] = {}
-        """How many values each node stands for."""
+        """The number of values that each node expands to."""
 
     def compose_node(self, parent: yaml.Node | None, index: Any) -> yaml.Node | None:
         if self.depth == MAX_DEPTH:
@@ -133,10 +133,10 @@ class _Loader(yaml.SafeLoader):
                 parts = node.value
             case _:
                 return 1
-        # A block that contains itself has no size yet; PyYAML refuses it where it matters.
+        # A recursive node has no size yet. PyYAML rejects such nodes where they would cause a problem.
         size = 1 + sum(self._sizes.get(part, 1) for part in parts)
         if size > MAX_VALUES:
-            problem = f"this block stands for more than {MAX_VALUES:,} values"
+            problem = f"this block expands to more than {MAX_VALUES:,} values"
             raise yaml.MarkedYAMLError(problem=problem, problem_mark=node.start_mark)
         return size
 
@@ -181,6 +181,6 @@ def _place(mark: yaml.Mark) -> TextPosition:
 
 
 def _without_text(quoted: re.Match[str]) -> str:
-    """PyYAML's own words are single characters and '<block end>' and the like. Everything else is quoted text."""
+    """Redact a quoted part of a PyYAML error, unless it is a single character or a token name such as '<block end>'."""
     words = quoted[0][1:-1]
     return quoted[0] if len(words) < 2 or words.startswith("<") else "…"

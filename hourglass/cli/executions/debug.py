@@ -1,4 +1,4 @@
-"""`hourglass debug`: why phases timed out, who was missing, and what to do next."""
+"""`hourglass debug`: explains why phases timed out, which operators did not sign, and what to do next."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
@@ -38,7 +38,7 @@ from hourglass.workflow.identifiers import Address, BlockNumber, ChainTime, Exec
 
 LATEST = 10
 LOOK_BACK = Span(23 * 86_400, 1_000_000)
-"""How far people's answers look back by themselves."""
+"""Default search range for table output, in seconds and blocks."""
 
 
 async def debug(
@@ -46,16 +46,21 @@ async def debug(
     execution: MaybeExecution = None,
     timeout_analysis: Annotated[
         bool,
-        typer.Option("--timeout-analysis", help="Explain the phase attempts that timed out, as without it."),
+        typer.Option(
+            "--timeout-analysis", help="Explain the phase attempts that timed out. This is the default."
+        ),
     ] = False,
     execution_id: ExecutionOption = None,
     workflow_id: WorkflowOption = None,
-    limit: Annotated[int, typer.Option(min=1, help="How many attempts at most, the latest first.")] = LATEST,
+    limit: Annotated[
+        int, typer.Option(min=1, help="Maximum number of attempts to show, latest first.")
+    ] = LATEST,
     since: Annotated[
         str | None,
         typer.Option(
-            help="Only attempts that ended since: 90m, 24h or 7d ago, or a day such as 2026-01-31. Default: within "
-            "the latest million blocks; in JSON, as far back as --limit needs."
+            help="Show only attempts that ended after this time: a duration such as 90m, 24h or 7d, or a "
+            "date such as 2026-01-31. Default: the latest million blocks, or as far back as --limit "
+            "requires for JSON output."
         ),
     ] = None,
     log: LogFiles = None,
@@ -63,14 +68,15 @@ async def debug(
 ) -> None:
     """Explain timed-out phase attempts, optionally for one execution, task or workflow.
 
-    For each: the cause in one sentence and what to do next, who signed, who refused and why, who was silent, how much
-    stake was missing, and when the first and the last signature came. `hourglass why` explains one phase, with proof.
+    For each attempt, the command shows the cause and the next step; which operators signed, refused (and why) or did
+    not respond; how much stake was missing; and when the first and last signatures arrived. Use `hourglass why` for the
+    details of a single phase.
     """
-    del timeout_analysis  # The only analysis: naming it changes nothing.
+    del timeout_analysis  # This is the only analysis, so the flag has no effect.
     network = context.network
     files = log_files(context.file, log or ())
     named = one_of(execution, execution_id)
-    with working("Asking the chain, aggregators and the bus"):
+    with working("Querying the chain, aggregators and the bus"):
         wanted = None if named is None else await execution_known(named, network.chain)
         asked = AttemptFilter(wanted, workflow_id, limit, since, is_short=output is not Format.json)
         verdicts, looked_back_to = await _analyse(network, asked, files)
@@ -81,7 +87,7 @@ async def debug(
     if not verdicts:
         out.print(f"No phase attempt has timed out{since_when}.")
     elif since_when and len(verdicts) < limit:
-        note(f"These are all{since_when}. --since looks further back.")
+        note(f"No other attempts timed out{since_when}. Use --since to search further back.")
     for one in verdicts:
         show_one(output, _for_people(one, network.names))
         out.print()
@@ -89,20 +95,20 @@ async def debug(
 
 @dataclass(frozen=True, slots=True)
 class AttemptFilter:
-    """The attempts that the options ask for."""
+    """The command-line options that select which attempts to explain."""
 
     execution: ExecutionId | None
     workflow: str | None
     limit: int
     since: str | None
     is_short: bool
-    """Look back by `LOOK_BACK` at most."""
+    """True to limit the search to `DEFAULT_LOOKBACK`."""
 
 
 async def _analyse(
     network: NetworkConfig, asked: AttemptFilter, files: Sequence[Path]
 ) -> tuple[list[Verdict], ChainTime | None]:
-    """The verdicts, and how far back the events were read; None: all."""
+    """Return a verdict per timed-out attempt, and the start of the searched range (None for the full history)."""
     execution = asked.execution
     async with open_records(network, files, execution) as (chain, log, sources):
         if execution is None:
@@ -125,7 +131,7 @@ async def _analyse(
 async def _latest(
     chain: Chain, log: EventLog, network: NetworkConfig, asked: AttemptFilter
 ) -> tuple[list[AttemptEvents[LoggedEvent]], ChainTime | None]:
-    """Attempts of all executions, or of one workflow's. Reads the newest blocks first, until there are enough."""
+    """Find timed-out attempts, optionally of one workflow. Reads blocks backwards until the limit is reached."""
     which = None
     if asked.workflow is not None:
         which = (await find_workflow(chain, network, asked.workflow)).workflow_id
@@ -148,7 +154,7 @@ async def _latest(
 
 
 def as_row(verdict: Verdict, names: Mapping[str, str]) -> dict[str, Any]:
-    """A verdict for programs. Weights are decimal strings: they exceed what JSON readers keep."""
+    """Convert a verdict to JSON. Weights are decimal strings, because they can exceed the precision of JSON numbers."""
     attempt, answers = verdict.attempt, verdict.answers
     problems = {one.operator: one.problem.code for one in verdict.misses}
     table = attempt.table
@@ -199,18 +205,18 @@ def _for_people(verdict: Verdict, names: Mapping[str, str]) -> dict[str, Any]:
         f"{attempt.threshold * 100 / FULL:.2f} %"
     )
     first, last = answers.first_signature_s, answers.last_signature_s
-    signatures = "none, as far as aggregators remember"
+    signatures = "none known to the aggregators"
     if first is not None:
         signatures = f"the first {first:.1f} s after an aggregator opened the phase"
         signatures += "" if last is None else f", the last {last:.1f} s"
     reported = ""
     if not attempt.is_task:
         at = attempt.reported_at
-        reported = "; nobody has told the contract" if at is None else f"; told {clock(at)}"
+        reported = "; nobody has told the contract" if at is None else f"; timeout reported at {clock(at)}"
     slot = attempt.slot
     return {
         "execution": "0x" + slot.execution_id.hex(),
-        "phase": "a plain task"
+        "phase": "a TaskMailbox task"
         if attempt.is_task
         else f"{slot.phase_index} {attempt.phase.name}, attempt {slot.attempt}",
         "cause": text.whole(),
