@@ -19,7 +19,10 @@ def page() -> str:
     lines = [NOTE + "# Participation: standings and SLA tiers\n", INTRODUCTION, "## Standings\n"]
     lines += table(
         ("standing", "counts", "meaning"),
-        ((f"`{one.value}`", "yes" if one.counts else "no", one.meaning) for one in Standing),
+        (
+            (f"`{standing.value}`", "yes" if standing.counts else "no", standing.meaning)
+            for standing in Standing
+        ),
     )
     summary, _, terms = cleandoc(Tier.__doc__ or "").partition("\n\n")
     lines += ["## SLA tiers\n", one_line(summary) + "\n"]
@@ -27,12 +30,14 @@ def page() -> str:
         ("tier", "answered in time, by stake", "95th percentile of latency", "phases that count"),
         (
             (
-                one.title,
-                f"at least {_percent(one.least_share_bps)}" if one.least_share_bps else "any",
-                f"at most {_percent(one.greatest_p95_bps)} of the timeout" if one.least_share_bps else "any",
-                f"at least {one.fewest_phases}" if one.fewest_phases else "any",
+                tier.title,
+                f"at least {_percent(tier.least_share_bps)}" if tier.least_share_bps else "any",
+                f"at most {_percent(tier.greatest_p95_bps)} of the timeout"
+                if tier.least_share_bps
+                else "any",
+                f"at least {tier.fewest_phases}" if tier.fewest_phases else "any",
             )
-            for one in Tier
+            for tier in Tier
         ),
     )
     lines.append(terms + "\n")

@@ -61,8 +61,8 @@ def _cause(error: Exception) -> Exception:
 def _tell_mined_calls() -> None:
     """Print the transactions that were already mined, because a failed command may have spent money."""
     sending = sys.modules.get("hourglass.cli.common.sending")
-    if sending is not None and (told := sending.mined_calls_text()):
-        typer.echo(told, err=True)
+    if sending is not None and (summary := sending.mined_calls_text()):
+        typer.echo(summary, err=True)
 
 
 def main() -> None:

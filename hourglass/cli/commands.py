@@ -179,15 +179,15 @@ def _made(name: str, entry: Entry) -> Any:
     from hourglass.cli.common.context import with_options
 
     module, _, attribute = entry.target.partition(":")
-    found = getattr(import_module(module), attribute)
-    alone = typer.Typer(rich_markup_mode="rich")
-    if isinstance(found, typer.Typer):
-        for command in found.registered_commands:
+    target = getattr(import_module(module), attribute)
+    wrapper = typer.Typer(rich_markup_mode="rich")
+    if isinstance(target, typer.Typer):
+        for command in target.registered_commands:
             command.callback, command.cls = with_options(command.callback), Command
-        alone.add_typer(found, name=name, cls=Group, help=entry.summary, no_args_is_help=True)
+        wrapper.add_typer(target, name=name, cls=Group, help=entry.summary, no_args_is_help=True)
     else:
-        alone.command(name=name, cls=Command)(with_options(found))
-    return typer.main.get_group(alone).commands[name]
+        wrapper.command(name=name, cls=Command)(with_options(target))
+    return typer.main.get_group(wrapper).commands[name]
 
 
 class Root(Group):
@@ -212,7 +212,7 @@ class Root(Group):
 
     def format_help(self, ctx: Any, formatter: Any) -> None:
         """List the commands by section, without importing them."""
-        whole = self.commands
+        lazy_commands = self.commands
         self.commands = {
             name: TyperCommand(name, help=entry.summary, rich_help_panel=title)
             for title, section in SECTIONS.items()
@@ -221,7 +221,7 @@ class Root(Group):
         try:
             super().format_help(ctx, formatter)
         finally:
-            self.commands = whole
+            self.commands = lazy_commands
 
     def shell_complete(self, ctx: Any, incomplete: str) -> list[Any]:
         """Complete command names without descriptions, which would require importing every command."""

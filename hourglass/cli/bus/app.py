@@ -152,7 +152,7 @@ async def init(
     Options marked * are saved between runs. Omit an option to keep its saved value, repeat it to give several values,
     or pass an empty value to clear it.
     """
-    choices = load_options(
+    options = load_options(
         folder,
         {
             "operator_sets": operator_sets,
@@ -167,34 +167,34 @@ async def init(
             "servers_installed_in": servers_installed_in,
         },
     )
-    if not choices.operator_sets:
+    if not options.operator_sets:
         raise invalid_config(f"{folder} has no operator set yet: name it with --operator-set.")
-    place = choices.place()
+    topology = options.place()
     wanted = NamedMembers(
-        choices.operator_sets,
+        options.operator_sets,
         tuple(operators or ()),
         tuple(aggregators or ()),
-        choices.observers,
+        options.observers,
         tuple(public_keys or ()),
     )
     with working("Reading the operator sets from the chain"):
         members = await find_members(wanted, context.chain)
     # Validate only the options given in this run: saved options may name an operator that has since left.
-    told = {one.partition("=")[0] for one in behind or () if one}
-    if strange := sorted(told - {one.name for one in members}):
-        names = ", ".join(one.name for one in members)
-        raise unknown_name(f"--behind {strange[0]}: unknown node; expected one of {names}.")
-    changes = write_bus(folder, members, place, datetime.now(UTC), with_former_keys)
-    save_options(folder, choices)
+    leaf_nodes = {assignment.partition("=")[0] for assignment in behind or () if assignment}
+    if unknown_nodes := sorted(leaf_nodes - {member.name for member in members}):
+        names = ", ".join(member.name for member in members)
+        raise unknown_name(f"--behind {unknown_nodes[0]}: unknown node; expected one of {names}.")
+    changes = write_bus(folder, members, topology, datetime.now(UTC), with_former_keys)
+    save_options(folder, options)
     show(output, f"Nodes of the bus in {folder}", _rows(changes))
     if output is Format.table:
-        typer.echo(_next_steps(folder, place, changes))
+        typer.echo(_next_steps(folder, topology, changes))
 
 
 def _rows(changes: BusChanges) -> list[dict[str, str]]:
     return [
-        {"node": name, "change": what}
-        for what, names in (
+        {"node": name, "change": change}
+        for change, names in (
             ("added", changes.added),
             ("new key", changes.rekeyed),
             ("removed", changes.removed),
@@ -204,20 +204,20 @@ def _rows(changes: BusChanges) -> list[dict[str, str]]:
     ]
 
 
-def _next_steps(folder: Path, place: Topology, changes: BusChanges) -> str:
-    alone = not place.servers[0].name
-    there = folder if alone else place.servers_in
+def _next_steps(folder: Path, topology: Topology, changes: BusChanges) -> str:
+    is_standalone = not topology.servers[0].name
+    server_dir = folder if is_standalone else topology.servers_in
     lines = [
-        f"Start:  nats-server -c {there}/nats.conf",
-        f"Reload: nats-server --signal reload={there}/nats.pid",
+        f"Start:  nats-server -c {server_dir}/nats.conf",
+        f"Reload: nats-server --signal reload={server_dir}/nats.pid",
         f"Copy each folder in {folder}/nodes to its node.",
     ]
-    if not alone or place.leaves:
-        lines.append(f"Copy each folder in {folder}/servers to its server, as {place.servers_in}.")
-    if len(place.servers) > 1:
+    if not is_standalone or topology.leaves:
+        lines.append(f"Copy each folder in {folder}/servers to its server, as {topology.servers_in}.")
+    if len(topology.servers) > 1:
         lines += [
             (
-                f"Restart one server at a time: run nats-server --signal ldm={there}/nats.pid, and start the server "
+                f"Restart one server at a time: run nats-server --signal ldm={server_dir}/nats.pid, and start the server "
                 "again after it exits."
             ),
             (
@@ -228,13 +228,13 @@ def _next_steps(folder: Path, place: Topology, changes: BusChanges) -> str:
         lines += [
             f'{folder_of(folder, server.name) / OWN} has no port for /healthz: add http: "127.0.0.1:{MONITOR_PORT}" '
             "just before its next restart."
-            for server in place.servers
+            for server in topology.servers
             if not has_monitoring_port(folder, server)
         ]
     if changes.relinked:
         lines.append("Restart running servers, one by one: a reload does not apply all changes.")
     lines += [
-        f"{one} expires within 60 days: temporarily restore authority.key, and run `hourglass bus renew`."
-        for one in changes.ending
+        f"{certificate} expires within 60 days: temporarily restore authority.key, and run `hourglass bus renew`."
+        for certificate in changes.ending
     ]
     return "\n".join(lines)

@@ -32,46 +32,53 @@ class NamedMembers:
 
 
 async def find_members(
-    wanted: NamedMembers, connect: Callable[[], Awaitable[EvmChain]]
+    named: NamedMembers, connect: Callable[[], Awaitable[EvmChain]]
 ) -> tuple[BusMember, ...]:
     """Return all bus members, reading from the chain those not given explicitly. Raises ChainError or ConfigError.
 
     `connect` returns the shared chain connection. It is called only if a chain read is needed.
     """
-    home = ""
-    if not (wanted.operators and wanted.aggregators and all("/" in one for one in wanted.operator_sets)):
+    default_avs = ""
+    if not (named.operators and named.aggregators and all("/" in text for text in named.operator_sets)):
         chain = await connect()
-        (home,) = map(str, await chain.view(chain.machine, chain.state_machine, "avs"))
-    sets = tuple(operator_set_of(one, home) for one in wanted.operator_sets)
-    sets_of = {address_of(one): sets for one in wanted.operators} or await _operators(await connect(), sets)
-    aggregators = tuple(map(address_of, wanted.aggregators)) or await (await connect()).aggregators()
+        (default_avs,) = map(str, await chain.view(chain.machine, chain.state_machine, "avs"))
+    sets = tuple(operator_set_of(text, default_avs) for text in named.operator_sets)
+    sets_by_operator = {address_of(text): sets for text in named.operators} or await _operators(
+        await connect(), sets
+    )
+    aggregators = tuple(map(address_of, named.aggregators)) or await (await connect()).aggregators()
     if not aggregators:
         raise invalid_config(
             "The state machine lists no aggregator, and only aggregators create the NATS streams: pass "
             "--aggregator."
         )
-    plans = {agent_consumer(one): agent_access(one, its) for one, its in sets_of.items()}
-    plans |= {aggregator_consumer(one): aggregator_access(one, sets) for one in aggregators}
-    plans |= {f"observer-{_plain(name)}": observer_access() for name in wanted.observers}
-    keys = dict(map(_public_key, wanted.public_keys))
-    if strangers := sorted(keys.keys() - plans.keys()):
+    plans = {
+        agent_consumer(operator): agent_access(operator, operator_sets)
+        for operator, operator_sets in sets_by_operator.items()
+    }
+    plans |= {
+        aggregator_consumer(aggregator): aggregator_access(aggregator, sets) for aggregator in aggregators
+    }
+    plans |= {f"observer-{_plain(name)}": observer_access() for name in named.observers}
+    keys = dict(map(_public_key, named.public_keys))
+    if unknown_nodes := sorted(keys.keys() - plans.keys()):
         raise unknown_name(
-            f"--public-key {strangers[0]}: unknown node; expected one of {', '.join(sorted(plans))}."
+            f"--public-key {unknown_nodes[0]}: unknown node; expected one of {', '.join(sorted(plans))}."
         )
     return tuple(BusMember(name, plan, keys.get(name)) for name, plan in plans.items())
 
 
 async def _operators(chain: EvmChain, sets: Sets) -> dict[Address, Sets]:
     """Map each operator in the latest operator tables to the operator sets that it belongs to."""
-    sets_of: dict[Address, Sets] = {}
-    for which in sets:
-        table = (await operator_set_state(chain, which)).table
+    sets_by_operator: dict[Address, Sets] = {}
+    for operator_set in sets:
+        table = (await operator_set_state(chain, operator_set)).table
         if table is None:
-            detail = f"The operators in {which} are unknown: set `chain.eigenlayer`, or name each --operator."
+            detail = f"The operators in {operator_set} are unknown: set `chain.eigenlayer`, or name each --operator."
             raise ConfigError(Reason.TABLE_UNAVAILABLE, detail)
         for operator in table.operators:
-            sets_of[operator.address] = (*sets_of.get(operator.address, ()), which)
-    return sets_of
+            sets_by_operator[operator.address] = (*sets_by_operator.get(operator.address, ()), operator_set)
+    return sets_by_operator
 
 
 def _public_key(text: str) -> tuple[str, str]:

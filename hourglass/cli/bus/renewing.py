@@ -37,24 +37,32 @@ def renew(
     command prints which files to copy.
     """
     folder = folder.resolve()
-    place = load_options(folder, {}).place()
+    topology = load_options(folder, {}).place()
     if not (folder / NODES).exists():
         raise invalid_config(f"{folder} has no bus: `hourglass bus init` sets one up.")
-    renewed = ServerFiles.open(folder, place, datetime.now(UTC)).renew()
-    ends = int(end_of(renewed[0].read_bytes()).timestamp())
-    is_alone = not place.servers[0].name and not place.leaves
-    running = _running_in(folder) if is_alone else None
-    if running is not None:
-        os.kill(running, signal.SIGHUP)
+    renewed = ServerFiles.open(folder, topology, datetime.now(UTC)).renew()
+    expires_at = int(end_of(renewed[0].read_bytes()).timestamp())
+    is_standalone = not topology.servers[0].name and not topology.leaves
+    server_pid = _running_in(folder) if is_standalone else None
+    if server_pid is not None:
+        os.kill(server_pid, signal.SIGHUP)
         with working("Waiting for the server to present the new certificate"):
-            asyncio.run(_until_shown(folder, place.servers[0], ends))
-    show(output, "", [{"certificate": str(one), "expires": clock(ends)} for one in renewed])
+            asyncio.run(_until_shown(folder, topology.servers[0], expires_at))
+    show(
+        output,
+        "",
+        [{"certificate": str(certificate), "expires": clock(expires_at)} for certificate in renewed],
+    )
     if output is Format.table:
-        there = folder if is_alone else place.servers_in
-        if not is_alone:
-            typer.echo(f"Copy each server.pem and server.key to its server, into {there}. Then run there:")
-        told = "The server has reloaded it." if running else f"nats-server --signal reload={there}/{PID}"
-        typer.echo(told)
+        server_dir = folder if is_standalone else topology.servers_in
+        if not is_standalone:
+            typer.echo(
+                f"Copy each server.pem and server.key to its server, into {server_dir}. Then run there:"
+            )
+        message = (
+            "The server has reloaded it." if server_pid else f"nats-server --signal reload={server_dir}/{PID}"
+        )
+        typer.echo(message)
 
 
 def _running_in(folder: Path) -> int | None:
@@ -67,13 +75,13 @@ def _running_in(folder: Path) -> int | None:
         return None
 
 
-async def _until_shown(folder: Path, server: Server, ends: int) -> None:
+async def _until_shown(folder: Path, server: Server, expires_at: int) -> None:
     """Wait until the server presents a certificate with the given expiry time. Raises BusError on timeout."""
     url = server.url(server.port)
     config = BusConfig(url=url, tls=BusTlsConfig(ca_file=folder / AUTHORITY))
     try:
         async with asyncio.timeout(RELOAD_S):
-            while await certificate_end(config) != ends:
+            while await certificate_end(config) != expires_at:
                 await asyncio.sleep(LOOK_S)
     except TimeoutError as error:
         detail = (

@@ -48,33 +48,34 @@ class BusOptions(StrictModel):
             Server(self.hosts, self.port, listens_on=address, monitor_port=monitor_port),
         )
         sites = _servers("--leaf", self.leaves, self.port, monitor_port)
-        site_of = dict(_pair("--behind", one) for one in self.behind)
-        names = [one.name for one in (*servers, *sites)]
-        if twice := sorted(name for name in set(names) if names.count(name) > 1):
-            raise unknown_name(f"Two servers have the name {twice[0]}.")
-        if strange := sorted(set(site_of.values()) - {one.name for one in sites}):
-            raise unknown_name(f"--behind …={strange[0]}: no --leaf has this name.")
-        if watching := sorted(node for node in site_of if node.startswith("observer-")):
+        site_by_node = dict(_pair("--behind", assignment) for assignment in self.behind)
+        names = [server.name for server in (*servers, *sites)]
+        if duplicates := sorted(name for name in set(names) if names.count(name) > 1):
+            raise unknown_name(f"Two servers have the name {duplicates[0]}.")
+        if unknown_sites := sorted(set(site_by_node.values()) - {site.name for site in sites}):
+            raise unknown_name(f"--behind …={unknown_sites[0]}: no --leaf has this name.")
+        if observers := sorted(node for node in site_by_node if node.startswith("observer-")):
             raise invalid_config(
-                f"--behind {watching[0]}: an observer would miss messages on a leaf server, which receives only the "
+                f"--behind {observers[0]}: an observer would miss messages on a leaf server, which receives only the "
                 "messages that its clients subscribe to. Connect the observer to a main server."
             )
         leaves = tuple(
-            Leaf(site, tuple(node for node, name in site_of.items() if name == site.name)) for site in sites
+            Leaf(site, tuple(node for node, name in site_by_node.items() if name == site.name))
+            for site in sites
         )
         return Topology(servers, leaves, self.installed_in, self.servers_installed_in)
 
 
-def load_options(folder: Path, told: Mapping[str, Any]) -> BusOptions:
+def load_options(folder: Path, given: Mapping[str, Any]) -> BusOptions:
     """Return the saved options, overridden by the given values that are not None. Raises ConfigError."""
     file = folder / FILE
     try:
-        before = yaml.safe_load(file.read_text("utf-8")) if file.exists() else {}
-        chosen = before | {name: _plain(one) for name, one in told.items() if one is not None}
-        if not before:
-            chosen = {"listen": BY_HOST} | chosen
+        saved = yaml.safe_load(file.read_text("utf-8")) if file.exists() else {}
+        merged = saved | {name: _plain(value) for name, value in given.items() if value is not None}
+        if not saved:
+            merged = {"listen": BY_HOST} | merged
         # A cleared option reverts to its default, because a bus needs at least one host.
-        return BusOptions.model_validate({name: one for name, one in chosen.items() if one != []})
+        return BusOptions.model_validate({name: value for name, value in merged.items() if value != []})
     except (OSError, yaml.YAMLError, ValidationError, TypeError) as error:
         raise invalid_config(f"{file} was not written by `hourglass bus init`.") from error
 
@@ -87,9 +88,9 @@ def save_options(folder: Path, choices: BusOptions) -> None:
         raise invalid_config(f"{folder / FILE}: {error.strerror}.") from error
 
 
-def _plain(told: Any) -> Any:
+def _plain(value: Any) -> Any:
     """Drop empty strings from a repeatable option, so that passing an empty value clears the option."""
-    return [one for one in told if one] if isinstance(told, list) else told
+    return [item for item in value if item] if isinstance(value, list) else value
 
 
 def _is_loopback(host: str) -> bool:
@@ -102,7 +103,7 @@ def _is_loopback(host: str) -> bool:
 def _servers(option: str, texts: Iterable[str], port: int, monitor_port: int | None) -> tuple[Server, ...]:
     return tuple(
         Server(tuple(hosts.split(",")), port, name, monitor_port=monitor_port)
-        for name, hosts in (_pair(option, one) for one in texts)
+        for name, hosts in (_pair(option, text) for text in texts)
     )
 
 

@@ -170,17 +170,17 @@ def calldata_of(call: str, arguments: str = "") -> bytes:
     if call.startswith("0x") and not arguments:
         return data_of(call, "--call")
     try:
-        known = function(call)
+        abi_function = function(call)
     except ValueError as error:
         raise invalid_config(
             f'--call {call} is not a function: write it with the types of its arguments, as "pause()".'
         ) from error
-    if not known.takes:
+    if not abi_function.takes:
         if arguments:
             raise invalid_config(f"--args {arguments}: {call} has no arguments.")
-        return known.selector
-    types = known.signature[known.signature.index("(") :]
+        return abi_function.selector
+    types = abi_function.signature[abi_function.signature.index("(") :]
     encoded = encode_value(types, f"({arguments})")
     # The arguments were encoded as a single tuple. Strip the offset word that precedes a dynamic tuple.
-    is_dynamic = any(type_of(kind).is_dynamic for kind in known.takes)
-    return known.selector + (encoded[WORD_BYTES:] if is_dynamic else encoded)
+    is_dynamic = any(type_of(kind).is_dynamic for kind in abi_function.takes)
+    return abi_function.selector + (encoded[WORD_BYTES:] if is_dynamic else encoded)

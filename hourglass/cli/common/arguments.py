@@ -136,7 +136,7 @@ def execution_of(text: str) -> ExecutionId:
 
 def one_of(argument: str | None, option: str | None) -> str | None:
     """Return the execution given as an argument or as an option, or None. Raises BadParameter if the two differ."""
-    given = {one for one in (argument, option) if one is not None}
+    given = {value for value in (argument, option) if value is not None}
     if len(given) > 1:
         raise typer.BadParameter("Name only one execution, as an argument or as an option.")
     return given.pop() if given else None
@@ -147,25 +147,25 @@ async def execution_known(text: str, chain: "ChainConfig") -> ExecutionId:
 
     Use this only in read-only commands. Commands that cancel or pay must require the full ID.
     """
-    begun = BEGINNING.fullmatch(text.strip().lower())
-    if begun is None:
+    prefix_match = BEGINNING.fullmatch(text.strip().lower())
+    if prefix_match is None:
         return execution_of(text)
     try:
-        lately = await _started_lately(chain)
+        recent_ids = await _started_lately(chain)
     except ConfigError:
         raise
     except (OSError, ValueError, KeyError, ChainError) as error:
         raise unknown_name(
             f"The RPC endpoint could not resolve the execution id prefix {text!r}: give 0x and all 64 digits."
         ) from error
-    found = [one for one in lately if one.startswith("0x" + begun[2])]
-    if len(found) > 1:
-        raise unknown_name(f"Several executions begin with {text!r}: {', '.join(found)}.")
-    if not found:
+    matches = [execution_id for execution_id in recent_ids if execution_id.startswith("0x" + prefix_match[2])]
+    if len(matches) > 1:
+        raise unknown_name(f"Several executions begin with {text!r}: {', '.join(matches)}.")
+    if not matches:
         raise unknown_name(
             f"No recent execution begins with {text!r}. Give all 64 digits, or see `hourglass status`."
         )
-    return execution_of(found[0])
+    return execution_of(matches[0])
 
 
 async def _started_lately(chain: "ChainConfig") -> list[str]:
@@ -179,8 +179,8 @@ async def _started_lately(chain: "ChainConfig") -> list[str]:
     async with AsyncExitStack() as stack:
         rpc = await open_endpoints(connection, stack, lazy=True)
         try:
-            wanted = recent_starts(chain.state_machine, await rpc.request("eth_blockNumber"))
-            return executions_in(await rpc.request("eth_getLogs", wanted))
+            log_filter = recent_starts(chain.state_machine, await rpc.request("eth_blockNumber"))
+            return executions_in(await rpc.request("eth_getLogs", log_filter))
         except RpcRefusedError as error:
             raise ChainError(Reason.ENDPOINT_REFUSED, str(error)) from error
 
@@ -196,12 +196,12 @@ def address_of(text: str) -> Address:
         raise unknown_name(f"{error}.") from error
 
 
-def operator_set_of(text: str, home: str = "") -> OperatorSetId:
+def operator_set_of(text: str, default_avs: str = "") -> OperatorSetId:
     """Parse an operator set given as AVS/NUMBER, or as a NUMBER in `default_avs`. Raises ConfigError(UNKNOWN_NAME)."""
     avs, _, number = text.rpartition("/")
     if not number.isdecimal():
         raise unknown_name(f"--operator-set {text}: expected AVS/NUMBER.")
-    return OperatorSetId(address_of(avs or home), int(number))
+    return OperatorSetId(address_of(avs or default_avs), int(number))
 
 
 def operator_of(text: str, names: Mapping[str, str]) -> Address:
@@ -257,9 +257,9 @@ async def registered_workflow(
         found = await chain.workflow(WorkflowId(raw)) if raw is not None and len(raw) == WORD_BYTES else None
         missing = f"No workflow has the id {text}."
     else:
-        by = creator()
-        found = await chain.latest_workflow(by, text)
-        missing = f"{by} has registered no workflow {text!r}. Use its id for another account's workflow."
+        creator_address = creator()
+        found = await chain.latest_workflow(creator_address, text)
+        missing = f"{creator_address} has registered no workflow {text!r}. Use its id for another account's workflow."
     if found is None:
         raise unknown_name(missing)
     return found
@@ -292,17 +292,17 @@ def assignments(texts: Iterable[str]) -> dict[str, str]:
     return {name: value for name, _, value in parts}
 
 
-def read_file(path: Path, decode: Callable[[bytes], T], what: str, most: int = -1) -> T:
+def read_file(path: Path, decode: Callable[[bytes], T], description: str, max_bytes: int = -1) -> T:
     """Read up to `max_bytes` of a file and decode them.
 
     Raises ConfigError(INVALID_CONFIG) if decoding fails. `description` names the expected content in that error.
     """
-    with path.open("rb") as opened:
-        data = opened.read(most)
+    with path.open("rb") as file:
+        data = file.read(max_bytes)
     try:
         return decode(data)
     except DecodeError as error:
-        raise invalid_config(f"{path} is not {what}: {error.detail}") from error
+        raise invalid_config(f"{path} is not {description}: {error.detail}") from error
 
 
 def data_of(text: str, option: str) -> bytes:

@@ -43,7 +43,7 @@ def operators(ctx: typer.Context, incomplete: str) -> list[str]:
 
 def executions(ctx: typer.Context, incomplete: str) -> list[str]:
     """Complete the IDs of recent executions."""
-    chain = _network(ctx, to_ask=True).get("chain")
+    chain = _network(ctx, require_trust=True).get("chain")
     if chain is None or not "0x".startswith(incomplete[:2]):
         return []
     try:
@@ -51,7 +51,11 @@ def executions(ctx: typer.Context, incomplete: str) -> list[str]:
     except (OSError, ValueError, LookupError, TypeError, AttributeError):
         # The endpoint timed out or returned an invalid response, so there are no candidates.
         return []
-    return [one for one in map(str, found) if one.startswith(incomplete) and PLAIN.fullmatch(one)]
+    return [
+        execution_id
+        for execution_id in map(str, found)
+        if execution_id.startswith(incomplete) and PLAIN.fullmatch(execution_id)
+    ]
 
 
 def executions_by_id(ctx: typer.Context, incomplete: str) -> list[str]:
@@ -61,17 +65,17 @@ def executions_by_id(ctx: typer.Context, incomplete: str) -> list[str]:
 
 def workflows(incomplete: str) -> list[str]:
     """Complete FILE.py:NAME for every workflow in the matching files and directories."""
-    begun = Path(incomplete)
-    folder = begun if incomplete.endswith("/") or not incomplete else begun.parent
+    partial_path = Path(incomplete)
+    folder = partial_path if incomplete.endswith("/") or not incomplete else partial_path.parent
     found = (
         f"{path}:{name}"
-        for path in _python_files(folder, "" if folder == begun else begun.name)
+        for path in _python_files(folder, "" if folder == partial_path else partial_path.name)
         for name in _workflows_in(path)
     )
-    return sorted(one for one in found if PLAIN.fullmatch(one))
+    return sorted(candidate for candidate in found if PLAIN.fullmatch(candidate))
 
 
-def _network(ctx: typer.Context, to_ask: bool = False) -> Mapping[str, Any]:
+def _network(ctx: typer.Context, require_trust: bool = False) -> Mapping[str, Any]:
     """Return the network file's raw YAML content. Its pydantic model is too slow to import during completion.
 
     Set `require_trust` if the caller will contact the file's servers. An auto-discovered file that is not trusted then
@@ -80,22 +84,22 @@ def _network(ctx: typer.Context, to_ask: bool = False) -> Mapping[str, Any]:
     from hourglass.cli.config.yaml_text import YamlText, YamlTextError
 
     try:
-        named = ctx.params.get("network")
-        path = find_network(None if named is None else Path(named))
-        if to_ask and named is None and not is_trusted_network(path):
+        network_option = ctx.params.get("network")
+        path = find_network(None if network_option is None else Path(network_option))
+        if require_trust and network_option is None and not is_trusted_network(path):
             return {}
-        read = YamlText.read(path.read_text("utf-8")).values
+        content = YamlText.read(path.read_text("utf-8")).values
     except (ConfigError, OSError, ValueError, YamlTextError):
         return {}
-    return read if isinstance(read, dict) else {}
+    return content if isinstance(content, dict) else {}
 
 
 def _started(chain: Mapping[str, Any]) -> list[str]:
     """Fetch recent execution IDs, latest first. Raises OSError, ValueError or KeyError without a valid response."""
     urls = chain["rpc_url"]
     url = urls if isinstance(urls, str) else urls[0]
-    wanted = recent_starts(chain["state_machine"], _asked(url, "eth_blockNumber"))
-    return executions_in(_asked(url, "eth_getLogs", wanted))
+    log_filter = recent_starts(chain["state_machine"], _asked(url, "eth_blockNumber"))
+    return executions_in(_asked(url, "eth_getLogs", log_filter))
 
 
 def recent_starts(state_machine: str, newest_block: str) -> dict[str, Any]:
@@ -119,24 +123,24 @@ def _asked(url: str, method: str, *parameters: Any) -> Any:
     return json.loads(fetch(Request(url, data=body), PATIENCE_S, PATIENCE_S))["result"]
 
 
-def _python_files(folder: Path, begun: str) -> Iterator[Path]:
+def _python_files(folder: Path, prefix: str) -> Iterator[Path]:
     """Yield the Python files under `folder`, skipping hidden directories and installed packages."""
-    looked_into = 0
-    for place, folders, files in os.walk(folder):
-        here = Path(place)
+    file_count = 0
+    for root, folders, files in os.walk(folder):
+        directory = Path(root)
         folders[:] = sorted(
-            one
-            for one in folders
-            if one[0] not in "._"
-            and one not in ("node_modules", "site-packages")
-            and (here != folder or one.startswith(begun))
+            subfolder
+            for subfolder in folders
+            if subfolder[0] not in "._"
+            and subfolder not in ("node_modules", "site-packages")
+            and (directory != folder or subfolder.startswith(prefix))
         )
         for name in sorted(files):
-            if name.endswith(".py") and (here != folder or name.startswith(begun)):
-                looked_into += 1
-                if looked_into > MOST_FILES:
+            if name.endswith(".py") and (directory != folder or name.startswith(prefix)):
+                file_count += 1
+                if file_count > MOST_FILES:
                     return
-                yield here / name
+                yield directory / name
 
 
 def _workflows_in(path: Path) -> list[str]:
@@ -159,5 +163,5 @@ def _workflows_in(path: Path) -> list[str]:
 def _makes_workflow(value: ast.expr) -> bool:
     if not isinstance(value, ast.Call):
         return False
-    maker = value.func
-    return (maker.id if isinstance(maker, ast.Name) else getattr(maker, "attr", "")) == "Workflow"
+    callee = value.func
+    return (callee.id if isinstance(callee, ast.Name) else getattr(callee, "attr", "")) == "Workflow"

@@ -86,14 +86,14 @@ class Context:
 
     def other_chain(self, chain_id: int) -> "OtherChainConfig":
         """Return a destination chain's settings from the network file. Raises ConfigError if the chain is not listed."""
-        named = next((one for one in self.network.chains if one.chain_id == chain_id), None)
-        if named is None:
+        config = next((chain for chain in self.network.chains if chain.chain_id == chain_id), None)
+        if config is None:
             raise invalid_config(f"{self.file} has no chain {chain_id} in `chains`.")
-        return named
+        return config
 
-    async def opened(self, what: AbstractAsyncContextManager[T]) -> T:
+    async def opened(self, resource: AbstractAsyncContextManager[T]) -> T:
         """Enter an async context manager that is closed when the command ends."""
-        return await self._stack.enter_async_context(what)
+        return await self._stack.enter_async_context(resource)
 
     async def remote(self, chain_id: int) -> "EvmRemoteDeliveries":
         """Connect to the `RemoteDeliveries` contract on a destination chain. Raises ConfigError."""
@@ -139,11 +139,11 @@ async def find_versions(chain: "Chain", network: "NetworkConfig", text: str) -> 
     """Return the given workflow ID, or the IDs of all versions of a named workflow. Raises ConfigError(UNKNOWN_NAME)."""
     from hourglass.certificate.digests import workflow_id
 
-    newest = await find_workflow(chain, network, text)
+    latest = await find_workflow(chain, network, text)
     if text.startswith("0x"):
-        return frozenset((newest.workflow_id,))
-    whose = (chain.chain_id, chain.state_machine, newest.creator, text)
-    return frozenset(workflow_id(*whose, version) for version in range(1, newest.version + 1))
+        return frozenset((latest.workflow_id,))
+    whose = (chain.chain_id, chain.state_machine, latest.creator, text)
+    return frozenset(workflow_id(*whose, version) for version in range(1, latest.version + 1))
 
 
 # ── Commands ──────────────────────────────────────────────────────────────────────────────────────────
@@ -153,9 +153,13 @@ def with_options(command: Any) -> Any:
     """Wrap an async command for Typer: run it in an event loop, and pass it a `Context` if it declares one."""
     if not inspect.iscoroutinefunction(command):
         return command
-    own = list(inspect.signature(command, eval_str=True).parameters.values())
-    is_context = bool(own) and isinstance(own[0].annotation, type) and issubclass(own[0].annotation, Context)
-    kind: type[Context] | None = own.pop(0).annotation if is_context else None
+    own_parameters = list(inspect.signature(command, eval_str=True).parameters.values())
+    is_context = (
+        bool(own_parameters)
+        and isinstance(own_parameters[0].annotation, type)
+        and issubclass(own_parameters[0].annotation, Context)
+    )
+    kind: type[Context] | None = own_parameters.pop(0).annotation if is_context else None
 
     async def work(given: dict[str, Any]) -> Any:
         if kind is None:
@@ -169,13 +173,13 @@ def with_options(command: Any) -> Any:
         return asyncio.run(work(given))
 
     # --output comes last in every command's help.
-    last = [one for one in own if one.name == "output"]
+    last = [parameter for parameter in own_parameters if parameter.name == "output"]
     shared = [
         inspect.Parameter(name, inspect.Parameter.KEYWORD_ONLY, default=None, annotation=option)
         for name, option in (kind.options.items() if kind else ())
     ]
-    parameters = [*(one for one in own if one not in last), *shared, *last]
-    keywords = [one.replace(kind=inspect.Parameter.KEYWORD_ONLY) for one in parameters]
+    parameters = [*(parameter for parameter in own_parameters if parameter not in last), *shared, *last]
+    keywords = [parameter.replace(kind=inspect.Parameter.KEYWORD_ONLY) for parameter in parameters]
     run.__signature__ = inspect.Signature(keywords)  # type: ignore[attr-defined]
-    run.__annotations__ = {one.name: one.annotation for one in keywords}
+    run.__annotations__ = {parameter.name: parameter.annotation for parameter in keywords}
     return run

@@ -13,7 +13,7 @@ def duration_option(*names: str, help: str, min: float = 0, max: float = inf, wh
     )
 
 
-def parse_seconds(given: str | float, least: float = 0, most: float = inf, whole: bool = False) -> float:
+def parse_seconds(given: str | float, minimum: float = 0, maximum: float = inf, whole: bool = False) -> float:
     """Parse a duration option's value or default into seconds. Raises typer.BadParameter."""
     from hourglass.workflow.durations import parse_duration, whole_seconds
 
@@ -24,7 +24,7 @@ def parse_seconds(given: str | float, least: float = 0, most: float = inf, whole
             number = whole_seconds(given) if whole else float(parse_duration(given))
         except ValueError as error:
             raise typer.BadParameter(f"{given!r}: {error}.") from None
-    if not least <= number <= most:
-        limit = f"at least {least}" if most == inf else f"{least} to {most}"
+    if not minimum <= number <= maximum:
+        limit = f"at least {minimum}" if maximum == inf else f"{minimum} to {maximum}"
         raise typer.BadParameter(f"{given!r}: expected {limit} seconds.")
     return number

@@ -22,5 +22,5 @@ def exit_code(error: HourglassError) -> Exit:
     """Return UNREACHABLE for an unavailable service, or USAGE for an error that the user can fix, such as a revert."""
     if isinstance(error, RevertedError):
         return Exit.USAGE
-    away = isinstance(error, ChainError | BusError) or error.reason in AWAY
-    return Exit.UNREACHABLE if away else Exit.USAGE
+    is_unreachable = isinstance(error, ChainError | BusError) or error.reason in AWAY
+    return Exit.UNREACHABLE if is_unreachable else Exit.USAGE

@@ -16,16 +16,16 @@ if TYPE_CHECKING:
     from structlog.typing import EventDict, Processor
 
 
-def log_only(least: int) -> None:
+def log_only(min_level: int) -> None:
     """Configure logging lazily, for commands that report errors themselves.
 
     Most commands never log, and they start faster without importing structlog.
     """
-    before_first_line(partial(set_up_logs, least))
+    before_first_line(partial(set_up_logs, min_level))
     _ignore_lost_connections()
 
 
-def set_up_logs(least: int = logging.INFO) -> None:
+def set_up_logs(min_level: int = logging.INFO) -> None:
     """Configure logging. Call this once when a node starts."""
     import structlog
 
@@ -44,7 +44,7 @@ def set_up_logs(least: int = logging.INFO) -> None:
         processors.append(_as_json)
     structlog.configure(
         processors=processors,
-        wrapper_class=structlog.make_filtering_bound_logger(least),
+        wrapper_class=structlog.make_filtering_bound_logger(min_level),
         logger_factory=lambda *_: _Lines(sys.stderr),
         cache_logger_on_first_use=True,
     )

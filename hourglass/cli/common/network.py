@@ -64,12 +64,12 @@ def load_network(path: Path | None) -> "NetworkConfig":
     return _read(find_network(path), was_found=path is None)
 
 
-def load_network_if_any(wish: str | None) -> "NetworkConfig | None":
+def load_network_if_any(option: str | None) -> "NetworkConfig | None":
     """Like `load_network`, but return None for `--network none` or if no file is found."""
-    if wish == NO_NETWORK:
+    if option == NO_NETWORK:
         return None
-    path = Path(wish) if wish is not None else _near_by()
-    return None if path is None else _read(path, was_found=wish is None)
+    path = Path(option) if option is not None else _near_by()
+    return None if path is None else _read(path, was_found=option is None)
 
 
 def is_trusted_network(path: Path) -> bool:
@@ -118,9 +118,9 @@ def _check_secrets(path: Path, given: "GivenSettings", settings: "NetworkConfig"
     from hourglass.cli.config.model_fields import spelled
     from hourglass.cli.config.secret_references import secret_references
 
-    own = _local_network(path) or path.parent
+    own_folder = _local_network(path) or path.parent
     for one in secret_references(settings):
-        is_inside = one.file is not None and one.file.resolve().is_relative_to(own)
+        is_inside = one.file is not None and one.file.resolve().is_relative_to(own_folder)
         if not is_inside and not is_trusted(path):
             raise untrusted(f"{given.nearest(one.setting)}: `{spelled(one.setting)}` names {one.what}.", path)
 
@@ -135,8 +135,8 @@ def _local_network(pointer: Path) -> Path | None:
         return None
     folder = pointer.resolve().parent
     is_private = is_own(folder) and not stat.S_IMODE(folder.stat().st_mode) & (stat.S_IRWXG | stat.S_IRWXO)
-    is_apart = not pointer.parent.resolve().is_relative_to(folder)
-    return folder if folder.name.startswith("hourglass-") and is_private and is_apart else None
+    is_link_outside = not pointer.parent.resolve().is_relative_to(folder)
+    return folder if folder.name.startswith("hourglass-") and is_private and is_link_outside else None
 
 
 def paying_account(

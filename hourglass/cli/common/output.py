@@ -62,8 +62,8 @@ def print_anything() -> None:
 
     def similar(error: UnicodeError) -> tuple[str, int]:
         assert isinstance(error, UnicodeEncodeError), "the streams are only written to"
-        lacking = error.object[error.start : error.end]
-        return "".join(SIMILAR.get(one, "?") for one in lacking), error.end
+        unencodable = error.object[error.start : error.end]
+        return "".join(SIMILAR.get(character, "?") for character in unencodable), error.end
 
     codecs.register_error("similar", similar)
     for stream in (sys.stdout, sys.stderr):
@@ -77,8 +77,8 @@ def show(format: Format, title: str, rows: Sequence[dict[str, Any]]) -> None:
     """Print rows, which must all have the same keys, as a table or as JSON."""
     if format is Format.json:
         typer.echo(json.dumps(list(rows), indent=2))
-    elif told := listing(title, rows):
-        typer.echo(told)
+    elif text := listing(title, rows):
+        typer.echo(text)
 
 
 def listing(title: str, rows: Sequence[dict[str, Any]]) -> str:
@@ -92,8 +92,8 @@ def listing(title: str, rows: Sequence[dict[str, Any]]) -> str:
 
 
 def _told(row: dict[str, Any], columns: Sequence[str]) -> str:
-    told = " · ".join(f"{column} {row[column]}" for column in columns if str(row[column]))
-    return "\n    ".join(_wrapped(told, _width() - 4))
+    text = " · ".join(f"{column} {row[column]}" for column in columns if str(row[column]))
+    return "\n    ".join(_wrapped(text, _width() - 4))
 
 
 def _table(rows: Sequence[Sequence[str]]) -> list[str]:
@@ -109,15 +109,15 @@ def _table(rows: Sequence[Sequence[str]]) -> list[str]:
     def lines(row: Sequence[Sequence[str]], side: str, is_head: bool = False) -> Iterator[str]:
         for parts in zip_longest(*row, fillvalue=""):
             padded = [part + " " * (width - _cells(part)) for part, width in zip(parts, widths, strict=True)]
-            told = (styled(one, bold=True) if is_head else one for one in padded)
-            yield f"{side} " + f" {side} ".join(told) + f" {side}"
+            styled_cells = (styled(cell, bold=True) if is_head else cell for cell in padded)
+            yield f"{side} " + f" {side} ".join(styled_cells) + f" {side}"
 
     head, *body = cells
-    whole = [rule("┏", "━", "┳", "┓"), *lines(head, "┃", is_head=True), rule("┡", "━", "╇", "┩")]
-    whole += [line for row in body for line in lines(row, "│")]
-    whole.append(rule("└", "─", "┴", "┘"))
+    rendered = [rule("┏", "━", "┳", "┓"), *lines(head, "┃", is_head=True), rule("┡", "━", "╇", "┩")]
+    rendered += [line for row in body for line in lines(row, "│")]
+    rendered.append(rule("└", "─", "┴", "┘"))
     is_utf = (getattr(sys.stdout, "encoding", None) or "utf-8").lower().startswith("utf")
-    return whole if is_utf else [line.translate(IN_ASCII) for line in whole]
+    return rendered if is_utf else [line.translate(IN_ASCII) for line in rendered]
 
 
 def _cells(text: str) -> int:
@@ -164,9 +164,9 @@ def complain(text: str, label: str = "Error:") -> None:
     from hourglass.secrets.redaction import redact  # commands that succeed start faster without it
 
     is_terminal = sys.stderr is not None and sys.stderr.isatty()
-    told = f"{label} {redact(text)}"
-    told = "\n".join(_wrapped(told, get_terminal_size().columns)) if is_terminal else harmless(told)
-    typer.echo(styled(label, fg="red") + told.removeprefix(label), err=True)
+    message = f"{label} {redact(text)}"
+    message = "\n".join(_wrapped(message, get_terminal_size().columns)) if is_terminal else harmless(message)
+    typer.echo(styled(label, fg="red") + message.removeprefix(label), err=True)
 
 
 def clock(seconds: int) -> str:

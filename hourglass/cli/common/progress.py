@@ -17,8 +17,8 @@ SOON_S = 0.4
 class _Step:
     """A step in progress, with its label and spinner."""
 
-    def __init__(self, what: str) -> None:
-        self.what = what
+    def __init__(self, label: str) -> None:
+        self.what = label
         self.drawn: Status | None = None
 
     def draw(self) -> None:
@@ -33,12 +33,12 @@ _shown: list[_Step] = []
 
 
 @contextmanager
-def working(what: str) -> Iterator[None]:
+def working(label: str) -> Iterator[None]:
     """Show a spinner with this label while the block runs. The block must not print to stdout or prompt the user."""
     if _shown or sys.stderr is None or not sys.stderr.isatty():
         yield
         return
-    step = _Step(what)
+    step = _Step(label)
     timer = Timer(SOON_S, step.draw)
     timer.daemon = True
     _shown.append(step)
@@ -54,9 +54,9 @@ def working(what: str) -> Iterator[None]:
         _shown.clear()
 
 
-async def during(what: str, work: Awaitable[T]) -> T:
+async def during(label: str, work: Awaitable[T]) -> T:
     """Await `work` while showing a spinner with this label."""
-    with working(what):
+    with working(label):
         return await work
 
 

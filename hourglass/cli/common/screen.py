@@ -49,5 +49,5 @@ def screen(live: bool) -> Iterator[Callable[[RenderableType], None]]:
         return
     from rich.live import Live
 
-    with Live(console=out, auto_refresh=False, vertical_overflow="visible") as place:
-        yield lambda what: place.update(what, refresh=True)
+    with Live(console=out, auto_refresh=False, vertical_overflow="visible") as display:
+        yield lambda what: display.update(what, refresh=True)

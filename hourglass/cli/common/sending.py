@@ -85,9 +85,9 @@ class Payer:
         """The account's address."""
         return self.sender.account.address
 
-    async def send(self, call: Call, doing: str = "Sending the transaction") -> Receipt:
+    async def send(self, call: Call, label: str = "Sending the transaction") -> Receipt:
         """Send a transaction and wait until it is mined. Raises ChainError."""
-        return await during(doing, self.sender.send(call))
+        return await during(label, self.sender.send(call))
 
     async def deploy(self, name: str, code: bytes) -> tuple[Address, int]:
         """Deploy a contract unless it already exists. Return its address and the gas used.
@@ -145,25 +145,25 @@ def mined_calls_text() -> str:
         return ""
     lines = "\n".join(f"  {text}" for _, text in mined_calls)
     is_safe = all(function in ONCE for function, _ in mined_calls)
-    again = (
+    advice = (
         "Run the command again: it goes on from there."
         if is_safe
         else "Running the command again would repeat these transactions."
     )
-    return f"These transactions were already mined:\n{lines}\n→ {again}"
+    return f"These transactions were already mined:\n{lines}\n→ {advice}"
 
 
 def _shown(arguments: Iterable[Any]) -> Iterator[str]:
     """Yield the displayable arguments: strings, addresses and numbers, and the strings and addresses in structs or
     lists.
     """
-    for one in arguments:
-        match one:
+    for argument in arguments:
+        match argument:
             case Address() | str() | bool():
-                yield str(one)
-            case int() if one < MOST_SHOWN:
-                yield str(one)
+                yield str(argument)
+            case int() if argument < MOST_SHOWN:
+                yield str(argument)
             case tuple() | list():
-                yield from (str(part) for part in one if isinstance(part, Address | str))
+                yield from (str(part) for part in argument if isinstance(part, Address | str))
             case _:
                 pass

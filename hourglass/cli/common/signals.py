@@ -41,8 +41,8 @@ def say_ready(port: int | None) -> None:
         typer.echo("ready" if port is None else f"ready {port}")
     except OSError:
         # Redirect stdout to the null device. Otherwise the flush at exit would fail again and change the exit code.
-        with Path(os.devnull).open("wb") as nowhere:
-            os.dup2(nowhere.fileno(), sys.stdout.fileno())
+        with Path(os.devnull).open("wb") as devnull:
+            os.dup2(devnull.fileno(), sys.stdout.fileno())
 
 
 def run_node(node: Coroutine[Any, Any, None], stop: Stop) -> None:
@@ -66,7 +66,7 @@ async def until_told_to_stop(
     """
     loop = asyncio.get_running_loop()
     task = asyncio.create_task(node)
-    me = asyncio.current_task()
+    supervisor = asyncio.current_task()
 
     def handle() -> None:
         if stop is None or stop.asked.is_set():
@@ -83,8 +83,8 @@ async def until_told_to_stop(
     def insist() -> None:
         if task.done():
             return
-        for one in asyncio.all_tasks(loop) - {task, me}:
-            one.cancel()
+        for remaining_task in asyncio.all_tasks(loop) - {task, supervisor}:
+            remaining_task.cancel()
         loop.call_later(INSIST_S, insist)
 
     for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):

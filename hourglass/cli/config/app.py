@@ -98,8 +98,8 @@ def explain(
     model = model_of(node)
     given = given_to_node(config, model, os.environ)
     settings = check_settings(given, model)
-    for one in given.unfit:
-        note(str(one))
+    for variable in given.unfit:
+        note(str(variable))
     rows = list(explained(settings, given))
     if output is Format.json:
         typer.echo(json.dumps([asdict(row) for row in rows], indent=2))

@@ -30,15 +30,17 @@ WANTED: dict[str, str] = {
 
 def error_texts(error: ValidationError, given: GivenSettings, model: type[BaseModel]) -> list[str]:
     """Return one message per invalid setting, up to `MAX_REPORTED_ERRORS`."""
-    wrong = error.errors(include_url=False)
-    told = [_sentence(one, given, model) for one in wrong[:MAX_NAMED]]
-    return told if len(wrong) <= MAX_NAMED else [*told, f"{len(wrong) - MAX_NAMED} more settings are wrong."]
+    errors = error.errors(include_url=False)
+    told = [_sentence(one, given, model) for one in errors[:MAX_NAMED]]
+    return (
+        told if len(errors) <= MAX_NAMED else [*told, f"{len(errors) - MAX_NAMED} more settings are wrong."]
+    )
 
 
-def _sentence(one: Any, given: GivenSettings, model: type[BaseModel]) -> str:
-    path: SettingPath = tuple(part for part in one["loc"] if part != "[key]")
+def _sentence(error: Any, given: GivenSettings, model: type[BaseModel]) -> str:
+    path: SettingPath = tuple(part for part in error["loc"] if part != "[key]")
     name = f"`{_spelled(path)}`" if path else "this"
-    match one["type"]:
+    match error["type"]:
         case "extra_forbidden":
             return f"{given.nearest(path)}: {_unknown(path, model)}"
         case "missing":
@@ -49,12 +51,12 @@ def _sentence(one: Any, given: GivenSettings, model: type[BaseModel]) -> str:
             changed = ", ".join(given.variables_in(path)) if given.file else ""
             where = f"{given.nearest(path)}{f' with {changed}' if changed else ''}"
             subject = f"{name}: " if path else ""
-            return f"{where}: {subject}{_without(one['input'], str(one['ctx']['error']))}."
-        case "string_type" if isinstance(one["input"], int | float | date):
+            return f"{where}: {subject}{_without(error['input'], str(error['ctx']['error']))}."
+        case "string_type" if isinstance(error["input"], int | float | date):
             return f"{given.nearest(path)}: {name} should be text: put it into quotes."
         case kind:
-            wanted = WANTED.get(kind) or SUBJECT.sub("", _without(one["input"], one["msg"]))
-            return f"{given.nearest(path)}: {name} {wanted}."
+            expectation = WANTED.get(kind) or SUBJECT.sub("", _without(error["input"], error["msg"]))
+            return f"{given.nearest(path)}: {name} {expectation}."
 
 
 def _variables(model: type[BaseModel], path: SettingPath) -> str:
@@ -64,9 +66,9 @@ def _variables(model: type[BaseModel], path: SettingPath) -> str:
 
 
 def _unknown(path: SettingPath, model: type[BaseModel]) -> str:
-    meant = meant_by(model, path)
-    if meant is not None:
-        return f"unknown setting `{_spelled(path)}`; did you mean `{spelled(meant)}`?"
+    suggestion = meant_by(model, path)
+    if suggestion is not None:
+        return f"unknown setting `{_spelled(path)}`; did you mean `{spelled(suggestion)}`?"
     return f"unknown setting `{_spelled(path)}`; there are {', '.join(names_in(part_at(model, path[:-1])))}."
 
 
@@ -74,8 +76,8 @@ def _spelled(path: SettingPath) -> str:
     return spelled(tuple(part if NAME.fullmatch(str(part)) else "…" for part in path))
 
 
-def _without(value: object, words: str) -> str:
+def _without(value: object, message: str) -> str:
     """Remove quoted input values from a validation message, because they may be secret."""
     for text in texts_in(value):
-        words = words.replace(repr(text), "…")
-    return words
+        message = message.replace(repr(text), "…")
+    return message

@@ -40,17 +40,17 @@ class GivenSettings:
         """Return a copy of these settings with the environment variable overrides applied."""
         values, variables = self.values, {}
         found, unfit = overrides(environment, model)
-        for one in found:
+        for override in found:
             try:
-                values = with_override(values, one.path, one.value)
+                values = with_override(values, override.path, override.value)
             except LookupError:
-                problem = f"`{spelled(one.path)}` does not fit the other settings."
-                unfit.append(Unfit(one.variable, problem))
+                problem = f"`{spelled(override.path)}` does not fit the other settings."
+                unfit.append(Unfit(override.variable, problem))
             else:
-                variables[one.path] = one.variable
+                variables[override.path] = override.variable
         # A variable referenced by a setting, such as the value of `password_env`, is not itself a setting.
         named = set(texts_in(values))
-        unfit = [one for one in unfit if one.variable not in named]
+        unfit = [ignored for ignored in unfit if ignored.variable not in named]
         return GivenSettings(values, self.file, self.text, variables, tuple(unfit))
 
     def origin(self, path: SettingPath) -> Line | str | None:
@@ -70,14 +70,18 @@ class GivenSettings:
 
     def variables_in(self, path: SettingPath) -> list[str]:
         """Return the environment variables that override settings inside the section at `path`."""
-        return [name for one, name in self.variables.items() if one[: len(path)] == path and one != path]
+        return [
+            name
+            for setting_path, name in self.variables.items()
+            if setting_path[: len(path)] == path and setting_path != path
+        ]
 
 
 def texts_in(values: object) -> Iterator[str]:
     """Yield every string in a nested structure. Nodes shared through YAML aliases are visited once."""
-    waiting, seen = [values], set()
-    while waiting:
-        value = waiting.pop()
+    pending, seen = [values], set()
+    while pending:
+        value = pending.pop()
         if id(value) in seen:
             continue
         seen.add(id(value))
@@ -85,6 +89,6 @@ def texts_in(values: object) -> Iterator[str]:
             case str():
                 yield value
             case dict():
-                waiting.extend(value.values())
+                pending.extend(value.values())
             case list():
-                waiting.extend(value)
+                pending.extend(value)

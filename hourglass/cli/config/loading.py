@@ -31,8 +31,8 @@ def load_settings(path: Path, model: type[Model]) -> Model:
 def load_node_settings(path: Path | None, model: type[Model]) -> Model:
     """Load a node's settings from its file, with environment overrides. Raises ConfigError(INVALID_CONFIG)."""
     given = given_to_node(path, model, os.environ)
-    for one in given.unfit:
-        log.warning("a variable has no effect", variable=one.variable, advice=one.problem)
+    for ignored in given.unfit:
+        log.warning("a variable has no effect", variable=ignored.variable, advice=ignored.problem)
     return check_settings(given, model)
 
 
@@ -44,8 +44,8 @@ def given_to_node(path: Path | None, model: type[BaseModel], environment: Mappin
     """
     given = GivenSettings(None, None) if path is None else given_by_file(path)
     given = given.overridden(environment, model)
-    if wrong := [str(one) for one in given.unfit if not one.may_be_foreign]:
-        raise _refusal(wrong)
+    if problems := [str(ignored) for ignored in given.unfit if not ignored.may_be_foreign]:
+        raise _refusal(problems)
     if path is None and not given.variables:
         raise invalid_config("No settings: name the node's file with --config, or set HOURGLASS_… variables.")
     return given

@@ -29,7 +29,7 @@ def is_optional(annotation: Any) -> bool:
 def required(annotation: Any) -> Any:
     """Strip `None` and `Annotated` validators from a type annotation."""
     if is_optional(annotation):
-        annotation = next(one for one in get_args(annotation) if one is not type(None))
+        annotation = next(member for member in get_args(annotation) if member is not type(None))
     return get_args(annotation)[0] if get_origin(annotation) is Annotated else annotation
 
 
@@ -92,4 +92,4 @@ def meant_by(model: type[BaseModel], path: SettingPath) -> SettingPath | None:
     block, name = path[:-1], str(path[-1])
     for close in get_close_matches(name, names_in(part_at(model, block)), n=1):
         return (*block, close)
-    return next((one for one in settings_of(model) if one[-1] == name), None)
+    return next((candidate for candidate in settings_of(model) if candidate[-1] == name), None)

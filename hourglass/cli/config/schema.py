@@ -28,11 +28,11 @@ def words_of(model: type[BaseModel]) -> dict[str, str]:
     if model is PaceConfig:
         # PaceConfig mirrors the fields of Pace, where they are documented.
         return attribute_words(Pace)
-    words: dict[str, str] = {}
+    descriptions: dict[str, str] = {}
     for one in reversed(model.__mro__):
         if issubclass(one, StrictModel):
-            words |= attribute_words(one)
-    return words
+            descriptions |= attribute_words(one)
+    return descriptions
 
 
 class _Described(GenerateJsonSchema):
@@ -46,9 +46,9 @@ class _Described(GenerateJsonSchema):
         model = schema["cls"]
         found.pop("title", None)
         found["description"] = one_line(model.__doc__)
-        for name, words in words_of(model).items():
+        for name, description in words_of(model).items():
             if name in found["properties"]:
-                found["properties"][name]["description"] = words
+                found["properties"][name]["description"] = description
         return found
 
 
@@ -58,15 +58,15 @@ def attribute_words(owner: ModuleType | type) -> dict[str, str]:
     match body:
         case [ast.ClassDef(body=inside)]:
             body = inside
-    words = {}
+    docstrings = {}
     for statement, following in pairwise(body):
         match statement, following:
             case (
                 ast.Assign(targets=[ast.Name(name)]) | ast.AnnAssign(target=ast.Name(name)),
                 ast.Expr(ast.Constant(str(text))),
             ):
-                words[name] = one_line(text)
-    return words
+                docstrings[name] = one_line(text)
+    return docstrings
 
 
 def one_line(text: str | None) -> str:

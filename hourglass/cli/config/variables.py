@@ -62,26 +62,28 @@ class Unfit:
 
 def overrides(environment: Mapping[str, str], model: type[BaseModel]) -> tuple[list[Override], list[Unfit]]:
     """Return the overrides in the environment, sections before their children, and the variables that have no effect."""
-    found, unfit = [], []
+    valid, ignored = [], []
     for variable, text in environment.items():
         if not variable.startswith(PREFIX):
             continue
         match _read(variable, text, model):
-            case Override() as one:
-                found.append(one)
-            case Unfit() as one:
-                unfit.append(one)
+            case Override() as parsed:
+                valid.append(parsed)
+            case Unfit() as parsed:
+                ignored.append(parsed)
     # Sort list entries by index, because each entry may append to the list.
-    return sorted(found, key=lambda one: [part if isinstance(part, int) else 0 for part in one.path]), unfit
+    return sorted(
+        valid, key=lambda override: [part if isinstance(part, int) else 0 for part in override.path]
+    ), ignored
 
 
 def variable_of(model: type[BaseModel], path: SettingPath) -> str:
     """Return the name of the environment variable that sets `path`."""
-    found: Any = model
+    annotation: Any = model
     parts = []
     for part in path:
-        parts.append(str(part) if is_map(found) else str(part).upper())
-        found = part_of(found, part)
+        parts.append(str(part) if is_map(annotation) else str(part).upper())
+        annotation = part_of(annotation, part)
     return PREFIX + INTO.join(parts)
 
 
@@ -97,8 +99,8 @@ def with_override(values: Any, path: SettingPath, value: object) -> Any:
         entries = [] if values is None else values
         if not isinstance(entries, list) or part > len(entries):
             raise LookupError(part)
-        own = entries[part] if part < len(entries) else None
-        return [*entries[:part], with_override(own, below, value), *entries[part + 1 :]]
+        entry = entries[part] if part < len(entries) else None
+        return [*entries[:part], with_override(entry, below, value), *entries[part + 1 :]]
     block = {} if values is None else values
     if not isinstance(block, dict):
         raise LookupError(part)
@@ -120,19 +122,19 @@ def _read(variable: str, text: str, model: type[BaseModel]) -> Override | Unfit 
 
 def _followed(model: type[BaseModel], words: list[str]) -> tuple[SettingPath, Any]:
     """Resolve the parts of a variable name to a setting path and its annotation, which is None for an unknown setting."""
-    found: Any = model
+    annotation: Any = model
     path: SettingPath = ()
     for number, word in enumerate(words):
-        if is_map(found):
-            return (*path, INTO.join(words[number:])), part_of(found, word)
+        if is_map(annotation):
+            return (*path, INTO.join(words[number:])), part_of(annotation, word)
         # Require upper case. If several spellings were accepted, their order in the environment would decide the value.
-        named: str | int | None = next((name for name in names_in(found) if name.upper() == word), None)
-        if is_list(found) and word.isascii() and word.isdigit():
+        named: str | int | None = next((name for name in names_in(annotation) if name.upper() == word), None)
+        if is_list(annotation) and word.isascii() and word.isdigit():
             named = int(word)
         if named is None:
             return (*path, word.lower()), None
-        path, found = (*path, named), part_of(found, named)
-    return path, found
+        path, annotation = (*path, named), part_of(annotation, named)
+    return path, annotation
 
 
 def _value(text: str, annotation: Any) -> object:
@@ -146,12 +148,16 @@ def _value(text: str, annotation: Any) -> object:
 
 def _unknown(variable: str, path: SettingPath, words: list[str], model: type[BaseModel]) -> Unfit | None:
     if len(words) == 1:
-        flat = {"_".join(map(str, one)).upper(): one for one in settings_of(model)}
+        flat = {"_".join(map(str, setting_path)).upper(): setting_path for setting_path in settings_of(model)}
         close = get_close_matches(words[0], flat, n=1, cutoff=SURELY_MEANT)
-        meant = variable_of(model, flat[close[0]]) if close else None
-        return None if meant is None else Unfit(variable, f"unknown setting; did you mean {meant}?", True)
-    known = meant_by(model, path)
+        suggestion = variable_of(model, flat[close[0]]) if close else None
+        return (
+            None
+            if suggestion is None
+            else Unfit(variable, f"unknown setting; did you mean {suggestion}?", True)
+        )
+    suggested_path = meant_by(model, path)
     advice = "`hourglass config schema` lists all settings."
-    if known is not None:
-        advice = f"did you mean {INTO.join((variable_of(model, known), *words[len(path) :]))}?"
+    if suggested_path is not None:
+        advice = f"did you mean {INTO.join((variable_of(model, suggested_path), *words[len(path) :]))}?"
     return Unfit(variable, f"unknown setting `{spelled(path)}`; {advice}")

@@ -91,7 +91,7 @@ class YamlText:
             match node, part:
                 case yaml.MappingNode(), _:
                     # If merged mappings contain the same key, the last entry wins.
-                    found = next((one for one in reversed(node.value) if one[0].value == str(part)), None)
+                    found = next((pair for pair in reversed(node.value) if pair[0].value == str(part)), None)
                     if found is None:
                         return None, None
                     mark, node = found[0].start_mark, found[1]
@@ -170,7 +170,7 @@ def _written(node: yaml.Node | None) -> object:
         case yaml.MappingNode():
             return {str(_written(name)): _written(value) for name, value in node.value}
         case yaml.SequenceNode():
-            return [_written(one) for one in node.value]
+            return [_written(item) for item in node.value]
         case yaml.ScalarNode():
             return node.value
     return None

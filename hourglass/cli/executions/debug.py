@@ -75,21 +75,23 @@ async def debug(
     del timeout_analysis  # This is the only analysis, so the flag has no effect.
     network = context.network
     files = log_files(context.file, log or ())
-    named = one_of(execution, execution_id)
+    execution_text = one_of(execution, execution_id)
     with working("Querying the chain, aggregators and the bus"):
-        wanted = None if named is None else await execution_known(named, network.chain)
-        asked = AttemptFilter(wanted, workflow_id, limit, since, is_short=output is not Format.json)
-        verdicts, looked_back_to = await _analyse(network, asked, files)
+        resolved_id = None if execution_text is None else await execution_known(execution_text, network.chain)
+        attempt_filter = AttemptFilter(
+            resolved_id, workflow_id, limit, since, is_short=output is not Format.json
+        )
+        verdicts, searched_since = await _analyse(network, attempt_filter, files)
     if output is Format.json:
-        show(output, "", [as_row(one, network.names) for one in verdicts])
+        show(output, "", [as_row(verdict, network.names) for verdict in verdicts])
         return
-    since_when = "" if looked_back_to is None else f" since {clock(looked_back_to)}"
+    since_when = "" if searched_since is None else f" since {clock(searched_since)}"
     if not verdicts:
         out.print(f"No phase attempt has timed out{since_when}.")
     elif since_when and len(verdicts) < limit:
         note(f"No other attempts timed out{since_when}. Use --since to search further back.")
-    for one in verdicts:
-        show_one(output, _for_people(one, network.names))
+    for verdict in verdicts:
+        show_one(output, _for_people(verdict, network.names))
         out.print()
 
 
@@ -106,70 +108,76 @@ class AttemptFilter:
 
 
 async def _analyse(
-    network: NetworkConfig, asked: AttemptFilter, files: Sequence[Path]
+    network: NetworkConfig, attempt_filter: AttemptFilter, files: Sequence[Path]
 ) -> tuple[list[Verdict], ChainTime | None]:
     """Return a verdict per timed-out attempt, and the start of the searched range (None for the full history)."""
-    execution = asked.execution
+    execution = attempt_filter.execution
     async with open_records(network, files, execution) as (chain, log, sources):
         if execution is None:
-            found, looked_back_to = await _latest(chain, log, network, asked)
+            found, searched_since = await _latest(chain, log, network, attempt_filter)
         else:
             task = await task_named(chain, network, execution)
             if task is not None:
                 is_late = task.status is PhaseStatus.TIMED_OUT
                 return [await sources.verdict(task)] if is_late else [], None
             await log.read_execution(execution)
-            found, looked_back_to = timed_out(log, [log.execution(execution).execution_id]), None
-        attempts = await latest_attempts(log, found, asked.limit)
+            found, searched_since = timed_out(log, [log.execution(execution).execution_id]), None
+        attempts = await latest_attempts(log, found, attempt_filter.limit)
         if execution is None:
-            sources.logs = read_logs(files, [one.slot.execution_id for one in attempts])
-        latest = {(one.slot.execution_id, one.slot.phase_index): one for one in reversed(attempts)}
-        last = [any(one is each for each in latest.values()) for one in attempts]
-        return [await sources.verdict(*each) for each in zip(attempts, last, strict=True)], looked_back_to
+            sources.logs = read_logs(files, [attempt.slot.execution_id for attempt in attempts])
+        latest = {
+            (attempt.slot.execution_id, attempt.slot.phase_index): attempt for attempt in reversed(attempts)
+        }
+        last = [any(attempt is candidate for candidate in latest.values()) for attempt in attempts]
+        return [
+            await sources.verdict(*arguments) for arguments in zip(attempts, last, strict=True)
+        ], searched_since
 
 
 async def _latest(
-    chain: Chain, log: EventLog, network: NetworkConfig, asked: AttemptFilter
+    chain: Chain, log: EventLog, network: NetworkConfig, attempt_filter: AttemptFilter
 ) -> tuple[list[AttemptEvents[LoggedEvent]], ChainTime | None]:
     """Find timed-out attempts, optionally of one workflow. Reads blocks backwards until the limit is reached."""
-    which = None
-    if asked.workflow is not None:
-        which = (await find_workflow(chain, network, asked.workflow)).workflow_id
+    workflow_id = None
+    if attempt_filter.workflow is not None:
+        workflow_id = (await find_workflow(chain, network, attempt_filter.workflow)).workflow_id
     head, since, first = await chain.head(), ChainTime(0), BlockNumber(0)
-    if asked.since is not None:
-        since = since_of(asked.since, head.timestamp)
+    if attempt_filter.since is not None:
+        since = since_of(attempt_filter.since, head.timestamp)
         first = await block_at(chain, since)
-    elif asked.is_short:
+    elif attempt_filter.is_short:
         first = await span_start(chain, head, LOOK_BACK)
 
     def found() -> list[AttemptEvents[LoggedEvent]]:
-        return timed_out(log, None if which is None else log.executions_of(which), since)
+        return timed_out(log, None if workflow_id is None else log.executions_of(workflow_id), since)
 
     async def is_enough(_: EventLog) -> bool:
-        return len(found()) >= asked.limit or (which is not None and log.has_registration(which))
+        return len(found()) >= attempt_filter.limit or (
+            workflow_id is not None and log.has_registration(workflow_id)
+        )
 
     await log.read_latest(is_enough, first)
-    is_whole = log.is_whole or (which is not None and log.has_registration(which))
-    return found(), None if is_whole else await log.time_of(log.looked_back_to)
+    is_complete = log.is_whole or (workflow_id is not None and log.has_registration(workflow_id))
+    return found(), None if is_complete else await log.time_of(log.looked_back_to)
 
 
 def as_row(verdict: Verdict, names: Mapping[str, str]) -> dict[str, Any]:
     """Convert a verdict to JSON. Weights are decimal strings, because they can exceed the precision of JSON numbers."""
     attempt, answers = verdict.attempt, verdict.answers
-    problems = {one.operator: one.problem.code for one in verdict.misses}
+    problems = {miss.operator: miss.problem.code for miss in verdict.misses}
     table = attempt.table
 
-    def named(whom: Sequence[Address]) -> list[dict[str, Any]]:
+    def named(operators: Sequence[Address]) -> list[dict[str, Any]]:
         return [
             {
-                "operator": str(who),
-                "name": names.get(str(who), ""),
+                "operator": str(operator),
+                "name": names.get(str(operator), ""),
                 "weights": []
-                if table.index_of(who) is None
-                else [str(weight) for weight in table.operator(who).weights],
-                "reason": problems.get(who),
+                if table.index_of(operator) is None
+                else [str(weight) for weight in table.operator(operator).weights],
+                "reason": problems.get(operator),
             }
-            for who in whom
+            for operator in operators
         ]
 
     return {
@@ -186,7 +194,7 @@ def as_row(verdict: Verdict, names: Mapping[str, str]) -> dict[str, Any]:
         "sentence": VerdictText(verdict, names).whole(),
         "advice": verdict.advice,
         "signed": named(verdict.signed),
-        "missing": named([one.operator for one in verdict.misses]),
+        "missing": named([miss.operator for miss in verdict.misses]),
         "stake_signed": str(verdict.stake_signed),
         "stake_total": str(verdict.stake_total),
         "stake_short": str(verdict.stake_short),
@@ -198,8 +206,8 @@ def as_row(verdict: Verdict, names: Mapping[str, str]) -> dict[str, Any]:
 def _for_people(verdict: Verdict, names: Mapping[str, str]) -> dict[str, Any]:
     attempt, answers, text = verdict.attempt, verdict.answers, VerdictText(verdict, names)
     nobody = "nobody" if answers.is_complete else "not known"
-    signed = ", ".join(f"{text.name(who)} ({attempt.stake([who])})" for who in verdict.signed)
-    missing = [f"{one['who']} ({one['stake']}): {one['reason']}" for one in map(text.proof, verdict.misses)]
+    signed = ", ".join(f"{text.name(operator)} ({attempt.stake([operator])})" for operator in verdict.signed)
+    missing = [f"{row['who']} ({row['stake']}): {row['reason']}" for row in map(text.proof, verdict.misses)]
     stake = (
         f"{verdict.stake_signed} of {verdict.stake_total} signed, {verdict.stake_short} short of "
         f"{attempt.threshold * 100 / FULL:.2f} %"
