@@ -1,6 +1,7 @@
-"""What operators answered about a phase attempt, and who says so. Pure.
+"""Operators' responses to a phase attempt, and the sources that reported them.
 
-Each source knows a part: an aggregator's status API, the bus, a node's log. `joined` puts the parts together.
+Each source (an aggregator's status API, the bus, a node's log) has only partial information. `merge_answers` combines
+the sources.
 """
 
 from collections.abc import Iterable, Mapping
@@ -13,9 +14,9 @@ from hourglass.workflow.identifiers import Address, Digest, Round
 FROM_SHARED_PROCESS = frozenset(
     {Reason.HANDLER_TIMED_OUT, Reason.PERFORMER_CRASHED, Reason.PERFORMER_UNREACHABLE}
 )
-"""Another workflow's handler may have caused these: several share a process."""
+"""Failures that another workflow's handler may have caused, because several workflows share one performer process."""
 CAME_TOO_LATE = frozenset({Reason.PHASE_NOT_OPEN.code, Reason.DEADLINE_PASSED.code})
-"""Said once by an agent that was away, when it is back."""
+"""Refusal codes that an agent sends when it comes back online and processes a request that has expired."""
 OF_THE_BUS = frozenset(
     reason.code
     for reason in (
@@ -26,11 +27,11 @@ OF_THE_BUS = frozenset(
         Reason.BUS_UNTRUSTED,
     )
 )
-"""Why a node can't use the bus."""
+"""Reason codes that mean a node cannot use the bus."""
 
 
 class Source(Enum):
-    """The source of an answer or a problem."""
+    """The source that reported a response or a problem."""
 
     CHAIN = "chain"
     BUS = "bus"
@@ -41,20 +42,20 @@ class Source(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Problem:
-    """Why an operator's answer is missing or does not count, or what keeps an aggregator from its work."""
+    """The reason why an operator's response is missing or invalid, or why an aggregator cannot make progress."""
 
     code: str
-    """A reason's code, perhaps of a later release."""
+    """The reason code, which may come from a later release and be unknown to this one."""
     source: Source
     detail: str = ""
     at: float | None = None
-    """When it was last reported, in seconds since 1970."""
+    """Unix time at which the problem was last reported."""
     results: tuple[bytes, ...] = ()
-    """What the operator signed, where that is the problem."""
+    """The results that the operator signed, if the problem concerns them."""
 
     @property
     def reason(self) -> Reason | None:
-        """None for a code that this release does not know."""
+        """The `Reason` for this code, or None if this release does not know the code."""
         return reason_by_code(self.code)
 
 
@@ -66,51 +67,51 @@ class SignedResult:
     round: Round
     result: bytes
     at: float | None = field(default=None, compare=False)
-    """When its signature was first seen, in seconds since 1970; None: the source does not say."""
+    """Unix time at which the signature was first seen, or None if the source does not report it."""
 
 
 @dataclass(frozen=True, slots=True)
 class Answer:
-    """One operator's answers to one attempt, or to one tick."""
+    """One operator's responses to one attempt or tick."""
 
     observed: bytes | None = None
-    """The value that it observed; empty where the source only says that it did."""
+    """The observed value. Empty if the source reports only that the operator made an observation."""
     observed_at: float | None = None
     signed: tuple[SignedResult, ...] = ()
     problem: Problem | None = None
 
     @property
     def is_given(self) -> bool:
-        """Did it observe or sign anything?"""
+        """True if the operator observed a value or signed a result."""
         return self.observed is not None or bool(self.signed)
 
     @property
     def is_conflicting(self) -> bool:
-        """Did it sign two results in one round?"""
+        """True if the operator signed two different results in the same round."""
         return len(self.signed) > len({one.round for one in self.signed})
 
 
 @dataclass(frozen=True, slots=True)
 class Answers:
-    """What one source knows of an attempt, or several together."""
+    """The operators' responses to an attempt, as known to one source or merged from several."""
 
     by_operator: Mapping[Address, Answer] = field(default_factory=dict)
-    """Operators of which nothing is known are left out."""
+    """The responses by operator address. Operators with no known response or problem are omitted."""
     aggregator_problems: tuple[Problem, ...] = ()
-    """What keeps aggregators from a result, the latest last."""
+    """Problems that prevent aggregators from producing a result, oldest first."""
     is_complete: bool = True
-    """Does the source know every answer, so that operators without one were silent?"""
+    """True if the source has every response, so that a missing response means the operator was silent."""
     from_aggregator: bool = False
-    """Does an aggregator say so? It then works on the phase."""
+    """True if an aggregator reported this data, which shows that it is processing the phase."""
     asked_at: float | None = None
-    """When operators were first asked, in seconds since 1970; None: unknown."""
+    """Unix time of the first request to the operators, or None if unknown."""
     first_signature_s: float | None = None
     """The time of the first signature, in seconds after an aggregator opened the attempt."""
     last_signature_s: float | None = None
 
     @property
     def signers(self) -> dict[SignedResult, frozenset[Address]]:
-        """Who signed which result."""
+        """The operators that signed each result."""
         found: dict[SignedResult, set[Address]] = {}
         for who, answer in self.by_operator.items():
             for one in answer.signed:
@@ -119,12 +120,12 @@ class Answers:
 
     @property
     def observers(self) -> frozenset[Address]:
-        """Who has observed, in phases where operators do so before they sign."""
+        """The operators that submitted an observation, in phases that have an observation step."""
         return frozenset(who for who, one in self.by_operator.items() if one.observed is not None)
 
     @property
     def problems(self) -> dict[Address, Problem]:
-        """The problem of each operator that has one."""
+        """The problem reported for each operator, omitting operators without a problem."""
         return {who: one.problem for who, one in self.by_operator.items() if one.problem is not None}
 
 
@@ -132,12 +133,16 @@ NOTHING_KNOWN = Answers(is_complete=False)
 
 
 def with_problems(problems: Mapping[Address, Problem]) -> Answers:
-    """What a source knows that only says why operators did not answer."""
+    """Build `Answers` for a source that reports only why operators did not respond."""
     return Answers({who: Answer(problem=one) for who, one in problems.items()}, is_complete=False)
 
 
 def joined(parts: Iterable[Answers]) -> Answers:
-    """Everything that the sources know. Where two name a problem of one operator, the first source's stands."""
+    """Merge the responses from several sources.
+
+    If two sources report a problem for the same operator, the earlier source wins unless the later problem is more
+    informative.
+    """
     known = list(parts)
     answers: dict[Address, Answer] = {}
     for part in known:
@@ -169,7 +174,10 @@ def _merged(one: Answer, other: Answer) -> Answer:
 
 
 def _says_more(other: Problem | None, one: Problem | None) -> bool:
-    """An aggregator that has restarted heard only the latest problem; the operator's code may have failed before."""
+    """Return True if `candidate` explains the failure better than `current`.
+
+    A restarted aggregator has seen only the latest problem, which may hide an earlier failure of the operator's code.
+    """
     if one is None or other is None:
         return one is None
     if one.reason is Reason.TICK_MISSED:
@@ -178,7 +186,7 @@ def _says_more(other: Problem | None, one: Problem | None) -> bool:
 
 
 def _without_late_request(answer: Answer) -> Answer:
-    """An operator that answered a tick, and was asked again when the tick was over, has done its part."""
+    """Drop a TICK_MISSED problem if the operator had already responded and only refused a late repeat of the request."""
     if answer.is_given and answer.problem is not None and answer.problem.reason is Reason.TICK_MISSED:
         return replace(answer, problem=None)
     return answer

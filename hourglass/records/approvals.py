@@ -1,4 +1,4 @@
-"""Who has approved a phase that waits for approvals, and who has not. Pure."""
+"""Tracks which approvers have and have not approved a phase with a MULTI_SIG condition."""
 
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
@@ -12,22 +12,22 @@ from hourglass.workflow.trigger_encoding import decode
 
 @dataclass(frozen=True, slots=True)
 class ApprovalState:
-    """One MULTI_SIG condition of a phase's attempt."""
+    """The state of one MULTI_SIG condition in a phase attempt."""
 
     required: int
     approved: tuple[Address, ...]
-    """Approvers whose approval has been handed in to an aggregator."""
+    """The approvers whose approvals an aggregator has received."""
     missing: tuple[Address, ...]
-    """The other approvers."""
+    """The approvers with no known approval."""
 
     def sentence(self, names: Mapping[str, str]) -> str:
-        """The state in words, such as: 1 of 2 approvals: alice has approved; bob and carol have not."""
+        """Describe the state, for example "1 of 2 approvals: alice has approved; bob and carol have not"."""
         given = f"{_named(self.approved, names)} approved" if self.approved else "nobody has approved"
         rest = f"; {_named(self.missing, names)} not" if self.approved and self.missing else ""
         return f"{len(self.approved)} of {self.required} approvals: {given}{rest}"
 
     def as_dict(self, names: Mapping[str, str]) -> dict[str, Any]:
-        """The state as plain data, with names."""
+        """Return the state as a JSON-compatible dict, with approvers' names where known."""
         named = {who: names.get(str(who), str(who)) for who in (*self.approved, *self.missing)}
         return {
             "required": self.required,
@@ -37,7 +37,7 @@ class ApprovalState:
 
 
 def approval_states(phase: PhaseDefinition, given: Collection[Address]) -> tuple[ApprovalState, ...]:
-    """One for each MULTI_SIG condition of the phase. `given`: whose approvals of this attempt are known."""
+    """Return the state of each MULTI_SIG condition of the phase. `given` lists the approvers known to have approved."""
     return tuple(
         ApprovalState(
             one.required,
@@ -49,7 +49,7 @@ def approval_states(phase: PhaseDefinition, given: Collection[Address]) -> tuple
 
 
 def given_in(told: Iterable[Mapping[str, Any]], phase: int) -> dict[Address, bytes]:
-    """The approvals of a phase's open attempt, as an aggregator tells them."""
+    """Extract the approvals of a phase's open attempt from aggregator reports, keyed by approver."""
     return {
         Address.parse(who): bytes.fromhex(approval.removeprefix("0x"))
         for one in told

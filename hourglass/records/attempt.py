@@ -1,6 +1,7 @@
-"""One phase attempt as the chain has it: what was fixed when it started, and how it ended. Pure.
+"""A phase attempt as recorded on-chain: the parameters pinned at its start, and its outcome.
 
-A plain task is an attempt, too, of a phase with one attempt. So is each tick of a CONTINUOUS phase: `at_tick`.
+A TaskMailbox task is modelled as a phase with a single attempt. Each tick of a CONTINUOUS phase can also be viewed as
+an attempt, through `at_tick`.
 """
 
 from collections.abc import Iterable
@@ -32,65 +33,65 @@ from hourglass.workflow.trigger_rules import decided
 
 @dataclass(frozen=True, slots=True)
 class CertifiedResult:
-    """The result that the contract took."""
+    """The result that the contract accepted."""
 
     round: Round
     result: bytes
     at: ChainTime
-    """Timestamp of the block in which it was mined."""
+    """Timestamp of the block that included the result."""
     signers: frozenset[Address] | None = None
-    """Who is in the certificate; None if nobody has read it, or it cannot be found in the transaction."""
+    """The certificate's signers. None if the certificate has not been read or was not found in the transaction."""
 
 
 @dataclass(frozen=True, slots=True)
 class PhaseAttempt:
-    """One attempt at a phase, one tick of it, or a plain task."""
+    """One attempt at a phase, one tick of an attempt, or a TaskMailbox task."""
 
     slot: ObservationSlot
-    """Names it: chain, contract, execution, phase, attempt, and the tick (0: the whole attempt)."""
+    """Identifies the attempt: chain, contract, execution, phase, attempt number and tick (0 for the whole attempt)."""
     phase: PhaseDefinition
     table: AnyTable
-    """Every operator that was asked, with its stake at the attempt's reference timestamp."""
+    """The operator table: every operator assigned to the attempt, with its stake at the reference timestamp."""
     inputs: Inputs
     started_at: ChainTime
     deadline: ChainTime
-    """The last second in which a result counts."""
+    """The last timestamp at which the contract accepts a result."""
     status: PhaseStatus
-    """The status by the clock: TIMED_OUT whether the contract was told or not."""
+    """The effective status. It is TIMED_OUT after the deadline, even if the timeout has not been reported on-chain."""
     as_of: ChainTime
-    """The chain's clock when this was read."""
+    """The chain's time when this attempt was read."""
     waiting: bool = False
-    """Its gate is shut, or was to the end."""
+    """True if the phase's trigger has not been activated, or was never activated before the attempt ended."""
     reported_at: ChainTime | None = None
-    """When the contract was told that it timed out; None: it was not told."""
+    """Time at which the timeout was reported on-chain, or None if it was not reported."""
     certified: CertifiedResult | None = None
 
     # ── What it is ────────────────────────────────────────────────────────────────────────────────────
 
     @property
     def is_task(self) -> bool:
-        """A plain task: it has one attempt, and nobody reports its timeout."""
+        """True for a TaskMailbox task, which has a single attempt and no on-chain timeout report."""
         return self.slot.kind is ContractKind.TASK
 
     @property
     def plan(self) -> PhasePlan:
-        """How phases of its type are worked."""
+        """The execution plan for this phase type."""
         return PLANS[self.phase.phase_type]
 
     @property
     def threshold(self) -> BasisPoints:
-        """The share of all stake that must sign one result."""
+        """The share of total stake that must sign the same result, in basis points."""
         return self.phase.consensus_threshold
 
     @property
     def schedule(self) -> TickSchedule | None:
-        """When its ticks are due; None if it is not worked tick by tick."""
+        """The tick schedule. None if the phase has no ticks, or if this object represents a single tick."""
         if not self.plan.ticks or self.slot.tick:
             return None
         return tick_schedule_of(self.phase.metadata, self.started_at, self.deadline)
 
     def at_tick(self, tick: Tick, status: PhaseStatus) -> "PhaseAttempt":
-        """A tick of this attempt, as an attempt of its own."""
+        """Return one tick of this attempt as a separate `PhaseAttempt`."""
         schedule = self.schedule
         assert schedule is not None, "the phase has ticks"
         return replace(
@@ -103,38 +104,38 @@ class PhaseAttempt:
         )
 
     def message_hash(self, round: Round, result: bytes) -> MessageHash:
-        """What a certificate of this result is about."""
+        """Return the message hash that a certificate for this result attests to."""
         return message_hash(self.slot.in_round(round), self.table.operator_set, self.inputs.hash, result)
 
     def digest(self, round: Round, result: bytes) -> Digest:
-        """What an operator signs for this result."""
+        """Return the digest that an operator signs for this result."""
         return self.table.digest(self.message_hash(round, result))
 
     # ── How it ended ──────────────────────────────────────────────────────────────────────────────────
 
     @property
     def is_open(self) -> bool:
-        """May it still get a result?"""
+        """True if the attempt can still accept a result."""
         return self.status in OPEN
 
     @property
     def ended_at(self) -> ChainTime:
-        """When its result was mined, else its deadline."""
+        """The time at which the result was mined, or the deadline if there is no result."""
         return self.deadline if self.certified is None else self.certified.at
 
     @property
     def certified_digest(self) -> Digest | None:
-        """What the signers of its result have signed; None without a result."""
+        """The digest of the certified result, or None if there is no result."""
         return None if self.certified is None else self.digest(self.certified.round, self.certified.result)
 
     @property
     def is_certified_ahead(self) -> bool:
-        """Did operators sign its result before the chain had started it?"""
+        """True if operators signed the result speculatively, before the phase started on-chain."""
         return self.certified is not None and self.certified.round >= FIRST_ROUND_AHEAD
 
     @property
     def series(self) -> Series[bytes] | None:
-        """The ticks in its result; None if there is no result, or it is not a series."""
+        """The tick series decoded from the result. None if there is no result or the result is not a series."""
         if self.certified is None or not self.plan.ticks:
             return None
         try:
@@ -144,7 +145,7 @@ class PhaseAttempt:
 
     @property
     def is_condition_met(self) -> bool:
-        """Do the results before it meet its condition, so that operators had nothing to wait for?"""
+        """True if the dependency results alone satisfy the phase's condition, so operators had nothing to wait for."""
         if not self.phase.trigger_condition:
             return False
         condition = decode(self.phase.trigger_condition, self.phase.dependencies)
@@ -152,23 +153,26 @@ class PhaseAttempt:
 
     @property
     def is_condition_unmet(self) -> bool:
-        """Has nobody shown that its condition holds, as far as the chain knows?
+        """True if the chain has no indication that the phase's condition was met.
 
-        State machines of release 0.3.0 and before also skip a phase that is late and whose condition holds.
+        A SKIPPED status alone is not enough, because state machines up to release 0.3.0 also skip a late phase whose
+        condition holds.
         """
         return self.waiting or (self.status is PhaseStatus.SKIPPED and not self.is_condition_met)
 
     # ── Stake ─────────────────────────────────────────────────────────────────────────────────────────
 
     def members(self, whom: Iterable[Address]) -> tuple[Address, ...]:
-        """The operators among these that were asked, in the table's order."""
+        """Return those of the given operators that are in the operator table, in table order."""
         those = frozenset(whom)
         return tuple(one.address for one in self.table.operators if one.address in those)
 
     def stake(self, whom: Iterable[Address], column: int = 0) -> StakeWeight:
-        """Their stake together; a table may have several columns, one for each kind of stake."""
+        """Return the operators' combined stake. `column` selects the stake weight type, of which a table may have
+        several.
+        """
         return self.table.weight_of(whom)[column]
 
     def has_quorum(self, whom: Iterable[Address]) -> bool:
-        """Is their stake enough, in every column?"""
+        """Return True if the operators' combined stake reaches the threshold for every stake weight type."""
         return quorum_reached(self.table.weight_of(whom), self.table.total_weights, self.threshold)

@@ -1,4 +1,4 @@
-"""Finds phase attempts among the contract's events: what opened each, and what ended it. Pure."""
+"""Reconstructs phase attempts from contract events, pairing each attempt's start event with its end event."""
 
 from collections.abc import Iterable
 from dataclasses import dataclass, replace
@@ -23,11 +23,11 @@ from hourglass.workflow.identifiers import ChainTime, ExecutionId, InputsHash, P
 
 
 class HasEvent(Protocol):
-    """An event with its place on the chain: `LoggedEvent`, or a recording's."""
+    """A wrapper around a contract event, such as a `LoggedEvent` or an event in a recording."""
 
     @property
     def event(self) -> WorkflowEvent:
-        """What the contract says happened."""
+        """The decoded contract event."""
         ...
 
 
@@ -36,46 +36,46 @@ E = TypeVar("E", bound=HasEvent)
 
 @dataclass(frozen=True, slots=True)
 class Inputs:
-    """What operators compute the result from."""
+    """The inputs from which operators compute a phase's result."""
 
     hash: InputsHash
-    """Every signature commits to it."""
+    """The hash of the inputs, which every signature commits to."""
     payload: bytes = b""
     dependency_results: tuple[tuple[PhaseIndex, bytes | None], ...] = ()
     trigger_data: bytes | None = None
-    """What a source opened the gate with."""
+    """The data with which a trigger source activated the phase, if any."""
 
 
 @dataclass(frozen=True, slots=True)
 class AttemptEvents(Generic[E]):
-    """One attempt."""
+    """The events that started and ended one phase attempt."""
 
     started: PhaseStarted
-    """`waiting` and `inputs_hash` are as they were at the end."""
+    """The start event, with `waiting` and `inputs_hash` updated to their final values."""
     first: E
-    """The event that opened it."""
+    """The event that started the attempt."""
     execution: ExecutionState
-    """The execution as the attempt's latest event left it."""
+    """The execution's state after the attempt's latest event."""
     last: E | None = None
-    """What ended it: its own end, or its execution's. None: it goes on."""
+    """The event that ended the attempt or its whole execution. None if the attempt is still open."""
     is_overdue: bool = False
-    """Its deadline had passed by then, as far as events tell."""
+    """True if the events show that the deadline had passed when the attempt ended."""
 
     @property
     def completed(self) -> PhaseCompleted | None:
-        """None: it has no result."""
+        """The completion event, or None if the attempt has no result."""
         event = None if self.last is None else self.last.event
         return event if isinstance(event, PhaseCompleted) else None
 
     def is_timed_out(self, now: ChainTime) -> bool:
-        """Did it run out of time, whether the contract was told or not?
+        """Return True if the attempt missed its deadline, even if the timeout has not been reported on-chain.
 
-        A skipped phase did not: its definition goes on without it.
+        A skipped phase does not count as timed out, because its workflow continues without it.
         """
         return self.is_overdue or (self.last is None and self.started.deadline < now)
 
     def inputs(self, phase: PhaseDefinition) -> Inputs:
-        """What operators computed its result from."""
+        """Return the inputs from which operators computed this attempt's result."""
         return Inputs(
             self.started.inputs_hash,
             self.execution.payload,
@@ -85,7 +85,7 @@ class AttemptEvents(Generic[E]):
 
 
 def attempts_in(events: Iterable[E]) -> list[AttemptEvents[E]]:
-    """Attempts that are over in the order of their ends, then the others. Raises IllegalTransitionError."""
+    """Return the ended attempts in the order they ended, followed by the open attempts. Raises IllegalTransitionError."""
     executions: dict[ExecutionId, ExecutionState] = {}
     running: dict[ExecutionId, dict[PhaseIndex, AttemptEvents[E]]] = {}
     ended: list[AttemptEvents[E]] = []
@@ -101,17 +101,18 @@ def attempts_in(events: Iterable[E]) -> list[AttemptEvents[E]]:
                 mine[index] = AttemptEvents(event, one, execution)
             case ConditionalTriggerActivated(phase_index=index):
                 started = execution.phase(index).started
-                assert started is not None, "a gate opens after the start"
+                assert started is not None, "a trigger is activated only after its phase has started"
                 mine[index] = replace(mine[index], started=started, execution=execution)
             case PhaseCompleted() | PhaseTimedOut() | PhaseSkipped() | PhaseFailed() as over:
                 is_overdue = isinstance(over, PhaseTimedOut)
                 if isinstance(over, PhaseTimedOut):
                     passed = max(passed, over.deadline)
-                attempt = mine.pop(over.phase_index, None)  # A phase may be skipped that never started.
+                attempt = mine.pop(over.phase_index, None)  # A phase can be skipped without ever starting.
                 if attempt is not None:
                     ended.append(replace(attempt, execution=execution, last=one, is_overdue=is_overdue))
             case WorkflowCompleted() | WorkflowFailed() | WorkflowCancelled():
-                # The first phase that times out may end the execution: those beside it have no such event.
+                # The first timeout may fail the whole execution. Concurrent phases then get no timeout event of their
+                # own.
                 is_failed = isinstance(event, WorkflowFailed)
                 for attempt in running.pop(event.execution_id).values():
                     is_overdue = is_failed and attempt.started.deadline <= passed

@@ -1,4 +1,4 @@
-"""Reads what the bus still holds about phase attempts."""
+"""Reads the messages about phase attempts that the bus still retains."""
 
 from collections.abc import AsyncIterator, Iterable, Sequence
 from dataclasses import dataclass, field
@@ -30,9 +30,10 @@ from messages.wire import Message, decode
 async def messages_on(
     bus: StreamReader, requests: Iterable[str], answers: Iterable[str]
 ) -> AsyncIterator[tuple[Message, float]]:
-    """Requests, then answers on these subjects, each with the time at which the server stored it, in seconds.
+    """Yield the requests and then the responses on these subjects, each with the Unix time at which the server stored
+    it.
 
-    Leaves out what is no message of ours, or came on another one's subject. Raises BusError.
+    Skips messages that cannot be decoded or do not match their subject. Raises BusError.
     """
     for stream, subjects in ((PHASES, tuple(requests)), (RESPONSES, tuple(answers))):
         async for kept in bus.read(stream.name, subjects):
@@ -47,7 +48,7 @@ async def messages_on(
 def about_execution(
     bus: StreamReader, execution_id: ExecutionId, sets: Iterable[OperatorSetId] | None = None
 ) -> AsyncIterator[tuple[Message, float]]:
-    """Every message about one execution. `sets`: only of these operator sets. Raises BusError."""
+    """Yield every message about an execution, optionally only for the operator sets in `sets`. Raises BusError."""
     tokens = ["*"] if sets is None else [set_token(one) for one in sets]
 
     def subjects(verbs: Sequence[str]) -> list[str]:
@@ -59,15 +60,18 @@ def about_execution(
 
 
 async def forgotten_until(bus: StreamReader, now: ChainTime, *streams: StreamSpec) -> float:
-    """The time, in seconds since 1970, up to which these streams may have forgotten messages: by age, by a lost store,
-    or because they were full. Infinite if one of them is not there. Raises BusError."""
+    """Return the Unix time up to which these streams may have lost messages.
+
+    Messages are lost through expiry, loss of the store, or a full stream. Returns infinity if a stream does not exist.
+    Raises BusError.
+    """
     since = [await bus.remembers_since(stream.name) for stream in streams]
     oldest = now - min(stream.max_age_s for stream in streams)
     return max(oldest, *(inf if one is None else one for one in since))
 
 
 async def messages_about(bus: StreamReader, attempt: PhaseAttempt) -> BusMessages:
-    """Everything about one attempt. Raises BusError."""
+    """Read all bus messages about one attempt. Raises BusError."""
     slot, members = attempt.slot, set_token(attempt.table.operator_set)
     about = f"{members}.{slot.execution_id.hex()}"
     phase = f"{about}.{slot.phase_index}"
@@ -85,10 +89,10 @@ async def messages_about(bus: StreamReader, attempt: PhaseAttempt) -> BusMessage
 async def participation_in(
     bus: StreamReader, attempts: Iterable[PhaseAttempt], now: ChainTime
 ) -> dict[Message, int]:
-    """What matters to these attempts' scores. Raises BusError.
+    """Read the messages needed to score these attempts, with their timestamps in milliseconds. Raises BusError.
 
-    The bus may have forgotten a part of the messages about older attempts. Unless the chain tells who signed, operators
-    would seem silent that were not: those attempts are left to participation records.
+    The bus may have dropped some messages of older attempts, which would make operators appear silent. Such attempts
+    are skipped and left to participation records, unless the chain shows who signed.
     """
     until = await forgotten_until(bus, now, RESPONSES)
     known = [
@@ -110,22 +114,23 @@ async def participation_in(
 
 @dataclass(frozen=True, slots=True)
 class AgentPositions:
-    """How far each agent has read the stream of requests. Each is looked up once."""
+    """Looks up how far each agent has consumed the request stream, and caches the positions."""
 
     bus: StreamReader
     _seen: dict[Address, ConsumerState | None] = field(default_factory=dict)
 
     async def problem_of(self, who: Address, asked_at: float) -> Problem:
-        """Why an operator said nothing that was asked at this time. Raises BusError."""
+        """Explain why an operator did not respond to a request published at `asked_at`. Raises BusError."""
         if who not in self._seen:
             self._seen[who] = await self.bus.last_seen(PHASES.name, agent_consumer(who))
         seen = self._seen[who]
         if seen is None:
-            return Problem(Reason.NOT_RECEIVED.code, Source.BUS, "no agent of its is known to the bus")
+            return Problem(Reason.NOT_RECEIVED.code, Source.BUS, "the bus has no record of its agent")
         if seen.since > asked_at:
-            # The server may have lost an earlier consumer that had taken the request.
+            # The consumer is newer than the request. An earlier consumer, since lost by the server, may have received
+            # it.
             return Problem(Reason.NO_ANSWER.code, Source.BUS)
         if seen.last is None:
-            return Problem(Reason.NOT_RECEIVED.code, Source.BUS, "its agent has never taken a message")
+            return Problem(Reason.NOT_RECEIVED.code, Source.BUS, "its agent has never received a message")
         reason = Reason.NOT_RECEIVED if seen.last < asked_at else Reason.NO_ANSWER
-        return Problem(reason.code, Source.BUS, "its agent last took a message", seen.last)
+        return Problem(reason.code, Source.BUS, "its agent last received a message", seen.last)

@@ -1,7 +1,8 @@
-"""What operators answered, from the messages on the bus. Pure.
+"""Derives operators' responses from the messages on the bus.
 
-Anybody may publish in an operator's name. So attestations and observations count once their signatures are verified;
-refusals are not signed, and only explain why there is no answer. Attestations of one digest are verified together.
+Anyone may publish under an operator's name, so attestations and observations count only after their signatures are
+verified. Refusals are unsigned and serve only to explain a missing response. Attestations of the same digest are
+batch-verified.
 """
 
 from collections import Counter, defaultdict
@@ -24,13 +25,16 @@ from messages.types import Attestation, Observation, PhaseRequest, Refusal
 
 SECOND_MS = 1_000
 MAX_ANSWERS = 8
-"""Verified per operator and tick, or phase: an honest operator signs one in each round, and rounds are few."""
+"""Maximum number of digests accepted per operator and phase or tick. An honest operator signs one per round, and rounds
+are few.
+"""
 
 
 def proven_attestations(attempt: PhaseAttempt, said: Record, entropy: Entropy) -> dict[Attestation, Digest]:
-    """Members' attestations with valid signatures, each with the digest that it signs.
+    """Return the validly signed attestations of table members, each mapped to its digest.
 
-    `entropy`: no signer may foresee it. It changes nothing about the result.
+    `entropy` supplies the randomness for batch verification, which signers must not be able to predict. It does not
+    affect the result.
     """
     table = attempt.table
     entries: dict[Digest, list[tuple[Attestation, Signature]]] = defaultdict(list)
@@ -47,14 +51,14 @@ def proven_attestations(attempt: PhaseAttempt, said: Record, entropy: Entropy) -
         entries[table.digest(about)].append((one, signature))
     valid: dict[Attestation, Digest] = {}
     verified: Counter[tuple[Address, Tick]] = Counter()
-    # The certified result first, so that no flood of others hides it; the rest in an order that no sender controls.
+    # Verify the certified result first, so that a flood of other results cannot hide it. Order the rest by digest.
     first = attempt.certified_digest
     for digest in sorted(entries, key=lambda one: (one != first, one)):
         signed = [pair for pair in entries[digest] if verified[_whose(pair[0])] < MAX_ANSWERS]
         pairs = [(one.operator, signature) for one, signature in signed]
         bad = set(invalid_among(table, digest, pairs, default_backend(), entropy)) if pairs else set()
         stands = [one for place, (one, _) in enumerate(signed) if place not in bad]
-        # An attestation has unsigned fields, too: a digest counts once, however often it was sent.
+        # Attestations also have unsigned fields, so count each digest once regardless of how often it was sent.
         verified.update(set(map(_whose, stands)))
         valid.update(dict.fromkeys(stands, digest))
     return valid
@@ -65,16 +69,17 @@ def _whose(one: Attestation) -> tuple[Address, Tick]:
 
 
 def to_last_question(attempt: PhaseAttempt, said: Record) -> Record:
-    """The messages without the answers to a question that was in vain.
+    """Drop the messages of a discarded speculative request.
 
-    Operators may be asked ahead of the phase's start. If too few can sign then, all are asked again after it.
+    Operators may be asked to sign before the phase starts. If too few of them can, the request is repeated after the
+    phase has started.
     """
     requests = {one: at for one, at in said.items() if isinstance(one, PhaseRequest)}
     again_at = min((at for one, at in requests.items() if not is_ahead(one)), default=inf)
     is_first_valid = attempt.is_certified_ahead or (attempt.is_open and again_at == inf)
     if is_first_valid or not any(map(is_ahead, said)):
         return said
-    # Refusals do not tell which question they answer.
+    # A refusal does not identify its request, so use its timestamp.
     return {
         one: at
         for one, at in said.items()
@@ -85,7 +90,7 @@ def to_last_question(attempt: PhaseAttempt, said: Record) -> Record:
 def signed_results(
     proven: Mapping[Attestation, Digest], said: Record
 ) -> dict[Address, tuple[SignedResult, ...]]:
-    """What each operator signed, with the time at which that was first on the bus."""
+    """Return the results that each operator signed, with the time each first appeared on the bus."""
     found: dict[Address, dict[Digest, SignedResult]] = defaultdict(dict)
     for one in sorted(proven, key=said.__getitem__):
         signed = SignedResult(proven[one], one.slot.round, one.result, said[one] / SECOND_MS)
@@ -94,7 +99,7 @@ def signed_results(
 
 
 def first_observations(attempt: PhaseAttempt, said: Record) -> dict[Address, Observation]:
-    """Each member's first with a valid signature."""
+    """Return each table member's first validly signed observation."""
     table = attempt.table
     found: dict[Address, Observation] = {}
     observations = [one for one in said if isinstance(one, Observation)]
@@ -109,38 +114,38 @@ def first_observations(attempt: PhaseAttempt, said: Record) -> dict[Address, Obs
 
 @dataclass(frozen=True, slots=True)
 class BusMessages:
-    """All that the bus holds about one attempt, its ticks included."""
+    """All messages that the bus retains about one attempt, including its ticks."""
 
     attempt: PhaseAttempt
     said: Record
     forgotten_until: float
-    """The time, in seconds since 1970, up to which the bus may have forgotten messages."""
+    """The Unix time up to which the bus may have lost messages."""
 
     @property
     def is_complete(self) -> bool:
-        """Does the bus still hold every message about the attempt? Otherwise silence proves nothing."""
+        """True if the bus still has every message about the attempt. Otherwise a missing response proves nothing."""
         return self.forgotten_until < self.attempt.started_at
 
     @property
     def asked_at(self) -> float | None:
-        """When operators were first asked, in seconds since 1970; None: the bus holds no request."""
+        """Unix time of the first request to the operators, or None if the bus has no request."""
         requests = (at for one, at in self.said.items() if isinstance(one, PhaseRequest))
         first = min(requests, default=None)
         return None if first is None else first / SECOND_MS
 
     def about(self, attempt: PhaseAttempt) -> "BusMessages":
-        """The messages that are about the phase as a whole, or about the tick that `attempt` is."""
+        """Return only the messages for `attempt`, which is either the whole phase attempt or one of its ticks."""
         said = {one: at for one, at in self.said.items() if tick_of(one.slot) == attempt.slot.tick}
         return BusMessages(attempt, said, self.forgotten_until)
 
     def answers(self, entropy: Entropy) -> Answers:
-        """Who signed what in time, who refused and why, and who was late."""
+        """Return each operator's response: what it observed or signed in time, why it refused, or that it was late."""
         attempt, said = self.attempt, self.said
         end_ms = (attempt.deadline + 1) * SECOND_MS
         proven = proven_attestations(attempt, said, entropy)
         in_time = {one: at for one, at in said.items() if at < end_ms}
         observed = first_observations(attempt, in_time)
-        # An operator that refused and observed later has done its part.
+        # Ignore a refusal if the operator submitted an observation afterwards.
         problems = {
             who: one
             for who, one in self._refusals().items()
@@ -164,14 +169,14 @@ class BusMessages:
                 for who in dict.fromkeys([*signed, *observed, *problems])
             },
             is_complete=self.asked_at is not None and self.is_complete,
-            # If earlier requests may be forgotten, a late one may not have been the first.
+            # If earlier requests may have been lost, a request after the deadline may not have been the first.
             asked_at=self.asked_at
             if self.is_complete or (self.asked_at or 0.0) <= attempt.deadline
             else None,
         )
 
     def _forgeries(self, proven: Collection[Attestation]) -> dict[Address, Problem]:
-        """Members in whose names there are signatures of this very attempt, and no valid one."""
+        """Return a problem for each member that has attestations for this attempt, none of them validly signed."""
         honest, attempt = {one.operator for one in proven}, self.attempt
         about = (attempt.table.operator_set, attempt.inputs.hash)
         return {
@@ -181,12 +186,12 @@ class BusMessages:
             and one.operator not in honest
             and attempt.table.index_of(one.operator) is not None
             and (one.operator_set, one.inputs_hash) == about
-            # A signature for a forecast with another table is no forgery.
+            # A speculative signature made against a different operator table is not a forgery.
             and not (is_ahead(one) and one.reference_timestamp != attempt.table.reference_timestamp)
         }
 
     def _refusals(self) -> dict[Address, Problem]:
-        """Each operator's last that says why it has failed."""
+        """Return each operator's latest informative refusal as a problem."""
         problems: dict[Address, Problem] = {}
         refusals = [one for one in self.said if isinstance(one, Refusal)]
         was_ahead = any(map(is_ahead, self.said))

@@ -1,4 +1,4 @@
-"""Reads phase attempts and plain tasks from the chain."""
+"""Reads phase attempts and TaskMailbox tasks from the chain."""
 
 import asyncio
 from collections import Counter
@@ -37,14 +37,17 @@ from hourglass.workflow.identifiers import (
 )
 
 AT_ONCE = 16
-"""Concurrent requests to the endpoint: quick from afar, and no flood."""
+"""Maximum number of concurrent reads: enough to hide network latency without flooding the RPC endpoint."""
 WITHOUT_TABLE = frozenset({Reason.TABLE_UNAVAILABLE, Reason.TABLE_DISABLED, Reason.TABLE_MISMATCH})
-"""Why one operator table cannot be read while the chain answers."""
+"""Reasons that mean a single operator table is unreadable, although the chain is reachable."""
 LoggedAttempt = AttemptEvents[LoggedEvent]
 
 
 async def attempt_of(log: EventLog, found: LoggedAttempt) -> PhaseAttempt:
-    """The attempt as it stands by the chain's clock. Raises ChainError, also if its operator table cannot be read."""
+    """Build a `PhaseAttempt` from its events, with its status at the chain's current time.
+
+    Raises ChainError, including when the operator table cannot be read.
+    """
     chain, started, last = log.chain, found.started, found.last
     workflow = await log.workflow_of(found.execution)
     phase = workflow.definition.phases[started.phase_index]
@@ -72,17 +75,17 @@ async def attempt_of(log: EventLog, found: LoggedAttempt) -> PhaseAttempt:
 
 
 class Archive(Chain, Protocol):
-    """A chain that keeps the calldata of transactions."""
+    """A chain client that can fetch the calldata of past transactions."""
 
     async def calldata_of(self, tx_hash: TxHash) -> bytes | None:
-        """None if it does not know the transaction."""
+        """Return the transaction's calldata, or None if the transaction is unknown."""
         ...
 
 
 async def certificate_of(
     chain: Archive, attempt: PhaseAttempt, found: LoggedAttempt
 ) -> AnyCertificate | None:
-    """What the attempt's result was mined with; None without a result, or if the transaction does not show it."""
+    """Extract the attempt's certificate from calldata. Return None if there is no result or no certificate is found."""
     done, last = found.completed, found.last
     data = None if done is None or last is None else await chain.calldata_of(last.tx_hash)
     if done is None or data is None:
@@ -94,7 +97,7 @@ async def certificate_of(
 def timed_out(
     log: EventLog, executions: Collection[ExecutionId] | None, since: ChainTime = ChainTime(0)
 ) -> list[LoggedAttempt]:
-    """Attempts that ended at their deadlines, from this moment on. `executions` None: of all."""
+    """Return the timed-out attempts with a deadline at or after `since`, optionally only for the given executions."""
     return [
         one
         for one in log.attempts()
@@ -105,18 +108,18 @@ def timed_out(
 
 
 async def latest_attempts(log: EventLog, found: Sequence[LoggedAttempt], limit: int) -> list[PhaseAttempt]:
-    """The last of these, newest first. Raises ChainError."""
+    """Build the last `limit` of the given attempts, latest first. Raises ChainError."""
     return [await attempt_of(log, one) for one in reversed(found[-limit:])]
 
 
 async def attempts_at(log: EventLog, execution_id: ExecutionId, index: PhaseIndex) -> list[PhaseAttempt]:
-    """Every attempt at one phase of an execution, in order. Raises ChainError."""
+    """Return every attempt at one phase of an execution, in order. Raises ChainError."""
     mine = [one for one in log.for_executions({execution_id}).attempts() if one.started.phase_index == index]
     return [await attempt_of(log, one) for one in mine]
 
 
 async def task_attempt(chain: Chain, mailbox: TaskMailbox, task: TaskView) -> PhaseAttempt:
-    """A plain task. Raises ChainError."""
+    """Represent a TaskMailbox task as a `PhaseAttempt`. Raises ChainError."""
     view = view_of(task)
     return PhaseAttempt(
         task_slot(chain.chain_id, mailbox.address, task.task_hash),
@@ -135,17 +138,20 @@ async def task_attempt(chain: Chain, mailbox: TaskMailbox, task: TaskView) -> Ph
 
 @dataclass(slots=True)
 class EndedAttempts:
-    """Reads every attempt that all members of its operator table were asked to answer."""
+    """Reads the ended attempts that count for scoring: those in which every table member was expected to respond."""
 
     chain: EvmChain
     log: EventLog
     since: ChainTime
-    """Attempts that ended earlier are left out, whenever they started: one may last a week."""
+    """Attempts that ended before this time are skipped. The start time does not matter, as an attempt may last a week.
+    """
     unreadable: Counter[tuple[OperatorSetId, Reason]] = field(default_factory=Counter)
-    """Attempts without a readable operator table, which are left out: one faulty AVS must not hide the others."""
+    """Counts of the attempts skipped for an unreadable operator table. Skipping keeps one faulty AVS from hiding the
+    others.
+    """
 
     async def phases(self, wanted: Collection[WorkflowId] | None) -> list[PhaseAttempt]:
-        """The attempts of these workflows' phases; None: of all workflows. Raises ChainError."""
+        """Return the ended attempts of the given workflows, or of all workflows if None. Raises ChainError."""
         return await self._read(
             (found.started.operator_set, partial(self._phase, found))
             for found in self.log.attempts()
@@ -155,7 +161,9 @@ class EndedAttempts:
         )
 
     async def _phase(self, found: LoggedAttempt) -> PhaseAttempt | None:
-        """None if it ended too early, or has no result and its condition may never have held."""
+        """Read one attempt. Return None if it ended too early, or timed out on a condition that may never have been
+        met.
+        """
         done, last = found.completed, found.last
         if done is None or last is None:
             attempt = await attempt_of(self.log, found)
@@ -166,7 +174,7 @@ class EndedAttempts:
         return _signed_by(attempt, await certificate_of(self.chain, attempt, found))
 
     async def tasks(self, mailbox: EvmTaskMailbox) -> list[PhaseAttempt]:
-        """Plain tasks that were answered or have expired. Raises ChainError."""
+        """Return the TaskMailbox tasks that were verified or have expired. Raises ChainError."""
         head, first = await mailbox.head(), await mailbox.start_block()
         events: list[LoggedTaskEvent] = []
         async for _, found in in_ranges(mailbox.events, first, head.number):
@@ -198,7 +206,7 @@ class EndedAttempts:
         started_at = await self.log.time_of(block)
         expired = PhaseAttempt(
             task_slot(self.chain.chain_id, mailbox.address, task.task_hash),
-            # Events do not tell the threshold, and no score depends on it.
+            # The events do not include the threshold, and scores do not depend on it.
             task_phase(task.operator_set, task.deadline - started_at),
             await self.chain.operator_table(task.operator_set, task.reference_timestamp),
             Inputs(started_by(task).inputs_hash, task.payload),
@@ -218,7 +226,7 @@ class EndedAttempts:
     async def _read(
         self, wanted: Iterable[tuple[OperatorSetId, Callable[[], Awaitable[PhaseAttempt | None]]]]
     ) -> list[PhaseAttempt]:
-        """Several at once, without those whose operator table cannot be read."""
+        """Read the attempts concurrently, skipping those whose operator table cannot be read."""
         free = asyncio.Semaphore(AT_ONCE)
 
         async def one(
@@ -239,6 +247,6 @@ class EndedAttempts:
 
 
 def _signed_by(attempt: PhaseAttempt, certificate: AnyCertificate | None) -> PhaseAttempt:
-    assert attempt.certified is not None, "it has a result"
+    assert attempt.certified is not None, "the attempt has a result"
     signers = None if certificate is None else signers_of(certificate, attempt.table)
     return replace(attempt, certified=replace(attempt.certified, signers=signers))

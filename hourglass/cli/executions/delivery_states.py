@@ -1,4 +1,4 @@
-"""Which results of an execution were delivered, by the contract, and why others were not, by an aggregator."""
+"""Reads the delivery state of an execution's results from the contracts, and the failure reasons from aggregators."""
 
 import asyncio
 from collections.abc import Mapping
@@ -25,42 +25,44 @@ from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId, Ph
 DECLINED = "the consumer does not need it"
 UNTRUSTED = "the workflow's creator does not trust the account that started it"
 STRANGERS = ("InitiatorNotTrusted", "StartedByStranger")
-"""Consumers' errors about that."""
+"""The errors with which consumer contracts reject an execution from an untrusted initiator."""
 UP_TO_DATE = "up to date"
 FEED_STATES = {"declined": 0, "due": 1, "failing": 2, UP_TO_DATE: 3}
-"""If aggregators differ about a feed, the highest counts: one that has yet to try knows less than one that has."""
+"""Priority of feed states. If aggregators disagree, the highest wins, because an aggregator that has already tried an
+update knows more.
+"""
 
 
 @dataclass(frozen=True, slots=True)
 class DeliveryState:
-    """The delivery of one phase's result."""
+    """The delivery state of one phase's result to one consumer contract."""
 
     consumer: Address
     is_delivered: bool
     error: str = ""
-    """Why an aggregator's latest try failed, if one did."""
+    """The error from an aggregator's latest delivery attempt. Empty if no attempt failed."""
     next_step: str = ""
-    """What it will do about that."""
+    """A description of how the aggregator handles the error, such as when it retries."""
     chain_id: int | None = None
-    """The consumer's chain; None: the state machine's."""
+    """The consumer's chain ID, or None for the state machine's chain."""
     blocks_left: int = 0
-    """Until the result is final enough for that chain."""
+    """Number of blocks until the result has enough confirmations for delivery to the destination chain."""
     needs_finality: bool = False
     """True if `blocks_left` counts from the finalized block instead of the head."""
 
     @property
     def has_failed(self) -> bool:
-        """Does somebody have to act, or wait?"""
+        """True if delivery failed with an error, other than the consumer declining a result that it does not need."""
         return not self.is_delivered and bool(self.error) and self.next_step != DECLINED
 
     @property
     def cause(self) -> Reason:
-        """Why it has failed: a reason of the aggregator's own if it tells one, else the consumer's refusal."""
+        """The failure reason: the aggregator's own reason if its error starts with one, otherwise CONSUMER_FAILED."""
         own = (one for one in Reason if self.error.startswith(one.summary))
         return next(own, Reason.CONSUMER_FAILED)
 
     def sentence(self, phase: int) -> str:
-        """What `why` says of it."""
+        """Return the sentence that `hourglass why` prints for this delivery."""
         return f"The result of phase {phase} is {self}."
 
     def __str__(self) -> str:
@@ -70,7 +72,7 @@ class DeliveryState:
         if self.blocks_left and self.needs_finality:
             where += f": its block is not finalized yet ({self.blocks_left} blocks to go)"
         elif self.blocks_left:
-            where += f", but once {self.blocks_left} more blocks stand on the result"
+            where += f": waiting for {self.blocks_left} more confirmations"
         then = f" ({self.next_step})" if self.next_step else ""
         trouble = f": {self.error}{then}" if self.error else ""
         return f"not delivered yet to {self.consumer}{where}{trouble}"
@@ -78,7 +80,7 @@ class DeliveryState:
 
 @dataclass(frozen=True, slots=True)
 class FeedDelivery(DeliveryState):
-    """The delivery of a stream's values. `is_delivered`: it needs no newer one."""
+    """The state of a stream's feed. `is_delivered` is True if the feed needs no update."""
 
     def __str__(self) -> str:
         feed = f"{self.consumer} on chain {self.chain_id}"
@@ -87,20 +89,20 @@ class FeedDelivery(DeliveryState):
         return f"kept up to date in {feed}" if self.is_delivered else f"about to be updated in {feed}"
 
     def sentence(self, phase: int) -> str:
-        """What `why` says of it."""
+        """Return the sentence that `hourglass why` prints for this feed."""
         return f"The value of phase {phase} is {self}."
 
 
 States = dict[int, tuple[DeliveryState, ...]]
-"""The deliveries of each completed phase that has a consumer, and of each stream with feeds."""
+"""Delivery states by phase index, for completed phases with consumers and for streams with feeds."""
 
 
 async def delivery_states(
     chain: EvmChain, log: EventLog, network: NetworkConfig, execution_id: ExecutionId
 ) -> States | None:
-    """How the deliveries of an execution's results stand, here and on the other chains that the network's file names.
+    """Read the delivery state of an execution's results on the source chain and the configured destination chains.
 
-    None if the network has no Deliveries contract. Raises ChainError.
+    Returns None if the network has no Deliveries contract. Raises ChainError.
     """
     deliveries = await open_deliveries(chain, network.chain)
     if deliveries is None:
@@ -138,7 +140,7 @@ async def delivery_states(
 def _feed_deliveries(
     network: NetworkConfig, execution_id: ExecutionId
 ) -> list[tuple[PhaseIndex, FeedDelivery]]:
-    """What aggregators say of each feed."""
+    """Query the aggregators for the state of each of the execution's stream feeds."""
     token = token_of(network)
     told = [one for url in network.aggregators for one in ask_feeds(url, execution_id, token)]
     told.sort(key=lambda one: FEED_STATES.get(one["state"], 0))
@@ -162,9 +164,12 @@ async def _remote_states(
     number: int,
     done: Mapping[PhaseIndex, BlockNumber],
 ) -> list[tuple[PhaseIndex, DeliveryState]]:
-    """The same on other chains. One that does not answer is told as such. `done`: where each phase has completed."""
+    """Read the delivery states on destination chains. An unreachable chain is reported in the state's `error`.
+
+    `completion_blocks` maps each phase to the block in which it completed.
+    """
     reports = await open_reports(chain, network.chain)
-    assert reports is not None, "settings with other chains name it"
+    assert reports is not None, "settings with destination chains always configure the Reports contract"
     newest = (await chain.head()).number
     told: dict[tuple[int, int], dict[str, Any]] | None = None
     states = []
@@ -194,19 +199,19 @@ async def _remote_states(
 
 
 def _explained(state: DeliveryState, told: dict[str, Any]) -> DeliveryState:
-    """The state with an aggregator's error, and what it will do about that."""
+    """Return the state with the error and next step from an aggregator's report."""
     match told["state"]:
         case "given up":
             next_step = f"given up after {told['tries']} tries"
         case "declined":
             next_step = UNTRUSTED if told["error"].startswith(STRANGERS) else DECLINED
         case _:
-            next_step = f"tried again in {told['next_try_in_s']} s"
+            next_step = f"next retry in {told['next_try_in_s']} s"
     return replace(state, error=told["error"], next_step=next_step)
 
 
 def ask_of_deliveries(network: NetworkConfig, execution_id: ExecutionId) -> list[dict[str, Any]]:
-    """What the first aggregator says that knows of a failure; else the first that knows anything."""
+    """Return the delivery reports of the first aggregator that reports a failure, or else the first non-empty reports."""
     token = token_of(network)
     found: list[dict[str, Any]] = []
     for url in network.aggregators:
@@ -220,7 +225,9 @@ def ask_of_deliveries(network: NetworkConfig, execution_id: ExecutionId) -> list
 def _ask_of_other_chains(
     network: NetworkConfig, execution_id: ExecutionId
 ) -> dict[tuple[int, int], dict[str, Any]]:
-    """What aggregators say of deliveries on other chains, by phase and chain; failures first."""
+    """Query the aggregators for cross-chain deliveries, keyed by phase and chain ID. Reports with an error take
+    priority.
+    """
     token, found = token_of(network), dict[tuple[int, int], dict[str, Any]]()
     for url in network.aggregators:
         for one in ask_remote_deliveries(url, execution_id, token):

@@ -1,4 +1,4 @@
-"""`hourglass logs`: what happened to a workflow's executions, from the chain, the aggregators and the nodes' logs."""
+"""`hourglass logs`: shows a timeline of executions, built from the chain, the aggregators and the nodes' logs."""
 
 from typing import Annotated
 
@@ -19,7 +19,7 @@ from hourglass.cli.common.output import Format, Output
 from hourglass.cli.common.signals import until_told_to_stop
 
 LATEST = 20
-"""Executions of a workflow that people see by themselves."""
+"""Default number of a workflow's executions shown in table output."""
 
 
 async def logs(
@@ -27,44 +27,51 @@ async def logs(
     execution: MaybeExecution = None,
     workflow_id: WorkflowOption = None,
     execution_id: ExecutionOption = None,
-    phase: Annotated[str | None, typer.Option(help="One phase, by its name or its number from 0.")] = None,
+    phase: Annotated[
+        str | None, typer.Option(help="Show only this phase, by name or zero-based index.")
+    ] = None,
     operator: Annotated[
         str | None,
         typer.Option(
-            help="What one operator said, by its name or address, and what the chain did meanwhile.",
+            help="Show only this operator's entries, along with chain events. Takes a name or address.",
             autocompletion=operators,
         ),
     ] = None,
     since: Annotated[
         str | None,
         typer.Option(
-            help="Only what is new: since the `cursor` of an earlier answer in JSON, 90m, 24h or 7d ago, or a day."
+            help="Show only entries after this point: the `cursor` from earlier JSON output, a duration "
+            "such as 90m, 24h or 7d, or a date."
         ),
     ] = None,
     limit: Annotated[
         int | None,
         typer.Option(
             min=1,
-            help="How many executions of a workflow, the latest. Default: 20; with --since and in JSON: all.",
+            help="Maximum number of a workflow's latest executions to show. Default: 20, or all with "
+            "--since or JSON output.",
         ),
     ] = None,
     log: LogFiles = None,
-    follow: Annotated[bool, typer.Option("--follow", "-f", help="Go on until Ctrl-C.")] = False,
+    follow: Annotated[
+        bool, typer.Option("--follow", "-f", help="Keep printing new entries until Ctrl-C.")
+    ] = False,
     output: Output = Format.table,
 ) -> None:
     """Show the events of an execution or a workflow in causal order.
 
-    The chain tells what started, completed and ended; nodes' logs tell what they refused and why. For one execution the
-    bus has every message of the last day. For a workflow, or if the bus cannot be read, aggregators tell who answered
-    what. Repetitions are shown once. With --follow, JSON has one object a line, as blocks come.
+    The chain shows what started, completed and ended. Node logs show which requests the nodes refused and why. For a
+    single execution, the bus provides every message of the last day. For a workflow, or if the bus cannot be read, the
+    aggregators provide each operator's responses. Repeated entries are shown once. With --follow, JSON output has one
+    object per line, printed as blocks arrive.
 
-    In JSON, `data` has whole results, and the last object a `cursor`. Given to --since with the same options, the
-    command goes on behind it, also after a restart or a reorg.
+    In JSON output, `data` contains complete results and the last object has a `cursor`. Pass the cursor to --since with
+    the same options to resume from that point, even after a restart or a reorg.
     """
     named = one_of(execution, execution_id)
     if workflow_id is None and named is None:
         raise typer.BadParameter("Name an execution, or a workflow with --workflow.")
-    # Shell completion loads this file, and reading records takes much more.
+    # Imported lazily, because shell completion loads this module and the records package is slow to import.
     from hourglass.cli.executions.timeline import Asked, print_timeline
 
     names = context.network.names

@@ -1,4 +1,4 @@
-"""Explains phases, plain tasks and schedules from all that is recorded of them, for `hourglass why`."""
+"""Builds the output of `hourglass why` for executions, TaskMailbox tasks and schedules."""
 
 import re
 from collections.abc import Mapping, Sequence
@@ -20,14 +20,14 @@ from hourglass.records.verdict_text import VerdictText
 from hourglass.workflow.identifiers import PhaseIndex
 
 ADDRESS = re.compile(r"0x[0-9a-fA-F]{40}")
-"""A schedule's. Nobody writes forty digits of an execution's id."""
+"""Matches a schedule's address. An execution ID prefix of exactly 40 digits is too unlikely to conflict."""
 WITHOUT_EXECUTION = {"execution": None, "phase": None, "attempt": None, "ticks": (), "proofs": ()}
 
 
 async def explain(
     context: Context, text: str, phase: str | None, attempt: int | None, log_options: Sequence[Path]
 ) -> dict[str, Any]:
-    """The answer about an execution, a plain task or a schedule. Raises ConfigError, ChainError."""
+    """Explain the execution, TaskMailbox task or schedule that `text` identifies. Raises ConfigError or ChainError."""
     if ADDRESS.fullmatch(text):
         return await _about_schedule(context, text)
     network, files = context.network, log_files(context.file, log_options)
@@ -47,11 +47,11 @@ async def explain(
 
 
 async def _about_schedule(context: Context, address: str) -> dict[str, Any]:
-    """Raises ConfigError(UNKNOWN_NAME) if there is no such schedule."""
+    """Explain a schedule's state. Raises ConfigError(UNKNOWN_NAME) if there is no such schedule."""
     schedules = await open_schedules(await context.chain(), context.network.chain)
     if schedules is None:
         raise unknown_name(
-            f"{address} may be a schedule's address, but the network's file names no `chain.schedules`."
+            f"{address} may be a schedule's address, but `chain.schedules` is not set in the network file."
         )
     deliveries = await open_deliveries(schedules.chain, context.network.chain)
     found = (await inquire(schedules, address_of(address), deliveries)).standing
@@ -63,7 +63,10 @@ async def _about_schedule(context: Context, address: str) -> dict[str, Any]:
 def _with_delivery(
     found: Explanation, states: Mapping[int, tuple[DeliveryState, ...]], asked: PhaseIndex | None
 ) -> Explanation:
-    """A phase may be complete, and its consumer refuse the result. `asked`: about which phase; None: any."""
+    """Add a failed or pending delivery to the explanation, because a consumer can reject a completed phase's result.
+
+    If `requested_phase` is None, the deliveries of all phases are considered.
+    """
     explained = None if asked is None or found.verdict is None else found.verdict.attempt.slot.phase_index
     relevant = [
         (phase, state) for phase, known in states.items() for state in known if explained in (None, phase)
@@ -74,13 +77,15 @@ def _with_delivery(
             return replace(found, sentence=sentence, cause=found.cause or state.cause)
     for phase, state in relevant:
         if state.blocks_left:
-            # Waiting for finality is no failure, so it has no cause.
+            # Waiting for finality is not a failure, so no cause is set.
             return replace(found, sentence=f"{found.sentence} {state.sentence(phase)}")
     return found
 
 
 def as_row(found: Explanation, names: dict[str, str]) -> dict[str, Any]:
-    """Everything that is told. Weights are decimal strings: they exceed what JSON readers keep."""
+    """Convert an explanation to JSON. Weights are decimal strings, because they can exceed the precision of JSON
+    numbers.
+    """
     verdict, cause = found.verdict, found.cause
     row: dict[str, Any] = {
         "sentence": found.sentence,

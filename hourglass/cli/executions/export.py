@@ -1,4 +1,4 @@
-"""`hourglass export`: one execution as a file, to replay it or to look at it."""
+"""`hourglass export`: writes an execution to a file, as a recording for replay or as an HTML page."""
 
 from pathlib import Path
 from typing import Annotated
@@ -23,17 +23,17 @@ from hourglass.workflow.identifiers import ExecutionId
 
 SUFFIX, PAGE_SUFFIX = ".recording", ".html"
 NAMED_BY = 8
-"""Digits of the execution's id in a file's name."""
+"""Number of hex digits of the execution ID in the default file name."""
 PAGE_TIMEOUT_S = 10.0
 REFUSALS = {
-    401: "wants its console's token: name the file as `token_file` in the network's file",
-    403: "shows its console on its own machine alone: give it a `console.token_file`",
-    404: "does not know it, or has no console",
+    401: "requires its console token: set `token_file` in the network file",
+    403: "serves its console only to its own machine: set `console.token_file` in the aggregator's settings",
+    404: "does not know this execution, or has no console",
 }
-"""Why an aggregator does not give a page, by its HTTP status."""
+"""Explanations of an aggregator's HTTP error statuses, by status code."""
 WITHOUT_BUS = (
-    "Without the bus, the recording has only what the chain knows: inputs, results and certificates, but no "
-    "operator's answers."
+    "Without the bus, the recording contains only on-chain data: inputs, results and certificates, but no operator "
+    "responses."
 )
 
 
@@ -43,28 +43,31 @@ async def export(
     file: Annotated[
         Path | None,
         typer.Argument(
-            metavar="FILE", help=f"Otherwise the id's first digits and {SUFFIX}, or {PAGE_SUFFIX}."
+            metavar="FILE",
+            help=f"Output file. Default: the first digits of the execution ID, with the suffix {SUFFIX} or "
+            f"{PAGE_SUFFIX}.",
         ),
     ] = None,
     html: Annotated[
         bool,
-        typer.Option("--html", help="Write the console's page of it instead, which opens in any browser."),
+        typer.Option("--html", help="Export the execution's web console page as standalone HTML instead."),
     ] = False,
     output: Output = Format.table,
 ) -> None:
     """Export an execution's chain events and bus messages to a file for `hourglass replay`.
 
-    The bus keeps messages for a day, so export before that is over. The file has the payload and all results, and no
-    secrets.
+    The bus retains messages for one day, so export within that time. The file contains the payload and all results, but
+    no secrets.
     """
     network = context.network
     found = await execution_known(execution, network.chain)
     path = file or Path(found.hex()[:NAMED_BY] + (PAGE_SUFFIX if html else SUFFIX))
-    # An older file may hold what the bus no longer has. Pipes and terminals have nothing to lose.
+    # Never overwrite a regular file, which may hold messages that the bus has since dropped. Pipes and terminals are
+    # fine.
     if path.is_file():
         raise invalid_config(f"{path} exists already. Choose another name.")
     counts: dict[str, int] = {}
-    with working("Reading the chain and the bus" if not html else "Asking the aggregators"):
+    with working("Reading the chain and the bus" if not html else "Querying the aggregators"):
         if html:
             data = _page(network, found.hex())
         else:
@@ -76,14 +79,17 @@ async def export(
 
 
 async def read_recording(network: NetworkConfig, execution: ExecutionId) -> Recording:
-    """An execution as chain and bus have it; as the chain alone does if the bus can't be read. Raises ChainError."""
+    """Record an execution from the chain and the bus, or only from the chain if the bus is unavailable.
+
+    Raises ChainError.
+    """
     async with EvmChain.connect(network.chain) as chain:
         whole = await read_from_bus(network, lambda bus: record(chain, bus, execution), WITHOUT_BUS)
         return await record(chain, None, execution) if whole is None else whole
 
 
 def _page(network: NetworkConfig, execution: str) -> bytes:
-    """The console's page of it, from the first aggregator that has it. Raises ConfigError(UNKNOWN_NAME)."""
+    """Fetch the execution's console page from the first aggregator that has it. Raises ConfigError(UNKNOWN_NAME)."""
     token, refusals = token_of(network), []
     for url in network.aggregators:
         asked = request(f"{url}/console/executions/0x{execution}.html", token)
@@ -92,6 +98,6 @@ def _page(network: NetworkConfig, execution: str) -> bytes:
         except HttpStatusError as error:
             refusals.append(f"{url} {REFUSALS.get(error.status, f'answers {error.status}')}")
         except OSError as error:
-            refusals.append(f"{url} does not answer: {error}")
+            refusals.append(f"{url} is unreachable: {error}")
     said = "; ".join(refusals) or "the network's file lists no `aggregators`"
-    raise unknown_name(f"No aggregator gives execution 0x{execution}: {said}.")
+    raise unknown_name(f"No aggregator returned a page for execution 0x{execution}: {said}.")

@@ -1,5 +1,7 @@
-"""Brings a stream's values to a `StreamFeed`, for readers who bring none themselves: when the price has moved, or the
-feed's is old."""
+"""Pushes a stream's values to a `StreamFeed` when the price deviates or the heartbeat expires.
+
+This serves contracts that read the feed without submitting a signed value themselves.
+"""
 
 from dataclasses import dataclass
 
@@ -16,7 +18,7 @@ from hourglass.workflow.identifiers import Address
 
 @dataclass(slots=True)
 class FeedUpdates:
-    """One feed, and the account that pays for its updates."""
+    """Keeps one `StreamFeed` up to date, paying gas from the given account."""
 
     payer: Payer
     feed: Address
@@ -25,7 +27,7 @@ class FeedUpdates:
     _told: str = ""
 
     async def check(self) -> None:
-        """Raises ConfigError(UNKNOWN_NAME) if the address has no feed for streams."""
+        """Check that a `StreamFeed` exists at the address. Raises ConfigError(UNKNOWN_NAME) otherwise."""
         try:
             await read_feed(self.payer.chain, self.feed)
         except ChainError as error:
@@ -33,23 +35,27 @@ class FeedUpdates:
                 raise
             chain_id = self.payer.chain.chain_id
             raise unknown_name(
-                f"Chain {chain_id} has no StreamFeed at {self.feed}: name its --chain."
+                f"Chain {chain_id} has no StreamFeed at {self.feed}: check the address, or select the feed's chain "
+                "with --chain."
             ) from None
 
     async def bring(self, proof: StreamProof) -> bool:
-        """Bring this value if it is due: whether the feed has got it. If that fails, the next value is a chance."""
+        """Submit this value if an update is due, and return True if the feed was updated.
+
+        A failed update is not retried, because the next value gives another opportunity.
+        """
         new = answer_in(proof.signed)
         if not self.rule.is_due(new, self._known):
             return False
         try:
-            # Somebody else may have brought one.
+            # Read the feed again, because another account may have updated it.
             self._known = (await read_feed(self.payer.chain, self.feed)).latest
             if not self.rule.is_due(new, self._known):
                 return False
-            await self.payer.send(updating(self.feed, proof), "Bringing the price")
+            await self.payer.send(updating(self.feed, proof), "Updating the feed")
         except ChainError as error:
             if (said := str(error)) != self._told:
-                note(f"The feed did not get the price of {new.time}: {said}")
+                note(f"Could not update the feed with the price of {new.time}: {said}")
             self._told = said
             return False
         self._known, self._told = new, ""

@@ -1,4 +1,4 @@
-"""Opens all that commands read of phase attempts: the chain's events, aggregators, the bus and nodes' logs."""
+"""Opens the data sources for phase attempts: chain events, aggregators, the bus and node logs."""
 
 import logging
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
@@ -32,9 +32,10 @@ T = TypeVar("T")
 async def open_records(
     network: NetworkConfig, logs: Sequence[Path] = (), about: ExecutionId | None = None
 ) -> AsyncIterator[tuple[EvmChain, EventLog, Sources]]:
-    """The chain, its events, which are still to be read, and whoever knows more.
+    """Yield the chain client, an event log that has not been read yet, and the off-chain sources.
 
-    `logs` are read for this execution. For others the caller reads them, once it knows which.
+    The log files are read only if `execution_id` is given. Otherwise the caller reads them once it knows which
+    executions it needs.
     """
     async with EvmChain.connect(network.chain) as chain, bus_if_any(network) as bus:
         sources = Sources(
@@ -50,7 +51,7 @@ async def open_records(
 
 
 async def task_named(chain: EvmChain, network: NetworkConfig, named: ExecutionId) -> PhaseAttempt | None:
-    """The plain task with this hash; None if there is none."""
+    """Return the TaskMailbox task with this hash as a phase attempt, or None if there is no such task."""
     mailbox = await open_mailbox(chain, network.chain)
     task = None if mailbox is None else await mailbox.task(TaskHash(named))
     return None if mailbox is None or task is None else await task_attempt(chain, mailbox, task)
@@ -58,14 +59,15 @@ async def task_named(chain: EvmChain, network: NetworkConfig, named: ExecutionId
 
 @asynccontextmanager
 async def bus_if_any(network: NetworkConfig, without: str = "") -> AsyncIterator[StreamReader | None]:
-    """The network's bus; None if it cannot be read, and then it says why.
+    """Yield a connection to the network's bus, or None if it is unavailable. A connection error prints a warning.
 
-    `without`: what the command lacks then. With it, a network's file without a bus is worth a message, too.
+    `consequence` describes what the command's output lacks without the bus. If it is given, a network file without a
+    bus also causes a warning.
     """
     log_only(logging.ERROR)
     if network.bus is None:
         if without:
-            _tell("The network's file names no `bus`.", without)
+            _tell("The network file has no `bus` setting.", without)
         yield None
         return
     from hourglass.bus.nats import NatsBus
@@ -74,7 +76,7 @@ async def bus_if_any(network: NetworkConfig, without: str = "") -> AsyncIterator
         try:
             bus = await stack.enter_async_context(NatsBus.connect(network.bus))
         except BusError as error:
-            _tell(f"The bus was not asked: {error}", without)
+            _tell(f"Could not connect to the bus: {error}", without)
             yield None
             return
         yield bus
@@ -83,7 +85,7 @@ async def bus_if_any(network: NetworkConfig, without: str = "") -> AsyncIterator
 async def read_from_bus(
     network: NetworkConfig, read: Callable[[StreamReader], Awaitable[T]], without: str
 ) -> T | None:
-    """What `read` reads; None if the bus fails, before or meanwhile, and then it says why."""
+    """Call `read` with the bus and return its result. If the bus is unavailable or fails, warn and return None."""
     async with bus_if_any(network, without) as bus:
         if bus is None:
             return None
@@ -95,7 +97,7 @@ async def read_from_bus(
 
 
 def _tell_bus_failure(error: BusError, without: str = "") -> None:
-    _tell(f"The bus was not heard out: {error}", without)
+    _tell(f"Could not finish reading from the bus: {error}", without)
 
 
 def _tell(why: str, without: str) -> None:

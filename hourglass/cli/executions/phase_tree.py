@@ -1,4 +1,4 @@
-"""One execution as a tree of phases: states, stake bars, who has signed, time left, transactions. Pure."""
+"""Renders an execution as a tree of phases, with status, stake bars, signers, time left and transactions."""
 
 from collections.abc import Mapping, Sequence
 from typing import Any
@@ -18,16 +18,16 @@ STYLES: Mapping[str, str] = {
     "PENDING": "dim",
     "SKIPPED": "dim",
 }
-"""The colours of states; all others are red."""
+"""The display style of each status. Statuses that are not listed are red."""
 
 
 def tree_of(title: str, rows: Sequence[Mapping[str, Any]]) -> Tree:
-    """Each phase stands below the last phase that it waits for."""
+    """Build the tree, placing each phase under its dependency with the highest index."""
     tree = Tree(Text(title, style="bold"))
     nodes: dict[int, Tree] = {}
     waiting = list(rows)
     while waiting:
-        # Definitions may name phases in any order; they have no cycles.
+        # Phases may be defined in any order. The graph is acyclic, so at least one phase is always ready.
         ready = next(row for row in waiting if all(one in nodes for one in row["after"]))
         waiting.remove(ready)
         above = nodes[max(ready["after"])] if ready["after"] else tree
@@ -79,7 +79,7 @@ def _approvals(state: Mapping[str, Any]) -> str:
 
 
 def stake_bar(signed_bps: int, needed_bps: int) -> Text:
-    """How much of the stake has signed, with a mark where it is enough."""
+    """Render a bar of the share of stake that has signed, with a marker at the quorum threshold."""
     filled = signed_bps * BAR_CELLS // FULL_BPS
     mark = min(BAR_CELLS - 1, needed_bps * BAR_CELLS // FULL_BPS)
     cells = [DONE if cell < filled else MISSING for cell in range(BAR_CELLS)]

@@ -1,4 +1,4 @@
-"""Records one execution: events, tables and certificates from the chain, and what the bus still has of it."""
+"""Records an execution: events, operator tables and certificates from the chain, and any retained bus messages."""
 
 from collections.abc import Iterable
 
@@ -14,9 +14,9 @@ from hourglass.workflow.identifiers import ExecutionId, OperatorSetId
 
 
 async def record(chain: Archive, bus: StreamReader | None, execution_id: ExecutionId) -> Recording:
-    """The execution as it stands.
+    """Record the execution's current state and history.
 
-    Raises ConfigError(UNKNOWN_NAME) if the chain does not have it, ChainError, BusError.
+    Raises ConfigError(UNKNOWN_NAME) for an unknown execution, ChainError or BusError.
     """
     log = EventLog(chain)
     await log.read_execution(execution_id)
@@ -31,7 +31,7 @@ async def record(chain: Archive, bus: StreamReader | None, execution_id: Executi
             certificates[found.last] = certificate.encode()
     events = []
     for one in log.events:
-        assert not isinstance(one.event, WorkflowRegistered), "it is about an execution"
+        assert not isinstance(one.event, WorkflowRegistered), "an execution's log has no registration events"
         events.append(RecordedEvent(await log.time_of(one.block), one.event, certificates.get(one, b"")))
     return Recording(
         chain_id=chain.chain_id,
@@ -48,7 +48,7 @@ async def record(chain: Archive, bus: StreamReader | None, execution_id: Executi
 async def _messages(
     bus: StreamReader, execution_id: ExecutionId, sets: Iterable[OperatorSetId]
 ) -> tuple[RecordedMessage, ...]:
-    """Each once, with the time at which it first came."""
+    """Read the execution's bus messages without duplicates, each with the time at which it first arrived."""
     said = [
         (recordable(one), int(at * SECOND_MS)) async for one, at in about_execution(bus, execution_id, sets)
     ]

@@ -49,7 +49,7 @@ async def replay(
         str,
         typer.Argument(
             metavar="EXECUTION|FILE",
-            help="An execution's id, or a file that `export` wrote.",
+            help="An execution ID, or a file written by `hourglass export`.",
             autocompletion=executions_by_id,
         ),
     ],
@@ -57,7 +57,7 @@ async def replay(
         str | None,
         typer.Option(
             metavar="MODULE:NAME",
-            help="New code to compare with, also as FILE.py:NAME.",
+            help="Workflow code to compare with the recording, as MODULE:NAME or FILE.py:NAME.",
             autocompletion=workflows,
         ),
     ] = None,
@@ -65,10 +65,11 @@ async def replay(
 ) -> None:
     """Replay a recorded execution offline, and compare the outcome with the recording.
 
-    With --handlers, the deterministic handlers and reducers of new code run on the recorded inputs, and their results
-    are compared with the certified ones: do that before you deploy. The exit code is 1 if anything differs. What the
-    recording lacks is shown as a gap, which does not count as a difference. A recording without any result
-    or tick to compare is an error.
+    With --handlers, the command runs the deterministic handlers and reducers of your new code on the recorded inputs,
+    and compares their results with the certified results. Use this before deploying a change.
+
+    Exits with 1 if anything differs. Data missing from the recording is shown as a gap, which does not count as a
+    difference. With --handlers, a recording that has no result or tick to compare is an error.
     """
     recording = _file_content(execution)
     if recording is None:
@@ -82,7 +83,7 @@ async def replay(
 
 
 def _file_content(named: str) -> Recording | None:
-    """None if no file has this name, but an execution may."""
+    """Load the recording file, or return None if no such file exists and the argument looks like an execution ID."""
     path = Path(named)
     if (named.startswith("0x") or BEGINNING.fullmatch(named)) and not path.exists():
         return None
@@ -95,7 +96,7 @@ def _file_content(named: str) -> Recording | None:
 
 async def _replay(recording: Recording, output: Format) -> None:
     definition = replay_definition(recording)
-    with working("Replaying it"):
+    with working("Replaying the execution"):
         attempts = await replay_attempts(recording, default_backend(), secrets.token_bytes)
     if output is Format.json:
         show(output, "", [_row(definition, None), *(_row(one, at) for at in attempts for one in at.findings)])
@@ -152,19 +153,20 @@ async def _rerun(recording: Recording, spec: str, context: Context, output: Form
     if all(result.now == NO_TICKS for result in found):
         raise ConfigError(
             Reason.RECORDING_UNUSABLE,
-            "There is nothing to compare: it holds no phase result and no certified tick. The bus keeps ticks for a "
-            "day at most, so export a stream while it runs.",
+            "There is nothing to compare: the recording has no phase result and no certified tick. The bus keeps "
+            "ticks for a day at most, so export a stream while it is running.",
         )
-    # The table has what differs, JSON everything.
+    # The table shows only the results that do not match exactly. JSON output includes all results.
     rows = [one for one in found if output is Format.json or one.verdict is not ReplayVerdict.EXACT]
     show(output, f"{recording.workflow.definition.name}, {spec}", [_compared(one) for one in rows])
-    _conclude([one.verdict.value for one in found], "It signs what was signed", output)
+    _conclude([one.verdict.value for one in found], "The new code matches the certified results", output)
 
 
 async def _past_chain(recording: Recording, context: Context) -> PastChain | None:
-    """The chain that the handlers read; None if no network is named or near by, or if it is another one.
+    """Connect to the chain that handlers may read. Return None if no network file is found or it is a different
+    network.
 
-    Raises ChainError if a network was named and does not answer.
+    Raises ChainError if an explicitly given network is unreachable.
     """
     network = load_network_if_any(None if context.named is None else str(context.named))
     if network is None:
@@ -195,7 +197,7 @@ def _compared(one: RerunResult) -> dict[str, Any]:
 def _conclude(verdicts: Sequence[str], fine: str, output: Format) -> None:
     count = Counter(verdicts)
     if output is Format.table:
-        gaps = f", {count['gap']} could not be told: the recording has gaps" if count["gap"] else ""
+        gaps = f", {count['gap']} could not be checked: the recording has gaps" if count["gap"] else ""
         if count["differs"]:
             _line(f"\n{count['differs']} of {len(verdicts)} differ{gaps}.", "bold red")
         elif not count["exact"]:

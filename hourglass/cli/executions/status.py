@@ -1,4 +1,4 @@
-"""`hourglass status`: lists executions, or shows the phases of one."""
+"""`hourglass status`: lists executions, or shows the phases of a single execution."""
 
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
@@ -19,7 +19,7 @@ from hourglass.cli.common.output import Format, Output, listing, readable, show
 from hourglass.cli.common.progress import during, got_to
 from hourglass.errors import HourglassError
 
-# The command is completed most often, and a list needs little of this: each path imports its own.
+# Each code path imports its own dependencies, to keep shell completion and the list view fast.
 if TYPE_CHECKING:
     from rich.console import RenderableType
 
@@ -33,10 +33,11 @@ LATEST = 20
 WATCH_S = 0.5
 LONGEST_PAUSE_S = 5.0
 PATIENCE_S = 60.0
-"""How long errors are tolerated: the endpoint may be down or rate-limited, and users watch for hours."""
+"""How long `--watch` tolerates errors. Users may watch for hours, and the endpoint may be briefly down or rate-limited.
+"""
 T = TypeVar("T")
 Seen = tuple[str, str, list[dict[str, Any]]]
-"""A title, the state of the execution if it is about a single one, and rows."""
+"""A status snapshot: the title, the execution's state (empty for a list), and the rows."""
 ENDED = {
     "COMPLETED": Exit.FINE,
     "FAILED": Exit.FAILED,
@@ -44,11 +45,11 @@ ENDED = {
     "VERIFIED": Exit.FINE,
     "EXPIRED": Exit.FAILED,
 }
-"""The exit codes for ended executions and plain tasks."""
+"""The exit code for each final state of an execution or TaskMailbox task."""
 
 
 class State(Enum):
-    """The states of executions."""
+    """The execution states that `--state` accepts."""
 
     running = "running"
     completed = "completed"
@@ -58,7 +59,7 @@ class State(Enum):
 
 @dataclass(frozen=True, slots=True)
 class Filters:
-    """The executions that the options ask for."""
+    """The command-line options that filter the list of executions."""
 
     workflow: str | None = None
     state: State | None = None
@@ -72,50 +73,64 @@ async def status(
     execution: Annotated[
         str | None,
         typer.Argument(
-            help="The execution's id, or its beginning. Without it: a list.", autocompletion=executions
+            help="Execution ID, or a unique prefix. Omit it to list executions.", autocompletion=executions
         ),
     ] = None,
     execution_id: Annotated[
-        str | None, typer.Option(help="The same, as an option.", autocompletion=executions)
+        str | None,
+        typer.Option(
+            help="The execution ID, given as an option instead of an argument.", autocompletion=executions
+        ),
     ] = None,
     workflow: Annotated[
         str | None,
-        typer.Option(help="Only executions of this workflow, by its name, or of one version by its id."),
+        typer.Option(
+            help="List only executions of this workflow: all versions by name, or one version by ID."
+        ),
     ] = None,
-    state: Annotated[State | None, typer.Option(help="Only those in this state.")] = None,
+    state: Annotated[State | None, typer.Option(help="List only executions in this state.")] = None,
     since: Annotated[
         str | None,
         typer.Option(
-            help="Only those that started since: 90m, 24h or 7d ago, or a day as 2026-01-31. Or the `cursor` of an "
-            "earlier answer in JSON: those that have changed since."
+            help="List only executions started after this time: a duration such as 90m, 24h or 7d, or a "
+            "date such as 2026-01-31. With the `cursor` from earlier JSON output, list the executions "
+            "that have changed since."
         ),
     ] = None,
     operator: Annotated[
         str | None,
         typer.Option(
-            help="Only those that this operator was asked to work on, by name or address.",
+            help="List only executions assigned to this operator, by name or address.",
             autocompletion=operators,
         ),
     ] = None,
-    limit: Annotated[int, typer.Option(min=1, help="How many at most, the newest first.")] = LATEST,
+    limit: Annotated[
+        int, typer.Option(min=1, help="Maximum number of executions to list, latest first.")
+    ] = LATEST,
     watch: Annotated[
-        bool, typer.Option("--watch", "-w", help="Go on until the execution has ended, a list until Ctrl-C.")
+        bool,
+        typer.Option(
+            "--watch", "-w", help="Keep refreshing until the execution ends, or until Ctrl-C for a list."
+        ),
     ] = False,
     output: Output = Format.table,
 ) -> None:
     """List executions, or show one execution's phases with their state, signers, stake and transactions.
 
-    The chain tells states; an aggregator tells who has answered, and why others have not. EXECUTION may also be a plain
-    task's hash. Exits with 1 if the execution failed or was cancelled, or the task expired.
+    States are read from the chain. Aggregators report which operators have responded, and why others have not.
+    EXECUTION may also be the hash of a TaskMailbox task. Exits with 1 if the execution failed or was cancelled, or if
+    the task expired.
 
-    In JSON the list has whole results, and its last object a `cursor`. A program that gives it to --since gets the
-    executions that have changed since, the latest change last, up to --limit, and misses none.
+    In JSON output, the list contains complete results and its last object has a `cursor`. Pass the cursor to --since to
+    get the executions that have changed since, oldest change first, up to --limit at a time and without gaps.
     """
     network = context.network
     filters = Filters(workflow, state, since, operator, limit)
     named = one_of(execution, execution_id)
     if named is not None and filters != Filters():
-        raise typer.BadParameter("Filters are for the list: leave them out, or the execution.")
+        raise typer.BadParameter(
+            "Filters apply only to the list of executions: remove either the filters or the execution ID."
+        )
     one = None if named is None else await execution_known(named, network.chain)
     from hourglass.chain.client import EvmChain
     from hourglass.extensions.delivery.contracts.execution_numbers import executions_until
@@ -127,7 +142,7 @@ async def status(
     def look() -> Awaitable[Seen]:
         return _list(network, output, filters, log) if one is None else _phases(network, one, chain, log)
 
-    first = await during("Asking the chain", look())
+    first = await during("Querying the chain", look())
     is_plain = output is Format.json or not (watch or first[1])
     with nullcontext() if is_plain else _screen(watch) as draw:
         async for title, stands, rows in repeated(look, first):
@@ -146,7 +161,7 @@ def _screen(live: bool) -> "AbstractContextManager[Callable[[RenderableType], No
 
 
 def _picture(title: str, state: str, rows: list[dict[str, Any]]) -> "RenderableType":
-    """A list, or one execution, as text or tree."""
+    """Render a list of executions as text, or a single execution as a tree."""
     from rich.text import Text
 
     from hourglass.cli.executions.phase_tree import tree_of
@@ -157,7 +172,10 @@ def _picture(title: str, state: str, rows: list[dict[str, Any]]) -> "RenderableT
 
 
 async def repeated(look: Callable[[], Awaitable[T]], seen: T) -> AsyncIterator[T]:
-    """What was seen first, then each new answer after a pause. Raises HourglassError after PATIENCE_S without any."""
+    """Yield the initial snapshot, then poll `fetch` and yield each result, backing off on errors.
+
+    Raises HourglassError if polling keeps failing for `WATCH_ERROR_TIMEOUT_S`.
+    """
     pause_s, failing_s = WATCH_S, 0.0
     yield seen
     while True:
@@ -175,7 +193,7 @@ async def repeated(look: Callable[[], Awaitable[T]], seen: T) -> AsyncIterator[T
 
 
 async def _list(network: "NetworkConfig", output: Format, filters: Filters, log: "EventLog") -> Seen:
-    """Executions, as the options ask for them."""
+    """Read the executions that match the filters."""
     from hourglass.chain.execution_events import block_at
     from hourglass.records.executions import ExecutionFilter, listed, page_of
     from hourglass.records.read_position import ReadPosition, with_cursor
@@ -215,7 +233,7 @@ async def _list(network: "NetworkConfig", output: Format, filters: Filters, log:
 async def _phases(
     network: "NetworkConfig", execution_id: "ExecutionId", chain: "EvmChain", log: "EventLog"
 ) -> Seen:
-    """An execution's phases, or a plain task."""
+    """Read the phases of an execution, or the state of a TaskMailbox task."""
     from hourglass.chain.tasks.mailbox import open_mailbox
     from hourglass.chain.tasks.values import TaskHash
     from hourglass.cli.executions.delivery_states import delivery_states
@@ -244,7 +262,7 @@ async def _add_approvals(
     execution_id: "ExecutionId",
     phases: "Sequence[PhaseDefinition]",
 ) -> None:
-    """Add who has approved to phases that wait for approvals."""
+    """Add the approval state to the rows of open phases that have a MULTI_SIG condition."""
     from hourglass.records.approvals import approval_states, approvals_of, given_in
 
     waiting = [row for row in rows if row["seconds left"] != "" and approvals_of(phases[row["phase"]])]
@@ -255,7 +273,7 @@ async def _add_approvals(
 
 
 def ask_for_approvals(network: "NetworkConfig", execution_id: "ExecutionId") -> list[dict[str, Any]]:
-    """The approvals that any of the network's aggregators has been handed."""
+    """Fetch the approvals that any of the network's aggregators has received for the execution."""
     from hourglass.monitoring.status_client import ask_approvals
 
     token = token_of(network)
@@ -263,7 +281,10 @@ def ask_for_approvals(network: "NetworkConfig", execution_id: "ExecutionId") -> 
 
 
 def ask_aggregators(network: "NetworkConfig", execution_id: "ExecutionId") -> list[dict[str, Any]]:
-    """What all aggregators know of the execution's phases, the first one's last: each may lead another phase."""
+    """Fetch the execution's phase reports from all aggregators, because each phase may have a different leader.
+
+    The first configured aggregator's reports come last in the result.
+    """
     from concurrent.futures import ThreadPoolExecutor
 
     from hourglass.monitoring.status_client import ask_phases

@@ -1,4 +1,4 @@
-"""`hourglass stream`: a stream's values, each checked against the stake behind it."""
+"""`hourglass stream`: prints a stream's values after verifying each value's stake quorum."""
 
 import json
 import logging
@@ -41,32 +41,39 @@ async def stream(
     workflow: RegisteredWorkflowArgument,
     phase: StreamOption = None,
     payload: StreamInput = "",
-    once: Annotated[bool, typer.Option(help="End after one value, which a feed gets if it is due.")] = False,
+    once: Annotated[
+        bool, typer.Option(help="Exit after one value. With --feed, submit that value if an update is due.")
+    ] = False,
     feed: Annotated[
         str | None,
         typer.Option(
             metavar="ADDRESS",
-            help="Bring values to this StreamFeed, and pay the gas: show only those that it gets.",
+            help="Push values to this StreamFeed, paying the gas. Only the submitted values are printed.",
         ),
     ] = None,
     on_chain: Annotated[
         int | None,
-        typer.Option("--chain", metavar="ID", help="The feed's chain, as in the network file's `chains`."),
+        typer.Option(
+            "--chain", metavar="ID", help="ID of the feed's chain, from `chains` in the network file."
+        ),
     ] = None,
     deviation: Annotated[
-        str, typer.Option(help="A feed gets a new price if it is at least so far from its own.")
+        str,
+        typer.Option(
+            help="Update the feed when the new price deviates from the feed's price by at least this much."
+        ),
     ] = "0.5%",
     heartbeat: Annotated[
-        str, typer.Option(help="It also gets one if its own is older than this, such as 30s or 1h.")
+        str, typer.Option(help="Update the feed when its price is older than this, such as 30s or 1h.")
     ] = "1h",
     output: Output = Format.table,
 ) -> None:
     """Print each new value of a `keep="latest"` phase until Ctrl-C.
 
-    Aggregators tell the values, and none is believed: each is checked against the stake that has signed it. JSON has
-    one object a line, with the proof that a `StreamFeed` takes.
+    Values come from the aggregators, which are not trusted: the command verifies that a stake quorum signed each value.
+    JSON output has one object per line, including the proof that a `StreamFeed` accepts.
 
-    With --feed it keeps that contract up to date, for readers who bring no price themselves.
+    With --feed, the command also keeps that contract up to date, for readers that do not submit prices themselves.
     """
     log_only(logging.WARNING)
     network, chain = context.network, await context.chain()
@@ -101,7 +108,7 @@ def _print(proof: StreamProof, output: Format) -> None:
     if output is Format.json:
         told = {
             "time": signed.time,
-            # Numbers stay text: they exceed what JSON readers keep.
+            # Numbers are encoded as strings, because they can exceed the precision of JSON numbers.
             "value": value.whole if value.number is None else str(value.number),
             "count": signed.count,
             "raw": "0x" + signed.value.hex(),

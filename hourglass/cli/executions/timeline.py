@@ -1,4 +1,4 @@
-"""The events of executions in causal order, for `hourglass logs`: read once, or followed."""
+"""Prints or follows the events of executions in causal order, for `hourglass logs`."""
 
 import json
 from collections.abc import Sequence
@@ -29,12 +29,12 @@ from hourglass.workflow.definition import RegisteredWorkflow, WorkflowDefinition
 from hourglass.workflow.identifiers import BlockNumber, ChainTime, ExecutionId, PhaseIndex, WorkflowId
 
 FOLLOW_S = 0.5
-"""How often a followed chain is asked for its newest block."""
+"""Interval in seconds at which `--follow` polls the chain for a new head block."""
 
 
 @dataclass(frozen=True, slots=True)
 class Asked:
-    """The entries that the options ask for; `operator` by its name."""
+    """The command-line options that select timeline entries. `operator` is the operator's display name."""
 
     workflow: str | None
     execution: ExecutionId | None
@@ -42,7 +42,7 @@ class Asked:
     operator: str | None
     since: str | None
     limit: int | None
-    """The most executions of a workflow; None: all."""
+    """Maximum number of a workflow's executions to show, or None for all."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,11 +57,11 @@ class _Reader:
     operator: str | None
 
     def executions(self) -> list[ExecutionId]:
-        """The executions as of now, with those that have started meanwhile."""
+        """Return the selected execution, or all of the workflow's executions in the log so far."""
         return self.log.executions_of(self.workflow) if self.execution is None else [self.execution]
 
     async def timeline(self) -> list[TimelineEntry]:
-        """The entries as of now."""
+        """Return the current timeline entries that match the filters."""
         executions = self.executions()
         found = await read_timeline(self.log, self.sources, executions, with_bus=self.execution is not None)
         return [each for each in found if concerns(each, frozenset(executions), self.phase, self.operator)]
@@ -70,7 +70,7 @@ class _Reader:
 async def print_timeline(
     context: Context, asked: Asked, log_options: Sequence[Path], follow: bool, output: Format
 ) -> None:
-    """Print what is known now; with `follow`, go on until cancelled. Raises ConfigError, ChainError."""
+    """Print the current timeline. With `follow`, keep printing until cancelled. Raises ConfigError or ChainError."""
     network, files = context.network, log_files(context.file, log_options)
     async with open_records(network) as (chain, log, sources):
         with working("Reading the chain, the bus and logs"):
@@ -103,7 +103,7 @@ async def print_timeline(
 
 
 async def _read_workflow(log: EventLog, workflow: RegisteredWorkflow, asked: Asked) -> BlockNumber:
-    """Read the events of its executions, the latest first, as far back as is asked for. Returns the newest block."""
+    """Read the workflow's events as far back as the query requires, and return the head block number."""
     which, limit = workflow.workflow_id, asked.limit
     if asked.since is not None:
         head = await log.read_since(await _first_block(log.chain, asked.since, workflow.definition))
@@ -119,14 +119,14 @@ async def _read_workflow(log: EventLog, workflow: RegisteredWorkflow, asked: Ask
         log.leave_out(executions[:-limit])
         from hourglass.cli.common.screen import note
 
-        note(f"Executions shown: {limit}, the latest. --limit shows more.")
+        note(f"Showing the latest {limit} executions. Use --limit to show more.")
     return head
 
 
 async def _first_block(chain: Chain, since: str, definition: WorkflowDefinition) -> BlockNumber:
-    """The first block that may concern what is new since then."""
+    """Return the earliest block whose events may be relevant to entries after `since`."""
     now, position = (await chain.head()).timestamp, ReadPosition.parse(since)
-    # Aggregators may have news of a phase that has been open since before.
+    # Go back by the longest phase timeout: aggregators may have new entries for a phase that opened earlier.
     opened = ChainTime(now - max(phase.timeout_s for phase in definition.phases))
     if position is None:
         return await block_at(chain, min(opened, since_of(since, now)))
@@ -134,7 +134,7 @@ async def _first_block(chain: Chain, since: str, definition: WorkflowDefinition)
 
 
 def _since(text: str, timeline: Sequence[TimelineEntry], now: ChainTime) -> list[TimelineEntry]:
-    """After a cursor, or a time. Raises ConfigError(INVALID_CONFIG)."""
+    """Return the entries after a cursor or a time. Raises ConfigError(INVALID_CONFIG)."""
     position = ReadPosition.parse(text)
     return not_before(timeline, since_of(text, now)) if position is None else unread(timeline, position)
 
@@ -142,18 +142,18 @@ def _since(text: str, timeline: Sequence[TimelineEntry], now: ChainTime) -> list
 async def _follow(
     reader: _Reader, logs: Sequence[LogReader], seen: set[TimelineEntry], first: BlockNumber, output: Format
 ) -> None:
-    """Show what is new with every block, for ever. Say which blocks a reorg has replaced."""
+    """Print new entries after each block until cancelled, and print a notice after each reorg."""
     from hourglass.cli.common.screen import note
 
     log = reader.log
     if reader.execution is None:
         for each in logs:
-            each.about = None  # Nodes may hear of new executions before this command does.
+            each.about = None  # Do not filter: nodes may log a new execution before this command sees it.
     async for news in watch(log.chain, first, FOLLOW_S, heads=log.chain.heads):
         match news:
             case Reorged(first_removed):
                 log.forget(first_removed)
-                note(f"Blocks from {first_removed} on were replaced: what they held no longer counts.")
+                note(f"Reorg: blocks from {first_removed} on were replaced, so their events no longer apply.")
             case HeadAdvanced(block, _, block_s):
                 reader.sources.logs = [line for one in logs for line in one.lines()]
                 try:
@@ -161,7 +161,7 @@ async def _follow(
                         await log.complete(reader.workflow)
                     timeline = await reader.timeline()
                 except HourglassError:
-                    continue  # The endpoint is away, or a block was replaced: the next block brings it as well.
+                    continue  # The endpoint failed or a block was reorged out. Retry at the next block.
                 fresh = [one for one in timeline if one not in seen]
                 seen.update(fresh)
                 if fresh:

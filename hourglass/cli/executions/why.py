@@ -1,4 +1,4 @@
-"""`hourglass why`: what a phase stalls on, or why it failed, in one sentence with its proof."""
+"""`hourglass why`: explains why a phase is stalled or failed, with supporting details for each operator."""
 
 from typing import Annotated
 
@@ -15,26 +15,27 @@ async def why(
     execution: KnownExecution,
     phase: Annotated[
         str | None,
-        typer.Argument(help="The phase's name, or its number from 0. Otherwise the one that it stalls on."),
+        typer.Argument(help="Phase name or zero-based index. Default: the phase that blocks the execution."),
     ] = None,
     attempt: Annotated[
-        int | None, typer.Option(min=1, help="Which attempt of the phase; otherwise the latest.")
+        int | None, typer.Option(min=1, help="The attempt to explain. Default: the latest.")
     ] = None,
     log: LogFiles = None,
     output: Output = Format.table,
 ) -> None:
     """Explain why a phase is stalled or failed, and why operators did not sign.
 
-    EXECUTION may also be the hash of a plain task, or a schedule's address: then it says what the schedule waits for,
-    or why it has not started what was due.
+    EXECUTION may also be the hash of a TaskMailbox task, or a schedule's address. For a schedule, the command explains
+    what the schedule is waiting for, or why a due execution has not started.
 
-    It compares the chain with aggregators' memories, the bus and nodes' logs. If none of them knows, it says so: it
-    never guesses. For a CONTINUOUS phase it names the missed ticks, and who was missing in each.
+    The command combines the chain state with data from the aggregators, the bus and node logs. If no source shows the
+    cause, it reports the cause as unknown instead of guessing. For a CONTINUOUS phase, it lists the missed ticks and
+    the operators missing from each.
     """
-    # Shell completion loads this file, and reading records takes much more.
+    # Imported lazily, because shell completion loads this module and the records package is slow to import.
     from hourglass.cli.executions.explaining import explain
 
-    with working("Asking the chain, aggregators and the bus"):
+    with working("Querying the chain, aggregators and the bus"):
         told = await explain(context, execution, phase, attempt, log or ())
     if output is Format.json:
         show_one(output, told)

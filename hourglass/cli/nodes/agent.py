@@ -35,9 +35,10 @@ app = typer.Typer()
 def run(config: ConfigFile = None) -> None:
     """Run an operator's agent until Ctrl-C or SIGTERM.
 
-    It receives requests from the bus, checks each against the chain, runs your handlers and signs the results. Prints
-    `ready` once it takes requests, and the port of its status API if it has one. A stopping agent finishes its work
-    for at most `stop_grace_s`; a second signal ends it at once. Never run two agents with one key.
+    The agent receives requests from the bus, verifies each against the chain, runs your handlers and signs the results.
+    It prints `ready` once it accepts requests, followed by the port of its status API if that is enabled. On shutdown,
+    it finishes in-flight work for up to `stop_grace_s`; a second signal stops it immediately. Never run two agents with
+    the same key.
     """
     stop = Stop()
     run_node(_run(config, stop), stop)
@@ -56,7 +57,8 @@ async def _run(path: Path | None, stop: Stop) -> None:
         handlers = Handlers(performer, config.handler_timeout_s, files)
         await chain.require_table_source()
         mailbox = await open_mailbox(chain, config.chain)
-        # A wrong address must show at the start, not when a phase first waits for a delivery.
+        # Open these contracts at startup, so that a wrong address fails now and not when a phase first needs a
+        # delivery.
         deliveries = await open_deliveries(chain, config.chain)
         schedules = await open_schedules(chain, config.chain)
         initiators = EvmInitiators(chain, deliveries, schedules) if deliveries or schedules else None

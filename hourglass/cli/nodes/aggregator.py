@@ -40,9 +40,9 @@ app = typer.Typer()
 def run(config: ConfigFile = None) -> None:
     """Run an aggregator until Ctrl-C or SIGTERM.
 
-    It asks operators to work the phases that are open on the chain, counts their stake and submits certificates. It
-    stores nothing. Prints `ready <port>`, with the port of its status API. A stopping aggregator waits for its
-    transactions for at most `stop_grace_s`; a second signal ends it at once.
+    The aggregator requests operators' signatures for the phases that are open on-chain, tallies their stake and submits
+    certificates. It keeps no persistent state. It prints `ready <port>` with the port of its status API. On shutdown,
+    it waits up to `stop_grace_s` for pending transactions; a second signal stops it immediately.
     """
     stop = Stop()
     run_node(_run(config, stop), stop)
@@ -52,25 +52,31 @@ def run(config: ConfigFile = None) -> None:
 async def change_account(
     context: Context,
     keystore: Annotated[
-        Path, typer.Argument(help="The new account's key, as `hourglass keys new` makes it.")
+        Path, typer.Argument(help="Key file of the new account, as created by `hourglass keys new`.")
     ],
-    former: Annotated[Path, typer.Option("--from", help="The present account's key.")],
+    former: Annotated[Path, typer.Option("--from", help="Key file of the current account.")],
     former_password_file: Annotated[
         Path | None,
-        typer.Option("--from-password-file", help="The password of the present account's keystore."),
+        typer.Option(
+            "--from-password-file", help="File that contains the password of the current account's keystore."
+        ),
     ] = None,
     password_file: Annotated[
-        Path | None, typer.Option("--password-file", help="The password of the new account's keystore.")
+        Path | None,
+        typer.Option(
+            "--password-file", help="File that contains the password of the new account's keystore."
+        ),
     ] = None,
     yes: Yes = False,
     output: Output = Format.table,
 ) -> None:
-    """Move an aggregator to another account, in two runs.
+    """Move an aggregator to a new account. Run this command twice.
 
-    The first run has the state machine list the new account. The second, once the aggregator has stopped, moves ether
-    and credit, and takes the former account off the list. Other aggregators go on meanwhile.
+    The first run adds the new account to the state machine's aggregator list. Stop the aggregator, then run the command
+    again to transfer the ether and fee credit and to remove the old account from the list. Other aggregators keep
+    running throughout.
     """
-    # A node needs none of it.
+    # Imported lazily, because a running node does not need this module.
     from hourglass.cli.nodes.aggregator_account import change_account as change
 
     new = load_account(KeyConfig(file=keystore, password_file=password_file)).address
@@ -121,14 +127,14 @@ async def _run(path: Path | None, stop: Stop) -> None:
 async def _other_chains(
     config: AggregatorConfig, account: SigningAccount
 ) -> AsyncIterator[tuple[OtherChain, ...]]:
-    """Those that the settings name. None has to answer yet."""
+    """Open the configured destination chains. They do not have to be reachable yet."""
     async with AsyncExitStack() as stack:
         opened = []
         for one in config.chains:
             settings = one.settings()
             deliveries = await stack.enter_async_context(open_remote(settings))
             pays = account if one.key is None else await open_account(one.key)
-            # Half of it is kept for what workflows' creators have started.
+            # Reserve at least half of the budget for executions that workflow creators started.
             strangers = min(
                 config.strangers_ether_per_day or one.budget_ether_per_day, one.budget_ether_per_day / 2
             )

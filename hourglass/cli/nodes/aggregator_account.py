@@ -17,10 +17,10 @@ from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import WORD_BYTES, Address
 
 ADMIN = bytes(WORD_BYTES)
-"""DEFAULT_ADMIN_ROLE."""
+"""The state machine's `DEFAULT_ADMIN_ROLE`, which is 32 zero bytes."""
 LISTED = (
-    "Admit the new account to the bus with `hourglass bus init`. Give aggregator.yaml its key and its bus.nk. Then "
-    "stop the aggregator, and run this command again."
+    "Admit the new account to the bus with `hourglass bus init`. Set the new account's key and bus.nk in "
+    "aggregator.yaml. Then stop the aggregator, and run this command again."
 )
 MOVED = "Start the aggregator with the new account."
 
@@ -28,9 +28,11 @@ MOVED = "Start the aggregator with the new account."
 async def change_account(
     context: Context, former: SigningAccount, new: Address, yes: bool, output: Format
 ) -> None:
-    """List the new account first; once the aggregator has stopped, move the money and take the former one off."""
+    """Run the next step of the rotation: allowlist the new account, or else move the funds and remove the old account."""
     if new == former.address:
-        raise unusable_key(f"Both files have the key of {new}: make a new one.")
+        raise unusable_key(
+            f"Both files contain the key of {new}: create a new key with `hourglass keys new`."
+        )
     admin = await context.payer()
     listed = list(await admin.chain.aggregators())
     shown: dict[str, Any] = {"former account": str(former.address), "new account": str(new)}
@@ -40,7 +42,8 @@ async def change_account(
         show_one(output, shown | ({"next": LISTED} | missing))
         return
     require_consent(
-        f"Is the aggregator stopped? All that {former.address} has goes to {new}, and it is taken off the list.",
+        f"Is the aggregator stopped? All ether and fee credit of {former.address} will be sent to {new}, and the "
+        "old account will be removed from the list.",
         yes,
     )
     moved = await _move_money(admin, former, new)
@@ -51,32 +54,32 @@ async def change_account(
 
 
 async def _set_list(admin: Payer, wanted: Sequence[Address]) -> dict[str, Any]:
-    """Have the state machine list these aggregators, or print the call for its admin."""
+    """Set the state machine's aggregator list. If the account is not an admin, return the call for the admin to send."""
     chain = admin.chain
     call = chain.machine.call("setAggregators", [str(one) for one in wanted])
     (may,) = await chain.view(chain.machine, chain.state_machine, "hasRole", ADMIN, str(admin.address))
     if not may:
-        told = "Have the state machine's admin send this call, then run the command again."
+        told = "Ask the state machine's admin to send this call, then run the command again."
         return {"next": told, "to": str(chain.state_machine), "data": "0x" + call.hex()}
-    receipt = await admin.send(CallContract(chain.state_machine, call), "Changing the list")
+    receipt = await admin.send(CallContract(chain.state_machine, call), "Updating the aggregator list")
     block = await chain.block(receipt.block)
     assert block is not None
     answer = await chain.call_at(chain.state_machine, chain.machine.call("aggregators"), block)
     (found,) = chain.machine.answer("aggregators", answer)
     if tuple(found) != tuple(wanted):
-        detail = f"In block {receipt.block} it lists {', '.join(map(str, found))}."
+        detail = f"After the update, the state machine lists {', '.join(map(str, found))} in block {receipt.block}."
         raise ChainError(Reason.TRANSACTION_FAILED, detail)
     return {}
 
 
 async def _move_money(admin: Payer, former: SigningAccount, new: Address) -> int:
-    """Send credit and ether to the new account; the ether in wei.
+    """Transfer the fee credit and ether to the new account, and return the ether moved in wei.
 
-    Raises ConfigError while the former account has transactions under way.
+    Raises ConfigError if the old account has pending transactions.
     """
     chain, address = admin.chain, former.address
     if await chain.next_nonce(address) != await chain.mined_nonce(address):
-        raise invalid_config(f"{address} has transactions under way: wait until they are mined.")
+        raise invalid_config(f"{address} has pending transactions: wait until they are mined.")
     sender = sender_of(chain, admin.network, former)
     vault = await FeeVault.find(chain)
     if vault is not None:
@@ -88,7 +91,8 @@ async def _move_money(admin: Payer, former: SigningAccount, new: Address) -> int
         return 0
     # Since the Amsterdam fork a transfer that creates its recipient takes ten times the usual gas.
     gas = await chain.estimate_gas(CallContract(new, b"", 1), address) * (100 + GAS_MARGIN_PERCENT) // 100
-    # The offer for the transfer is at most twice the base fee and the tip; the base fee may rise meanwhile.
+    # Reserve gas for the transfer. Its max fee is twice the base fee plus the tip, doubled here in case the base fee
+    # rises.
     kept = gas * 2 * (2 * quote.base_fee_wei + quote.priority_fee_wei)
     if (left := balance - kept) <= 0:
         return 0

@@ -1,4 +1,4 @@
-"""`hourglass alerts`: tests whether a node's alerts arrive."""
+"""`hourglass alerts`: tests the delivery of a node's alerts to its webhook."""
 
 import os
 import time
@@ -20,12 +20,15 @@ app = typer.Typer()
 
 @app.command(name="test")
 async def try_out(
-    node: Annotated[NodeType, typer.Argument(help="`agent` or `aggregator`.")] = NodeType.aggregator,
+    node: Annotated[
+        NodeType, typer.Argument(help="Node type: `agent` or `aggregator`.")
+    ] = NodeType.aggregator,
     config: ConfigFile = None,
 ) -> None:
-    """Send a test alert to the webhook in a node's settings, and then its end.
+    """Send a test alert to a node's webhook, then resolve it.
 
-    The alert is the warning HourglassTest. Exits with 3 if the webhook does not answer, and with 2 if it refuses.
+    The alert is a warning named HourglassTest. Exits with 3 if the webhook is unreachable, and with 2 if it rejects the
+    alert.
     """
     model: Any = model_of(node)
     settings = check_settings(given_to_node(config, model, os.environ), model)
@@ -35,11 +38,11 @@ async def try_out(
     webhook = Webhook.from_config(wanted)
     for notice in _trial(node, time.time()):
         await webhook.post(body(notice))
-    typer.echo(f"{webhook.host} accepted the test alert and its end.")
+    typer.echo(f"{webhook.host} accepted the test alert and its resolution.")
 
 
 def _trial(node: NodeType, now: float) -> Iterator[Notice]:
-    """A test alert: first it fires, then it is resolved."""
+    """Yield the two notifications of a test alert: firing, then resolved."""
     labels = {"alertname": "HourglassTest", "severity": "warning", "instance": node.value}
     texts = {
         "summary": f"This is a test of the alerts of an {node.value}.",

@@ -12,14 +12,12 @@ from hourglass.monitoring.probe import NODE, complaint
 def health(
     url: Annotated[
         str,
-        typer.Argument(
-            help="The URL of the node's `api`. With /livez at its end the command asks only whether the node runs."
-        ),
+        typer.Argument(help="URL of the node's status API (`api`). Append /livez to check liveness only."),
     ] = NODE,
 ) -> None:
     """Check whether a node is ready. If not, print the failing checks and exit with 1.
 
-    For a container's health check use the file hourglass/monitoring/probe.py, which starts faster.
+    For a container health check, run hourglass/monitoring/probe.py instead, which starts faster.
     """
     wrong = complaint(url)
     if wrong is not None:

@@ -1,4 +1,4 @@
-"""`hourglass journal`: shows an operator's journal, and moves it to another machine."""
+"""`hourglass journal`: inspects, exports and imports an operator's journal (slashing-protection database)."""
 
 from pathlib import Path
 from typing import Annotated
@@ -14,18 +14,20 @@ from hourglass.cli.common.refusals import invalid_config
 from hourglass.cli.keys.files import write_new
 
 SQLITE = b"SQLite format 3\0"
-"""The first bytes of a journal."""
+"""The SQLite file header, with which every journal starts."""
 
 app = typer.Typer()
 
-JournalPath = Annotated[Path, typer.Argument(metavar="JOURNAL", help="The journal. Stop its agent first.")]
-InterchangeFile = Annotated[Path, typer.Argument(metavar="FILE", help="The interchange file.")]
+JournalPath = Annotated[
+    Path, typer.Argument(metavar="JOURNAL", help="Path to the journal. Stop the agent that uses it first.")
+]
+InterchangeFile = Annotated[Path, typer.Argument(metavar="FILE", help="Path to the interchange file.")]
 OperatorOption = Annotated[str, typer.Option("--operator", help="The operator's address.")]
 
 
 @app.command(name="show")
 def show_(journal: JournalPath, output: Output = Format.table) -> None:
-    """Show how many signatures a journal has, and since when it is complete."""
+    """Show the number of signatures in a journal, and the time from which its history is complete."""
     _require_there(journal)
     with Journal.open(journal) as opened:
         with working("Reading the journal"):
@@ -43,9 +45,10 @@ def show_(journal: JournalPath, output: Output = Format.table) -> None:
 
 @app.command()
 def export(journal: JournalPath, file: InterchangeFile, operator: OperatorOption) -> None:
-    """Write a whole journal into an interchange file, to move it to another host.
+    """Export a journal to an interchange file, to move it to another host.
 
-    The file shows what was signed, so protect it like the journal. Never start an agent with the old journal again.
+    The file reveals what the operator signed, so protect it like the journal. After the move, never start an agent with
+    the old journal again.
     """
     _require_there(journal)
     whose = address_of(operator)
@@ -56,11 +59,12 @@ def export(journal: JournalPath, file: InterchangeFile, operator: OperatorOption
 
 @app.command(name="import")
 def import_(journal: JournalPath, file: InterchangeFile, output: Output = Format.table) -> None:
-    """Add an interchange file to a journal. Create the journal if it does not exist.
+    """Import an interchange file into a journal, creating the journal if it does not exist.
 
-    If both have different signatures for one slot, nothing is added: find out which of the two agents ran when.
+    If the file and the journal have conflicting signatures for a slot, nothing is imported. In that case, investigate
+    when each of the two agents was running.
     """
-    page = read_file(file, decode_journal, "an interchange file by `hourglass journal export`")
+    page = read_file(file, decode_journal, "an interchange file from `hourglass journal export`")
     with Journal.open(journal) as opened:
         opened.check_owner(page.operator)
         with working("Adding the file's signatures"):
@@ -71,7 +75,10 @@ def import_(journal: JournalPath, file: InterchangeFile, output: Output = Format
 
 
 def _require_there(journal: Path) -> None:
-    """Opening a missing journal would create an empty one, which looks like an operator that has signed nothing."""
+    """Raise ConfigError unless the path is an existing SQLite file.
+
+    Opening a missing journal would create an empty one, which would look like an operator that has signed nothing.
+    """
     if not journal.exists():
         raise invalid_config(f"There is no journal at {journal}.")
     with journal.open("rb") as opened:

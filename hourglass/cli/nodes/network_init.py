@@ -1,4 +1,4 @@
-"""`hourglass network init`: sets up a development network whose nodes are started one by one, here or elsewhere."""
+"""`hourglass network init`: sets up a development network whose nodes are started separately, on one or more hosts."""
 
 import asyncio
 import secrets
@@ -26,22 +26,25 @@ app = typer.Typer()
 def init(
     folder: Annotated[
         Path,
-        typer.Argument(help="The folder to write, with a folder for each node. Existing files are kept."),
+        typer.Argument(help="Output directory, with a subdirectory for each node. Existing files are kept."),
     ],
     workflows: Annotated[
         list[str],
         typer.Option(
-            "--workflow", "-w", help="The workflow as the agents find it: FILE.py:NAME. Repeat it for more."
+            "--workflow",
+            "-w",
+            help="Workflow for the agents to load, as FILE.py:NAME on their hosts. Repeatable.",
         ),
     ],
     chain_url: Annotated[
-        str, typer.Option(help="The URL of a running anvil (`anvil --block-time 1`), as the nodes reach it.")
+        str, typer.Option(help="URL at which the nodes can reach a running anvil (`anvil --block-time 1`).")
     ] = "http://127.0.0.1:8545",
     servers: Annotated[
         list[str] | None,
         typer.Option(
             "--server",
-            help="The host of a NATS server. Repeat it for a cluster. Default: this machine, for all nodes, too.",
+            help="Host of a NATS server. Repeat for a cluster. Default: run the bus and all nodes on this "
+            "machine.",
         ),
     ] = None,
     operators: Annotated[int, typer.Option(min=1, max=len(WEIGHTS), help="The number of operators.")] = len(
@@ -53,24 +56,28 @@ def init(
         typer.Option(
             "--environment",
             "-e",
-            help="A NAME=VALUE for the handlers' environment; {name} becomes the operator's name.",
+            help="Environment variable for the handlers, as NAME=VALUE. {name} is replaced with the "
+            "operator's name.",
         ),
     ] = None,
     owner: Annotated[
-        int | None, typer.Option(help="The id of the user that runs the nodes and will own the files.")
+        int | None, typer.Option(help="User ID that runs the nodes and will own the files.")
     ] = None,
 ) -> None:
-    """Create keys, deploy the contracts on a development chain, and write all nodes' and servers' settings.
+    """Create keys, deploy the contracts on a development chain, and write the settings of all nodes and NATS servers.
 
-    Without --server everything runs on this machine: the command says how to start it. Otherwise copy each node's
-    folder to /etc/hourglass on its host, and each server's to /etc/nats. FOLDER/user is for the other commands. Use
-    these keys only for development: on a network with real value, operators create their own.
+    Without --server, everything runs on this machine, and the command prints how to start it. Otherwise, copy each
+    node's folder to /etc/hourglass on its host, and each server's folder to /etc/nats. FOLDER/user contains the network
+    file for other commands. Use the generated keys only for development: on a production network, operators create
+    their own keys.
     """
     from hourglass.testing.remote_network import WrittenPlan, give_to
 
     folder = folder.resolve()
     if (folder / "user" / "network.yaml").exists():
-        out.print(f"{folder} has a network. To start again, delete the folder and the chain's state.")
+        out.print(
+            f"{folder} already contains a network. To start again, delete the folder and the chain's state."
+        )
         return
     plan = WrittenPlan(
         stakes=WEIGHTS[:operators],
@@ -103,7 +110,7 @@ def _tell_commands(folder: Path, operators: int, aggregators: int) -> None:
     for kind, number in nodes:
         name = f"{'operator' if kind == 'agent' else kind}-{number}"
         lines.append(f"hourglass {kind} run --config {where}/{name}/{kind}.yaml")
-    out.print("Start each in a terminal of its own:")
+    out.print("Run each of these commands in its own terminal:")
     for line in lines:
         out.print(f"  {line}", soft_wrap=True)
     out.print("For all other commands:")

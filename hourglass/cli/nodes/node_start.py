@@ -1,4 +1,4 @@
-"""What every node does first: it reads its settings, and keeps its secrets from other programs of this machine."""
+"""Common node startup: loads the settings, and protects the node's secrets from other processes on the machine."""
 
 import ctypes
 import resource
@@ -35,15 +35,16 @@ SECRETS = frozenset(
 )
 """Settings that name a file with an unencrypted secret."""
 TLS_KEYS = frozenset({"client_key_file", "key_file"})
-"""Secret files that only OpenSSL reads."""
+"""Settings that name TLS key files. OpenSSL reads these files directly, so they must be registered for redaction here.
+"""
 PR_SET_DUMPABLE = 4
-"""From linux/prctl.h."""
+"""The prctl option number from linux/prctl.h."""
 
 log = structlog.get_logger(__name__)
 
 
 def prepare_node(path: Path | None, model: type[Model]) -> Model:
-    """Prepare this process, and read the node's settings. Raises ConfigError(INVALID_CONFIG)."""
+    """Set up logging and process hardening, then load the node's settings. Raises ConfigError(INVALID_CONFIG)."""
     set_up_logs()
     log_slow_keystores()
     keep_memory_closed()
@@ -57,7 +58,7 @@ def prepare_node(path: Path | None, model: type[Model]) -> Model:
 
 
 def remember_secrets(settings: BaseModel) -> None:
-    """Add the secrets in the settings to the known secrets. Those in files are added when they are read."""
+    """Register the secrets in the settings for redaction. Secrets in most files are registered when the file is read."""
     for path, value in values_in(settings):
         match path, value:
             case (*_, "environment"), dict():
@@ -71,10 +72,10 @@ def remember_secrets(settings: BaseModel) -> None:
 
 
 def keep_memory_closed() -> None:
-    """Keep keys out of memory dumps and debuggers of this user, as which the AVS's handlers run.
+    """Protect keys in memory from other processes of the same user, such as the AVS's handlers.
 
-    Disables core dumps, also in children. On Linux it also blocks debuggers, and reading /proc/PID/mem and environ,
-    except for root.
+    Disables core dumps for this process and its children. On Linux, it also prevents non-root processes from attaching
+    a debugger or reading /proc/PID/mem and /proc/PID/environ.
     """
     resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
     if sys.platform == "linux":
@@ -86,16 +87,16 @@ def keep_memory_closed() -> None:
 
 
 def warn_of_exposed_secrets(settings: BaseModel) -> None:
-    """Log a warning for each secret that every user of the machine can read.
+    """Log a warning for each secret file that is accessible to all users of the machine.
 
-    The node runs anyway: Docker provides secrets with mode 0444 in containers without other users.
+    This is not an error, because Docker mounts secrets with mode 0444 in single-user containers.
     """
     for path in exposed_secrets(settings):
         log.warning("every user of this machine can read a secret", file=str(path), advice=closing(path))
 
 
 def exposed_secrets(settings: BaseModel) -> Iterator[Path]:
-    """The unencrypted secret files that every user can read or write."""
+    """Yield the unencrypted secret files that all users can read or write."""
     for path in files_named(settings, SECRETS):
         try:
             if is_exposed(path) and not _is_sealed(path):
@@ -105,11 +106,11 @@ def exposed_secrets(settings: BaseModel) -> Iterator[Path]:
 
 
 def closing(path: Path) -> str:
-    """The command that fixes the file's permissions."""
+    """Return the shell command that removes other users' access to the file."""
     return f"chmod o-rwx {path}"
 
 
 def _is_sealed(path: Path) -> bool:
-    """Whether it is a keystore, which is encrypted."""
+    """Return True if the file looks like an encrypted JSON keystore."""
     with path.open("rb") as file:
         return file.read(1) == b"{"

@@ -28,18 +28,24 @@ def serve(
     listen: Annotated[
         str,
         typer.Option(
-            "--listen", help="host:port, in a container 0.0.0.0:8080. Everybody who reaches it can use it."
+            "--listen",
+            help="Listen address as host:port. In a container, use 0.0.0.0:8080. There is no authentication.",
         ),
     ] = "127.0.0.1:8080",
     timeout: Annotated[
         float,
-        duration_option("--timeout", min=0.001, help="The time limit of a handler, in seconds or as 10m."),
+        duration_option(
+            "--timeout",
+            min=0.001,
+            help="Timeout for each handler call, in seconds or as a duration such as 10m.",
+        ),
     ] = 600.0,
 ) -> None:
     """Serve a workflow's handlers as a gRPC performer until Ctrl-C or SIGTERM.
 
-    Works with this project's agents and with stock Hourglass. The handler marked `@workflow.task` runs plain tasks, the
-    others run phases. Handlers see this command's environment. Prints `ready` and the port once it serves.
+    The performer works with this project's agents and with stock Hourglass. The handler marked `@workflow.task` runs
+    TaskMailbox tasks, and the other handlers run phases. Handlers inherit this command's environment. The command
+    prints `ready` and the port once it accepts requests.
     """
     asyncio.run(until_told_to_stop(_serve(workflow, listen, timeout), GRACE_S))
 

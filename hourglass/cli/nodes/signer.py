@@ -18,10 +18,10 @@ app = typer.Typer()
 
 @app.command()
 def serve(config: ConfigFile = None) -> None:
-    """Sign for an operator's agent until Ctrl-C or SIGTERM.
+    """Run a remote signer for an operator's agent until Ctrl-C or SIGTERM.
 
-    The signer has the keys and the journal; the agent has neither. It computes each digest itself, and signs only one
-    per slot. Prints `ready`, or `ready PORT`, once it answers.
+    The signer holds the keys and the journal, so the agent needs neither. It computes each digest itself, and signs at
+    most one digest per slot. It prints `ready` or `ready PORT` once it accepts requests.
     """
     asyncio.run(until_told_to_stop(_serve(config)))
 

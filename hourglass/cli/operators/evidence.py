@@ -1,4 +1,4 @@
-"""`hourglass evidence`: shows, checks and submits proof of double-signing, and manages commitments to the judge."""
+"""`hourglass evidence`: shows, verifies and submits evidence of double-signing, and manages operator commitments."""
 
 from pathlib import Path
 from typing import Annotated, Any
@@ -25,25 +25,29 @@ from hourglass.workflow.speculation import round_name
 
 app = typer.Typer()
 
-File = Annotated[Path, typer.Argument(metavar="FILE", help="The file of evidence that an aggregator wrote.")]
+File = Annotated[Path, typer.Argument(metavar="FILE", help="Evidence file written by an aggregator.")]
 JudgeOption = Annotated[
-    str | None, typer.Option("--judge", help="The judge's address. Default: the one in the network's file.")
+    str | None,
+    typer.Option(
+        "--judge", help="Address of the EquivocationJudge contract. Default: `judge` in the network file."
+    ),
 ]
 
 
 @app.command(name="show")
 def show_(file: File, output: Output = Format.table) -> None:
-    """Show a file of evidence, without checking it."""
+    """Show the contents of an evidence file without verifying it."""
     show_one(output, _fields(_read(file)))
 
 
 @app.command()
 def verify(file: File, output: Output = Format.table) -> None:
-    """Check a file of evidence offline.
+    """Verify an evidence file offline.
 
-    The file names the operator; only the chain can confirm that the key is the operator's, which `submit` checks. For
-    BN254 keys the command prints the root of the operator table with the key. Evidence across rounds also needs the
-    operator's commitment, which only `submit` checks. Exits with 2 if the evidence proves nothing.
+    Offline verification cannot confirm that the signing key belongs to the named operator; `submit` checks that
+    on-chain. For BN254 keys, the command prints the root of the operator table that contains the key. Cross-round
+    evidence also requires the operator's commitment, which only `submit` checks. Exits with 2 if the evidence is
+    invalid.
     """
     evidence = _read(file)
     evidence.check(default_backend())
@@ -59,10 +63,10 @@ def verify(file: File, output: Output = Format.table) -> None:
 async def submit(
     context: AccountContext, file: File, judge: JudgeOption = None, output: Output = Format.table
 ) -> None:
-    """Submit evidence to the judge on the chain, which checks it and slashes the operator.
+    """Submit evidence to the EquivocationJudge contract, which verifies it and slashes the operator.
 
-    Anybody may do this, and pays the gas. The command checks the evidence first. Exits with 1 if the operator was
-    already judged for this offence.
+    Any account can submit evidence, and pays the gas. The command verifies the evidence locally first. Exits with 1 if
+    the operator was already judged for this offence.
     """
     evidence = _read(file)
     evidence.check(default_backend())
@@ -88,11 +92,11 @@ async def commit(
     yes: Yes = False,
     output: Output = Format.table,
 ) -> None:
-    """Make your operator slashable for conflicting results across rounds. This cannot be undone.
+    """Opt your operator in to slashing for conflicting results across rounds. This cannot be undone.
 
-    First update every agent and signer of the operator, set `committed_to_judge: true` for each agent, and restart
-    them. `--config` is an agent's file, and `--key` the key of the operator's address. The commitment covers the
-    operator tables that follow it.
+    First upgrade every agent and signer of the operator, set `committed_to_judge: true` for each agent, and restart
+    them. Pass an agent's settings file as `--config`, and the key of the operator's address as `--key`. The commitment
+    applies to operator tables created after it.
     """
     settings = load_node_settings(config, AgentConfig)
     if not settings.committed_to_judge:
@@ -126,9 +130,9 @@ async def commitments(
     judge: JudgeOption = None,
     output: Output = Format.table,
 ) -> None:
-    """List the operators of a set's latest table, and whether the judge can slash each across rounds.
+    """List the operators in a set's latest operator table, and whether each can be slashed for cross-round conflicts.
 
-    Exits with 1 unless all have committed before that table.
+    Exits with 1 unless every operator committed before that table's reference timestamp.
     """
     which, address, chain = (
         operator_set_of(operator_set),
@@ -159,20 +163,20 @@ async def commitments(
 def _judge_address(context: Context, option: str | None) -> Address:
     where = option or context.network.judge
     if where is None:
-        raise invalid_config("The network's file names no `judge`: give --judge ADDRESS.")
+        raise invalid_config("The network file has no `judge` setting: pass --judge ADDRESS.")
     return address_of(where)
 
 
 async def _require_judging_across_rounds(contract: Judge) -> None:
     if not await contract.judges_across_rounds():
         raise invalid_config(
-            f"The judge at {contract.address} is of an earlier release and does not judge across rounds: "
-            "have the AVS deploy a new EquivocationJudge."
+            f"The judge at {contract.address} is from an earlier release and does not support cross-round evidence: "
+            "ask the AVS to deploy a new EquivocationJudge."
         )
 
 
 async def _operator_of(settings: AgentConfig) -> Address:
-    """The agent's operator. Raises SignerError for a remote signer of an earlier release."""
+    """Return the agent's operator address. Raises SignerError if the remote signer is from an earlier release."""
     if settings.operator_key is not None:
         return (await open_account(settings.operator_key)).address
     async with open_signer(settings, default_backend()) as signer:
@@ -180,7 +184,7 @@ async def _operator_of(settings: AgentConfig) -> Address:
 
 
 def _read(file: Path) -> Equivocation:
-    return read_file(file, decode_evidence, "a file of evidence by an aggregator", MAX_FILE_BYTES + 1)
+    return read_file(file, decode_evidence, "an evidence file from an aggregator", MAX_FILE_BYTES + 1)
 
 
 def _fields(evidence: Equivocation) -> dict[str, Any]:

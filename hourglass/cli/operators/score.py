@@ -1,4 +1,4 @@
-"""`hourglass operator score`: who answered what it was asked, by chain, bus and kept records."""
+"""`hourglass operator score`: scores operators' participation using the chain, the bus and saved records."""
 
 import logging
 import secrets
@@ -30,10 +30,10 @@ from hourglass.records.standings import JudgedAttempt, Participation, judge_all
 from hourglass.workflow.identifiers import ChainTime
 from hourglass.workflow.validation import MAX_TIMEOUT_S
 
-RECORD = "a record of `hourglass operator score --record`"
+RECORD = "a record written by `hourglass operator score --record`"
 WITHOUT_BUS = (
-    "Without the bus, the chain tells who is in each certificate. Of the others it is not known whether they were "
-    "late, wrong or silent, unless a record has them: they are `absent`. Phases without a result count for nobody."
+    "Without the bus, the chain shows only who signed each certificate. Other operators count as `absent`, unless "
+    "a record shows whether they were late, wrong or silent. Phases without a result are not counted."
 )
 
 app = typer.Typer()
@@ -44,37 +44,43 @@ async def score(
     context: Context,
     operator: Annotated[
         str | None,
-        typer.Argument(help="One operator, by its name or address. Default: all.", autocompletion=operators),
+        typer.Argument(help="Operator name or address. Default: all operators.", autocompletion=operators),
     ] = None,
     operator_set: Annotated[
-        str | None, typer.Option(help="One operator set: its number, or AVS/NUMBER.")
+        str | None, typer.Option(help="Score only this operator set, given as NUMBER or AVS/NUMBER.")
     ] = None,
     since: Annotated[
         str,
         typer.Option(
-            help="Only phases that ended since then: 90m, 24h or 7d ago, or a day such as 2026-01-31."
+            help="Count only phases that ended after this time: a duration such as 90m, 24h or 7d, or a "
+            "date such as 2026-01-31."
         ),
     ] = "7d",
     workflow_id: WorkflowOption = None,
     record: Annotated[
         Path | None,
-        typer.Option(help="Also count this record, and add to it what the bus, or each --from, has."),
+        typer.Option(
+            help="Participation record to include in the scores and to update with data from the bus or --from."
+        ),
     ] = None,
     from_: Annotated[
         list[Path] | None,
-        typer.Option("--from", help="Count this record instead of the bus. Repeat for more."),
+        typer.Option("--from", help="Read this participation record instead of the bus. Repeatable."),
     ] = None,
     each: Annotated[
         bool,
-        typer.Option("--each", help="Show each attempt that counts against an operator, instead of scores."),
+        typer.Option(
+            "--each", help="List each attempt that counts against an operator, instead of the scores."
+        ),
     ] = False,
     output: Output = Format.table,
 ) -> None:
-    """Show per operator and operator set how many phases it answered in time, late, wrongly or not at all, and its
-    SLA tier.
+    """Show each operator's SLA tier per operator set, and how many of its responses were on time, late, wrong or
+    missing.
 
-    The chain proves who is in a phase's certificate. Only the bus (for a day) or a record shows whether others were
-    late, wrong or silent. Without them they count as absent.
+    The chain proves which operators signed a phase's certificate. Only the bus, which keeps messages for a day, or a
+    saved record shows whether the other operators were late, wrong or silent. Without either, those operators count as
+    absent.
     """
     log_only(logging.ERROR)
     network = context.network
@@ -84,7 +90,7 @@ async def score(
     with working("Reading the chain and the bus"):
         judged = await _judged(network, since, workflow_id, kept, with_bus=not from_)
     if record is not None:
-        # All of it or nothing: what it had is worth more than what is new.
+        # Replace the file atomically, so that a failed write cannot destroy the existing history.
         beside = record.with_name(record.name + ".new")
         beside.write_bytes(encode_record(merged(kept, *(one.proven for one in judged))))
         beside.replace(record)
@@ -95,12 +101,12 @@ async def score(
         if who in (None, part.operator) and _is_meant(part, operator_set)
     ]
     if not mine and output is Format.table:
-        say("No phase that has ended was asked of them in this time.")
+        say("No phase assigned to the selected operators ended in this period.")
         return
     if each:
         counted = [one for one in mine if one.standing.counts]
         missed = [as_attempt(one, network.names) for one in counted if one.standing.value != "in_time"]
-        show(output, f"{len(missed)} of {len(counted)} answers were not in time", missed)
+        show(output, f"{len(missed)} of {len(counted)} responses were not in time", missed)
         return
     scores = sorted(
         scores_of(mine), key=lambda one: (one.operator_set, network.names.get(str(one.operator), ""))
@@ -113,7 +119,7 @@ async def score(
 async def _judged(
     network: NetworkConfig, since: str, workflow: str | None, kept: Record, with_bus: bool
 ) -> list[JudgedAttempt]:
-    """Every attempt in this time, judged by all that can be known. `kept`: what records have."""
+    """Classify each operator's participation in the period's attempts, using the chain, the bus and `saved` records."""
     async with EvmChain.connect(network.chain) as chain:
         now = (await chain.head()).timestamp
         attempts = await _attempts(chain, network, since_of(since, now), workflow)
@@ -126,9 +132,9 @@ async def _judged(
 async def _attempts(
     chain: EvmChain, network: NetworkConfig, since: ChainTime, workflow: str | None
 ) -> list[PhaseAttempt]:
-    """The ended attempts of one workflow; or of all, and plain tasks, if the network has any."""
+    """Read the ended attempts of one workflow, or of all workflows plus any TaskMailbox tasks."""
     log = EventLog(chain, on_progress=got_to)
-    # An attempt that ended since may have started that much earlier.
+    # An attempt that ended after `since` may have started up to the maximum phase timeout earlier.
     await log.read_since(await block_at(chain, ChainTime(since - MAX_TIMEOUT_S)))
     ended = EndedAttempts(chain, log, since)
     if workflow is not None:
@@ -137,7 +143,7 @@ async def _attempts(
         found, mailbox = await ended.phases(None), await open_mailbox(chain, network.chain)
         found += [] if mailbox is None else await ended.tasks(mailbox)
     for (operator_set, reason), number in ended.unreadable.items():
-        note(f"Left out: {number} phase attempts of operator set {operator_set}. {reason.summary}")
+        note(f"Skipped {number} phase attempts of operator set {operator_set}. {reason.summary}")
     return found
 
 

@@ -1,4 +1,4 @@
-"""Scores and single attempts as `hourglass operator score` shows them. Pure."""
+"""Formats scores and individual attempts as output rows for `hourglass operator score`."""
 
 from collections.abc import Mapping, Sequence
 from typing import Any
@@ -13,7 +13,7 @@ ALWAYS_SHOWN = (Standing.IN_TIME, Standing.LATE, Standing.WRONG, Standing.REFUSE
 
 
 def as_row(score: Score, names: Mapping[str, str]) -> dict[str, Any]:
-    """A score for programs: every figure, and stake as text, since it may not fit a JSON reader's numbers."""
+    """Convert a score to JSON. Stake values are strings, because they can exceed the precision of JSON numbers."""
     return {
         "operator": str(score.operator),
         "name": names.get(str(score.operator), ""),
@@ -35,7 +35,7 @@ def as_row(score: Score, names: Mapping[str, str]) -> dict[str, Any]:
 
 
 def for_people(scores: Sequence[Score], names: Mapping[str, str]) -> list[dict[str, Any]]:
-    """Scores for people: a column only for what there is."""
+    """Format scores as table rows, omitting optional columns that have no data."""
     one_avs = len({score.operator_set.avs for score in scores}) == 1
     shown = [one for one in Standing if one in ALWAYS_SHOWN or any(score.standings[one] for score in scores)]
     ticking = any(score.ticks_certified for score in scores)
@@ -57,7 +57,7 @@ def for_people(scores: Sequence[Score], names: Mapping[str, str]) -> list[dict[s
 
 
 def as_attempt(one: Participation, names: Mapping[str, str]) -> dict[str, Any]:
-    """One attempt that an operator did not answer in time."""
+    """Format an attempt in which an operator did not respond in time, for `--each`."""
     slot = one.slot
     return {
         "execution": "0x" + slot.execution_id.hex(),
@@ -87,7 +87,7 @@ def _share(bps: int | None) -> str:
 
 
 def _latencies(score: Score) -> str:
-    """The percentiles in seconds; ≤ where some are the most that it can have been."""
+    """Format the latency percentiles in seconds, prefixed with ≤ if some latencies are only upper bounds."""
     if not score.latencies:
         return "–"
     told = ", ".join(f"{(score.latency_ms(percent) or 0) / SECOND_MS:.2f}" for percent in PERCENTILES)
