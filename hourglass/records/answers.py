@@ -88,7 +88,7 @@ class Answer:
     @property
     def is_conflicting(self) -> bool:
         """True if the operator signed two different results in the same round."""
-        return len(self.signed) > len({one.round for one in self.signed})
+        return len(self.signed) > len({result.round for result in self.signed})
 
 
 @dataclass(frozen=True, slots=True)
@@ -113,20 +113,26 @@ class Answers:
     def signers(self) -> dict[SignedResult, frozenset[Address]]:
         """The operators that signed each result."""
         found: dict[SignedResult, set[Address]] = {}
-        for who, answer in self.by_operator.items():
-            for one in answer.signed:
-                found.setdefault(one, set()).add(who)
-        return {one: frozenset(whom) for one, whom in found.items()}
+        for operator, answer in self.by_operator.items():
+            for result in answer.signed:
+                found.setdefault(result, set()).add(operator)
+        return {result: frozenset(operators) for result, operators in found.items()}
 
     @property
     def observers(self) -> frozenset[Address]:
         """The operators that submitted an observation, in phases that have an observation step."""
-        return frozenset(who for who, one in self.by_operator.items() if one.observed is not None)
+        return frozenset(
+            operator for operator, answer in self.by_operator.items() if answer.observed is not None
+        )
 
     @property
     def problems(self) -> dict[Address, Problem]:
         """The problem reported for each operator, omitting operators without a problem."""
-        return {who: one.problem for who, one in self.by_operator.items() if one.problem is not None}
+        return {
+            operator: answer.problem
+            for operator, answer in self.by_operator.items()
+            if answer.problem is not None
+        }
 
 
 NOTHING_KNOWN = Answers(is_complete=False)
@@ -134,7 +140,9 @@ NOTHING_KNOWN = Answers(is_complete=False)
 
 def with_problems(problems: Mapping[Address, Problem]) -> Answers:
     """Build `Answers` for a source that reports only why operators did not respond."""
-    return Answers({who: Answer(problem=one) for who, one in problems.items()}, is_complete=False)
+    return Answers(
+        {operator: Answer(problem=problem) for operator, problem in problems.items()}, is_complete=False
+    )
 
 
 def joined(parts: Iterable[Answers]) -> Answers:
@@ -143,46 +151,46 @@ def joined(parts: Iterable[Answers]) -> Answers:
     If two sources report a problem for the same operator, the earlier source wins unless the later problem is more
     informative.
     """
-    known = list(parts)
+    sources = list(parts)
     answers: dict[Address, Answer] = {}
-    for part in known:
-        for who, answer in part.by_operator.items():
-            answers[who] = _merged(answers[who], answer) if who in answers else answer
-    firsts = [one.first_signature_s for one in known if one.first_signature_s is not None]
-    lasts = [one.last_signature_s for one in known if one.last_signature_s is not None]
-    problems = (problem for one in known for problem in one.aggregator_problems)
+    for part in sources:
+        for operator, answer in part.by_operator.items():
+            answers[operator] = _merged(answers[operator], answer) if operator in answers else answer
+    firsts = [source.first_signature_s for source in sources if source.first_signature_s is not None]
+    lasts = [source.last_signature_s for source in sources if source.last_signature_s is not None]
+    problems = (problem for source in sources for problem in source.aggregator_problems)
     return Answers(
-        {who: _without_late_request(one) for who, one in answers.items()},
-        tuple(sorted(problems, key=lambda one: one.at or 0.0)),
-        any(one.is_complete for one in known),
-        any(one.from_aggregator for one in known),
-        min((one.asked_at for one in known if one.asked_at is not None), default=None),
+        {operator: _without_late_request(merged) for operator, merged in answers.items()},
+        tuple(sorted(problems, key=lambda problem: problem.at or 0.0)),
+        any(source.is_complete for source in sources),
+        any(source.from_aggregator for source in sources),
+        min((source.asked_at for source in sources if source.asked_at is not None), default=None),
         min(firsts, default=None),
         max(lasts, default=None),
     )
 
 
-def _merged(one: Answer, other: Answer) -> Answer:
-    observed = other if other.observed and not one.observed else one
-    observed = observed if observed.observed is not None else other
+def _merged(first: Answer, second: Answer) -> Answer:
+    observed = second if second.observed and not first.observed else first
+    observed = observed if observed.observed is not None else second
     return Answer(
         observed.observed,
         observed.observed_at,
-        one.signed + tuple(result for result in other.signed if result not in one.signed),
-        other.problem if _says_more(other.problem, one.problem) else one.problem,
+        first.signed + tuple(result for result in second.signed if result not in first.signed),
+        second.problem if _says_more(second.problem, first.problem) else first.problem,
     )
 
 
-def _says_more(other: Problem | None, one: Problem | None) -> bool:
+def _says_more(candidate: Problem | None, current: Problem | None) -> bool:
     """Return True if `candidate` explains the failure better than `current`.
 
     A restarted aggregator has seen only the latest problem, which may hide an earlier failure of the operator's code.
     """
-    if one is None or other is None:
-        return one is None
-    if one.reason is Reason.TICK_MISSED:
-        return other.reason is not Reason.TICK_MISSED
-    return one.reason in FROM_SHARED_PROCESS and other.reason in CODE_FAILED
+    if current is None or candidate is None:
+        return current is None
+    if current.reason is Reason.TICK_MISSED:
+        return candidate.reason is not Reason.TICK_MISSED
+    return current.reason in FROM_SHARED_PROCESS and candidate.reason in CODE_FAILED
 
 
 def _without_late_request(answer: Answer) -> Answer:

@@ -28,11 +28,13 @@ class ApprovalState:
 
     def as_dict(self, names: Mapping[str, str]) -> dict[str, Any]:
         """Return the state as a JSON-compatible dict, with approvers' names where known."""
-        named = {who: names.get(str(who), str(who)) for who in (*self.approved, *self.missing)}
+        named = {
+            approver: names.get(str(approver), str(approver)) for approver in (*self.approved, *self.missing)
+        }
         return {
             "required": self.required,
-            "approved": [named[who] for who in self.approved],
-            "missing": [named[who] for who in self.missing],
+            "approved": [named[approver] for approver in self.approved],
+            "missing": [named[approver] for approver in self.missing],
         }
 
 
@@ -40,21 +42,21 @@ def approval_states(phase: PhaseDefinition, given: Collection[Address]) -> tuple
     """Return the state of each MULTI_SIG condition of the phase. `given` lists the approvers known to have approved."""
     return tuple(
         ApprovalState(
-            one.required,
-            tuple(who for who in one.signers if who in given),
-            tuple(who for who in one.signers if who not in given),
+            condition.required,
+            tuple(approver for approver in condition.signers if approver in given),
+            tuple(approver for approver in condition.signers if approver not in given),
         )
-        for one in approvals_of(phase)
+        for condition in approvals_of(phase)
     )
 
 
-def given_in(told: Iterable[Mapping[str, Any]], phase: int) -> dict[Address, bytes]:
+def given_in(reports: Iterable[Mapping[str, Any]], phase: int) -> dict[Address, bytes]:
     """Extract the approvals of a phase's open attempt from aggregator reports, keyed by approver."""
     return {
-        Address.parse(who): bytes.fromhex(approval.removeprefix("0x"))
-        for one in told
-        if one["phase"] == phase
-        for who, approval in one["approvals"].items()
+        Address.parse(approver): bytes.fromhex(approval.removeprefix("0x"))
+        for report in reports
+        if report["phase"] == phase
+        for approver, approval in report["approvals"].items()
     }
 
 
@@ -63,10 +65,10 @@ def approvals_of(phase: PhaseDefinition) -> tuple[MultiSig, ...]:
     if not phase.trigger_condition:
         return ()
     leaves = leaves_of(decode(phase.trigger_condition, phase.dependencies))
-    return tuple(one for one in leaves if isinstance(one, MultiSig))
+    return tuple(leaf for leaf in leaves if isinstance(leaf, MultiSig))
 
 
-def _named(whom: Collection[Address], names: Mapping[str, str]) -> str:
-    called = [names.get(str(who), str(who)) for who in whom]
-    verb = "has" if len(called) == 1 else "have"
-    return f"{' and '.join([', '.join(called[:-1]), called[-1]] if called[:-1] else called)} {verb}"
+def _named(approvers: Collection[Address], names: Mapping[str, str]) -> str:
+    labels = [names.get(str(approver), str(approver)) for approver in approvers]
+    verb = "has" if len(labels) == 1 else "have"
+    return f"{' and '.join([', '.join(labels[:-1]), labels[-1]] if labels[:-1] else labels)} {verb}"

@@ -162,17 +162,17 @@ class PhaseAttempt:
 
     # ── Stake ─────────────────────────────────────────────────────────────────────────────────────────
 
-    def members(self, whom: Iterable[Address]) -> tuple[Address, ...]:
+    def members(self, operators: Iterable[Address]) -> tuple[Address, ...]:
         """Return those of the given operators that are in the operator table, in table order."""
-        those = frozenset(whom)
-        return tuple(one.address for one in self.table.operators if one.address in those)
+        addresses = frozenset(operators)
+        return tuple(one.address for one in self.table.operators if one.address in addresses)
 
-    def stake(self, whom: Iterable[Address], column: int = 0) -> StakeWeight:
+    def stake(self, operators: Iterable[Address], column: int = 0) -> StakeWeight:
         """Return the operators' combined stake. `column` selects the stake weight type, of which a table may have
         several.
         """
-        return self.table.weight_of(whom)[column]
+        return self.table.weight_of(operators)[column]
 
-    def has_quorum(self, whom: Iterable[Address]) -> bool:
+    def has_quorum(self, operators: Iterable[Address]) -> bool:
         """Return True if the operators' combined stake reaches the threshold for every stake weight type."""
-        return quorum_reached(self.table.weight_of(whom), self.table.total_weights, self.threshold)
+        return quorum_reached(self.table.weight_of(operators), self.table.total_weights, self.threshold)

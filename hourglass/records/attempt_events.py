@@ -89,34 +89,36 @@ def attempts_in(events: Iterable[E]) -> list[AttemptEvents[E]]:
     executions: dict[ExecutionId, ExecutionState] = {}
     running: dict[ExecutionId, dict[PhaseIndex, AttemptEvents[E]]] = {}
     ended: list[AttemptEvents[E]] = []
-    passed = ChainTime(0)
-    for one in events:
-        event = one.event
+    latest_missed_deadline = ChainTime(0)
+    for entry in events:
+        event = entry.event
         if isinstance(event, WorkflowRegistered):
             continue
         execution = executions[event.execution_id] = apply(executions.get(event.execution_id), event)
-        mine = running.setdefault(event.execution_id, {})
+        open_attempts = running.setdefault(event.execution_id, {})
         match event:
             case PhaseStarted(phase_index=index):
-                mine[index] = AttemptEvents(event, one, execution)
+                open_attempts[index] = AttemptEvents(event, entry, execution)
             case ConditionalTriggerActivated(phase_index=index):
                 started = execution.phase(index).started
                 assert started is not None, "a trigger is activated only after its phase has started"
-                mine[index] = replace(mine[index], started=started, execution=execution)
-            case PhaseCompleted() | PhaseTimedOut() | PhaseSkipped() | PhaseFailed() as over:
-                is_overdue = isinstance(over, PhaseTimedOut)
-                if isinstance(over, PhaseTimedOut):
-                    passed = max(passed, over.deadline)
-                attempt = mine.pop(over.phase_index, None)  # A phase can be skipped without ever starting.
+                open_attempts[index] = replace(open_attempts[index], started=started, execution=execution)
+            case PhaseCompleted() | PhaseTimedOut() | PhaseSkipped() | PhaseFailed() as end_event:
+                is_overdue = isinstance(end_event, PhaseTimedOut)
+                if isinstance(end_event, PhaseTimedOut):
+                    latest_missed_deadline = max(latest_missed_deadline, end_event.deadline)
+                attempt = open_attempts.pop(
+                    end_event.phase_index, None
+                )  # A phase can be skipped without ever starting.
                 if attempt is not None:
-                    ended.append(replace(attempt, execution=execution, last=one, is_overdue=is_overdue))
+                    ended.append(replace(attempt, execution=execution, last=entry, is_overdue=is_overdue))
             case WorkflowCompleted() | WorkflowFailed() | WorkflowCancelled():
                 # The first timeout may fail the whole execution. Concurrent phases then get no timeout event of their
                 # own.
                 is_failed = isinstance(event, WorkflowFailed)
                 for attempt in running.pop(event.execution_id).values():
-                    is_overdue = is_failed and attempt.started.deadline <= passed
-                    ended.append(replace(attempt, last=one, is_overdue=is_overdue))
+                    is_overdue = is_failed and attempt.started.deadline <= latest_missed_deadline
+                    ended.append(replace(attempt, last=entry, is_overdue=is_overdue))
             case _:
                 pass
-    return [*ended, *(attempt for those in running.values() for attempt in those.values())]
+    return [*ended, *(attempt for by_phase in running.values() for attempt in by_phase.values())]

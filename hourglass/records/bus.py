@@ -36,20 +36,20 @@ async def messages_on(
     Skips messages that cannot be decoded or do not match their subject. Raises BusError.
     """
     for stream, subjects in ((PHASES, tuple(requests)), (RESPONSES, tuple(answers))):
-        async for kept in bus.read(stream.name, subjects):
+        async for stored in bus.read(stream.name, subjects):
             try:
-                message = decode(kept.data)
-                check_subject(message, kept.subject)
+                message = decode(stored.data)
+                check_subject(message, stored.subject)
             except DecodeError:
                 continue
-            yield message, kept.at
+            yield message, stored.at
 
 
 def about_execution(
     bus: StreamReader, execution_id: ExecutionId, sets: Iterable[OperatorSetId] | None = None
 ) -> AsyncIterator[tuple[Message, float]]:
     """Yield every message about an execution, optionally only for the operator sets in `sets`. Raises BusError."""
-    tokens = ["*"] if sets is None else [set_token(one) for one in sets]
+    tokens = ["*"] if sets is None else [set_token(operator_set) for operator_set in sets]
 
     def subjects(verbs: Sequence[str]) -> list[str]:
         return [f"{verb}.{token}.{execution_id.hex()}.>" for token in tokens for verb in verbs]
@@ -67,22 +67,24 @@ async def forgotten_until(bus: StreamReader, now: ChainTime, *streams: StreamSpe
     """
     since = [await bus.remembers_since(stream.name) for stream in streams]
     oldest = now - min(stream.max_age_s for stream in streams)
-    return max(oldest, *(inf if one is None else one for one in since))
+    return max(oldest, *(inf if start is None else start for start in since))
 
 
 async def messages_about(bus: StreamReader, attempt: PhaseAttempt) -> BusMessages:
     """Read all bus messages about one attempt. Raises BusError."""
-    slot, members = attempt.slot, set_token(attempt.table.operator_set)
-    about = f"{members}.{slot.execution_id.hex()}"
-    phase = f"{about}.{slot.phase_index}"
-    request = f"{TASK_VERB}.{about}" if slot.kind is ContractKind.TASK else f"phase.{phase}"
+    slot, operator_set_token = attempt.slot, set_token(attempt.table.operator_set)
+    execution_subject = f"{operator_set_token}.{slot.execution_id.hex()}"
+    phase = f"{execution_subject}.{slot.phase_index}"
+    request = f"{TASK_VERB}.{execution_subject}" if slot.kind is ContractKind.TASK else f"phase.{phase}"
     answers = [f"{verb}.{phase}.*" for verb in RESPONSE_VERBS]
-    said: dict[Message, int] = {}
+    messages: dict[Message, int] = {}
     async for message, at in messages_on(bus, [request], answers):
         if slot_of(message) == slot:
-            said.setdefault(message, int(at * SECOND_MS))
+            messages.setdefault(message, int(at * SECOND_MS))
     return BusMessages(
-        attempt, to_last_question(attempt, said), await forgotten_until(bus, attempt.as_of, PHASES, RESPONSES)
+        attempt,
+        to_last_question(attempt, messages),
+        await forgotten_until(bus, attempt.as_of, PHASES, RESPONSES),
     )
 
 
@@ -94,21 +96,22 @@ async def participation_in(
     The bus may have dropped some messages of older attempts, which would make operators appear silent. Such attempts
     are skipped and left to participation records, unless the chain shows who signed.
     """
-    until = await forgotten_until(bus, now, RESPONSES)
-    known = [
-        one
-        for one in attempts
-        if (one.certified is not None and one.certified.signers is not None) or one.started_at > until
+    lost_until = await forgotten_until(bus, now, RESPONSES)
+    scorable = [
+        attempt
+        for attempt in attempts
+        if (attempt.certified is not None and attempt.certified.signers is not None)
+        or attempt.started_at > lost_until
     ]
-    slots = {one.slot for one in known}
-    sets = tuple(sorted({one.table.operator_set for one in known}))
+    slots = {attempt.slot for attempt in scorable}
+    sets = tuple(sorted({attempt.table.operator_set for attempt in scorable}))
     found: dict[Message, int] = {}
     if sets:
-        answers = [f"{verb}.{set_token(one)}.>" for one in sets for verb in RESPONSE_VERBS]
+        answers = [f"{verb}.{set_token(operator_set)}.>" for operator_set in sets for verb in RESPONSE_VERBS]
         async for message, at in messages_on(bus, requests_filter(sets), answers):
-            kept = bare(message)
-            if kept is not None and slot_of(kept) in slots:
-                found[kept] = min(int(at * SECOND_MS), found.get(kept, int(at * SECOND_MS)))
+            stripped = bare(message)
+            if stripped is not None and slot_of(stripped) in slots:
+                found[stripped] = min(int(at * SECOND_MS), found.get(stripped, int(at * SECOND_MS)))
     return found
 
 
@@ -119,18 +122,18 @@ class AgentPositions:
     bus: StreamReader
     _seen: dict[Address, ConsumerState | None] = field(default_factory=dict)
 
-    async def problem_of(self, who: Address, asked_at: float) -> Problem:
+    async def problem_of(self, operator: Address, asked_at: float) -> Problem:
         """Explain why an operator did not respond to a request published at `asked_at`. Raises BusError."""
-        if who not in self._seen:
-            self._seen[who] = await self.bus.last_seen(PHASES.name, agent_consumer(who))
-        seen = self._seen[who]
-        if seen is None:
+        if operator not in self._seen:
+            self._seen[operator] = await self.bus.last_seen(PHASES.name, agent_consumer(operator))
+        consumer = self._seen[operator]
+        if consumer is None:
             return Problem(Reason.NOT_RECEIVED.code, Source.BUS, "the bus has no record of its agent")
-        if seen.since > asked_at:
+        if consumer.since > asked_at:
             # The consumer is newer than the request. An earlier consumer, since lost by the server, may have received
             # it.
             return Problem(Reason.NO_ANSWER.code, Source.BUS)
-        if seen.last is None:
+        if consumer.last is None:
             return Problem(Reason.NOT_RECEIVED.code, Source.BUS, "its agent has never received a message")
-        reason = Reason.NOT_RECEIVED if seen.last < asked_at else Reason.NO_ANSWER
-        return Problem(reason.code, Source.BUS, "its agent last received a message", seen.last)
+        reason = Reason.NOT_RECEIVED if consumer.last < asked_at else Reason.NO_ANSWER
+        return Problem(reason.code, Source.BUS, "its agent last received a message", consumer.last)

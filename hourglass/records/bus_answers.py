@@ -30,7 +30,9 @@ are few.
 """
 
 
-def proven_attestations(attempt: PhaseAttempt, said: Record, entropy: Entropy) -> dict[Attestation, Digest]:
+def proven_attestations(
+    attempt: PhaseAttempt, messages: Record, entropy: Entropy
+) -> dict[Attestation, Digest]:
     """Return the validly signed attestations of table members, each mapped to its digest.
 
     `entropy` supplies the randomness for batch verification, which signers must not be able to predict. It does not
@@ -38,77 +40,83 @@ def proven_attestations(attempt: PhaseAttempt, said: Record, entropy: Entropy) -
     """
     table = attempt.table
     entries: dict[Digest, list[tuple[Attestation, Signature]]] = defaultdict(list)
-    for one in said:
-        if not isinstance(one, Attestation) or one.operator_set != table.operator_set:
+    for message in messages:
+        if not isinstance(message, Attestation) or message.operator_set != table.operator_set:
             continue
-        if table.index_of(one.operator) is None:
+        if table.index_of(message.operator) is None:
             continue
         try:
-            signature = read_signature(table, one.signature)
+            signature = read_signature(table, message.signature)
         except PointError:
             continue
-        about = message_hash(one.slot, one.operator_set, one.inputs_hash, one.result)
-        entries[table.digest(about)].append((one, signature))
+        signed_hash = message_hash(message.slot, message.operator_set, message.inputs_hash, message.result)
+        entries[table.digest(signed_hash)].append((message, signature))
     valid: dict[Attestation, Digest] = {}
     verified: Counter[tuple[Address, Tick]] = Counter()
     # Verify the certified result first, so that a flood of other results cannot hide it. Order the rest by digest.
-    first = attempt.certified_digest
-    for digest in sorted(entries, key=lambda one: (one != first, one)):
+    certified_digest = attempt.certified_digest
+    for digest in sorted(entries, key=lambda candidate: (candidate != certified_digest, candidate)):
         signed = [pair for pair in entries[digest] if verified[_whose(pair[0])] < MAX_ANSWERS]
-        pairs = [(one.operator, signature) for one, signature in signed]
+        pairs = [(attestation.operator, signature) for attestation, signature in signed]
         bad = set(invalid_among(table, digest, pairs, default_backend(), entropy)) if pairs else set()
-        stands = [one for place, (one, _) in enumerate(signed) if place not in bad]
+        accepted = [attestation for index, (attestation, _) in enumerate(signed) if index not in bad]
         # Attestations also have unsigned fields, so count each digest once regardless of how often it was sent.
-        verified.update(set(map(_whose, stands)))
-        valid.update(dict.fromkeys(stands, digest))
+        verified.update(set(map(_whose, accepted)))
+        valid.update(dict.fromkeys(accepted, digest))
     return valid
 
 
-def _whose(one: Attestation) -> tuple[Address, Tick]:
-    return one.operator, one.slot.tick
+def _whose(attestation: Attestation) -> tuple[Address, Tick]:
+    return attestation.operator, attestation.slot.tick
 
 
-def to_last_question(attempt: PhaseAttempt, said: Record) -> Record:
+def to_last_question(attempt: PhaseAttempt, messages: Record) -> Record:
     """Drop the messages of a discarded speculative request.
 
     Operators may be asked to sign before the phase starts. If too few of them can, the request is repeated after the
     phase has started.
     """
-    requests = {one: at for one, at in said.items() if isinstance(one, PhaseRequest)}
-    again_at = min((at for one, at in requests.items() if not is_ahead(one)), default=inf)
-    is_first_valid = attempt.is_certified_ahead or (attempt.is_open and again_at == inf)
-    if is_first_valid or not any(map(is_ahead, said)):
-        return said
+    requests = {message: at for message, at in messages.items() if isinstance(message, PhaseRequest)}
+    rerequested_at = min((at for message, at in requests.items() if not is_ahead(message)), default=inf)
+    is_speculation_valid = attempt.is_certified_ahead or (attempt.is_open and rerequested_at == inf)
+    if is_speculation_valid or not any(map(is_ahead, messages)):
+        return messages
     # A refusal does not identify its request, so use its timestamp.
     return {
-        one: at
-        for one, at in said.items()
-        if not is_ahead(one) and (at >= again_at or not isinstance(one, Refusal))
+        message: at
+        for message, at in messages.items()
+        if not is_ahead(message) and (at >= rerequested_at or not isinstance(message, Refusal))
     }
 
 
 def signed_results(
-    proven: Mapping[Attestation, Digest], said: Record
+    proven: Mapping[Attestation, Digest], messages: Record
 ) -> dict[Address, tuple[SignedResult, ...]]:
     """Return the results that each operator signed, with the time each first appeared on the bus."""
     found: dict[Address, dict[Digest, SignedResult]] = defaultdict(dict)
-    for one in sorted(proven, key=said.__getitem__):
-        signed = SignedResult(proven[one], one.slot.round, one.result, said[one] / SECOND_MS)
-        found[one.operator].setdefault(signed.digest, signed)
-    return {who: tuple(signed.values()) for who, signed in found.items()}
+    for attestation in sorted(proven, key=messages.__getitem__):
+        signed = SignedResult(
+            proven[attestation], attestation.slot.round, attestation.result, messages[attestation] / SECOND_MS
+        )
+        found[attestation.operator].setdefault(signed.digest, signed)
+    return {operator: tuple(signed.values()) for operator, signed in found.items()}
 
 
-def first_observations(attempt: PhaseAttempt, said: Record) -> dict[Address, Observation]:
+def first_observations(attempt: PhaseAttempt, messages: Record) -> dict[Address, Observation]:
     """Return each table member's first validly signed observation."""
     table = attempt.table
     found: dict[Address, Observation] = {}
-    observations = [one for one in said if isinstance(one, Observation)]
-    for one in sorted(observations, key=lambda one: (said[one], one.observation.signature)):
-        if one.operator in found or one.operator_set != table.operator_set:
+    observations = [message for message in messages if isinstance(message, Observation)]
+    for message in sorted(
+        observations, key=lambda message: (messages[message], message.observation.signature)
+    ):
+        if message.operator in found or message.operator_set != table.operator_set:
             continue
-        is_own = is_authentic(one.observation, one.slot, one.operator_set, one.inputs_hash)
-        if is_own and table.index_of(one.operator) is not None:
-            found[one.operator] = one
+        is_signed_by_operator = is_authentic(
+            message.observation, message.slot, message.operator_set, message.inputs_hash
+        )
+        if is_signed_by_operator and table.index_of(message.operator) is not None:
+            found[message.operator] = message
     return found
 
 
@@ -129,44 +137,53 @@ class BusMessages:
     @property
     def asked_at(self) -> float | None:
         """Unix time of the first request to the operators, or None if the bus has no request."""
-        requests = (at for one, at in self.said.items() if isinstance(one, PhaseRequest))
+        requests = (at for message, at in self.said.items() if isinstance(message, PhaseRequest))
         first = min(requests, default=None)
         return None if first is None else first / SECOND_MS
 
     def about(self, attempt: PhaseAttempt) -> "BusMessages":
         """Return only the messages for `attempt`, which is either the whole phase attempt or one of its ticks."""
-        said = {one: at for one, at in self.said.items() if tick_of(one.slot) == attempt.slot.tick}
-        return BusMessages(attempt, said, self.forgotten_until)
+        messages = {
+            message: at for message, at in self.said.items() if tick_of(message.slot) == attempt.slot.tick
+        }
+        return BusMessages(attempt, messages, self.forgotten_until)
 
     def answers(self, entropy: Entropy) -> Answers:
         """Return each operator's response: what it observed or signed in time, why it refused, or that it was late."""
-        attempt, said = self.attempt, self.said
+        attempt, messages = self.attempt, self.said
         end_ms = (attempt.deadline + 1) * SECOND_MS
-        proven = proven_attestations(attempt, said, entropy)
-        in_time = {one: at for one, at in said.items() if at < end_ms}
+        proven = proven_attestations(attempt, messages, entropy)
+        in_time = {message: at for message, at in messages.items() if at < end_ms}
         observed = first_observations(attempt, in_time)
         # Ignore a refusal if the operator submitted an observation afterwards.
         problems = {
-            who: one
-            for who, one in self._refusals().items()
-            if who not in observed or (one.at or 0.0) * SECOND_MS > said[observed[who]]
+            operator: refusal
+            for operator, refusal in self._refusals().items()
+            if operator not in observed or (refusal.at or 0.0) * SECOND_MS > messages[observed[operator]]
         }
         problems |= self._forgeries(proven)
-        own = {one: digest for one, digest in proven.items() if one.inputs_hash == attempt.inputs.hash}
-        signed = signed_results({one: digest for one, digest in own.items() if one in in_time}, said)
-        for one in own:
-            if one not in in_time:
-                detail = f"{said[one] // SECOND_MS - attempt.deadline} s after the deadline"
-                late = Problem(Reason.LATE.code, Source.BUS, detail, said[one] / SECOND_MS)
-                problems[one.operator] = late
+        matching = {
+            attestation: digest
+            for attestation, digest in proven.items()
+            if attestation.inputs_hash == attempt.inputs.hash
+        }
+        signed = signed_results(
+            {attestation: digest for attestation, digest in matching.items() if attestation in in_time},
+            messages,
+        )
+        for attestation in matching:
+            if attestation not in in_time:
+                detail = f"{messages[attestation] // SECOND_MS - attempt.deadline} s after the deadline"
+                late = Problem(Reason.LATE.code, Source.BUS, detail, messages[attestation] / SECOND_MS)
+                problems[attestation.operator] = late
         return Answers(
             {
-                who: Answer(
-                    observed[who].observation.value if who in observed else None,
-                    signed=signed.get(who, ()),
-                    problem=problems.get(who),
+                operator: Answer(
+                    observed[operator].observation.value if operator in observed else None,
+                    signed=signed.get(operator, ()),
+                    problem=problems.get(operator),
                 )
-                for who in dict.fromkeys([*signed, *observed, *problems])
+                for operator in dict.fromkeys([*signed, *observed, *problems])
             },
             is_complete=self.asked_at is not None and self.is_complete,
             # If earlier requests may have been lost, a request after the deadline may not have been the first.
@@ -177,30 +194,32 @@ class BusMessages:
 
     def _forgeries(self, proven: Collection[Attestation]) -> dict[Address, Problem]:
         """Return a problem for each member that has attestations for this attempt, none of them validly signed."""
-        honest, attempt = {one.operator for one in proven}, self.attempt
-        about = (attempt.table.operator_set, attempt.inputs.hash)
+        valid_signers, attempt = {attestation.operator for attestation in proven}, self.attempt
+        attempt_key = (attempt.table.operator_set, attempt.inputs.hash)
         return {
-            one.operator: Problem(Reason.INVALID_SIGNATURE.code, Source.BUS, at=at / SECOND_MS)
-            for one, at in self.said.items()
-            if isinstance(one, Attestation)
-            and one.operator not in honest
-            and attempt.table.index_of(one.operator) is not None
-            and (one.operator_set, one.inputs_hash) == about
+            attestation.operator: Problem(Reason.INVALID_SIGNATURE.code, Source.BUS, at=at / SECOND_MS)
+            for attestation, at in self.said.items()
+            if isinstance(attestation, Attestation)
+            and attestation.operator not in valid_signers
+            and attempt.table.index_of(attestation.operator) is not None
+            and (attestation.operator_set, attestation.inputs_hash) == attempt_key
             # A speculative signature made against a different operator table is not a forgery.
-            and not (is_ahead(one) and one.reference_timestamp != attempt.table.reference_timestamp)
+            and not (
+                is_ahead(attestation) and attestation.reference_timestamp != attempt.table.reference_timestamp
+            )
         }
 
     def _refusals(self) -> dict[Address, Problem]:
         """Return each operator's latest informative refusal as a problem."""
         problems: dict[Address, Problem] = {}
-        refusals = [one for one in self.said if isinstance(one, Refusal)]
-        was_ahead = any(map(is_ahead, self.said))
-        for one in sorted(refusals, key=self.said.__getitem__):
-            reason = reason_by_code(one.reason_code)
-            is_unable = was_ahead and reason in UNABLE_AHEAD
-            code = Reason.NOT_AHEAD.code if is_unable else one.reason_code
-            problem = Problem(code, Source.BUS, one.detail, self.said[one] / SECOND_MS)
-            before = problems.get(one.operator)
-            if before is None or says_more(problem.reason, before.reason):
-                problems[one.operator] = problem
+        refusals = [message for message in self.said if isinstance(message, Refusal)]
+        was_speculative = any(map(is_ahead, self.said))
+        for message in sorted(refusals, key=self.said.__getitem__):
+            reason = reason_by_code(message.reason_code)
+            is_unable = was_speculative and reason in UNABLE_AHEAD
+            code = Reason.NOT_AHEAD.code if is_unable else message.reason_code
+            problem = Problem(code, Source.BUS, message.detail, self.said[message] / SECOND_MS)
+            previous = problems.get(message.operator)
+            if previous is None or says_more(problem.reason, previous.reason):
+                problems[message.operator] = problem
         return problems

@@ -43,30 +43,30 @@ WITHOUT_TABLE = frozenset({Reason.TABLE_UNAVAILABLE, Reason.TABLE_DISABLED, Reas
 LoggedAttempt = AttemptEvents[LoggedEvent]
 
 
-async def attempt_of(log: EventLog, found: LoggedAttempt) -> PhaseAttempt:
+async def attempt_of(log: EventLog, events: LoggedAttempt) -> PhaseAttempt:
     """Build a `PhaseAttempt` from its events, with its status at the chain's current time.
 
     Raises ChainError, including when the operator table cannot be read.
     """
-    chain, started, last = log.chain, found.started, found.last
-    workflow = await log.workflow_of(found.execution)
+    chain, started, last = log.chain, events.started, events.last
+    workflow = await log.workflow_of(events.execution)
     phase = workflow.definition.phases[started.phase_index]
     table = await chain.operator_table(started.operator_set, started.reference_timestamp)
     slot = phase_slot(chain.chain_id, chain.state_machine, started)
     certified = reported_at = None
-    if last is not None and found.completed is not None:
-        done = found.completed
-        certified = CertifiedResult(done.round, done.result, await log.time_of(last.block))
+    if last is not None and events.completed is not None:
+        completed = events.completed
+        certified = CertifiedResult(completed.round, completed.result, await log.time_of(last.block))
     elif last is not None and isinstance(last.event, PhaseTimedOut):
         reported_at = await log.time_of(last.block)
     return PhaseAttempt(
         slot,
         phase,
         table,
-        found.inputs(phase),
-        await log.time_of(found.first.block),
+        events.inputs(phase),
+        await log.time_of(events.first.block),
         started.deadline,
-        status_at(found.execution.phase(started.phase_index), log.now),
+        status_at(events.execution.phase(started.phase_index), log.now),
         log.now,
         started.waiting,
         reported_at,
@@ -83,15 +83,15 @@ class Archive(Chain, Protocol):
 
 
 async def certificate_of(
-    chain: Archive, attempt: PhaseAttempt, found: LoggedAttempt
+    chain: Archive, attempt: PhaseAttempt, events: LoggedAttempt
 ) -> AnyCertificate | None:
     """Extract the attempt's certificate from calldata. Return None if there is no result or no certificate is found."""
-    done, last = found.completed, found.last
-    data = None if done is None or last is None else await chain.calldata_of(last.tx_hash)
-    if done is None or data is None:
+    completed, last = events.completed, events.last
+    data = None if completed is None or last is None else await chain.calldata_of(last.tx_hash)
+    if completed is None or data is None:
         return None
-    about = attempt.message_hash(done.round, done.result)
-    return certificate_in(data, done, about, attempt.table, default_backend())
+    signed_hash = attempt.message_hash(completed.round, completed.result)
+    return certificate_in(data, completed, signed_hash, attempt.table, default_backend())
 
 
 def timed_out(
@@ -99,23 +99,27 @@ def timed_out(
 ) -> list[LoggedAttempt]:
     """Return the timed-out attempts with a deadline at or after `since`, optionally only for the given executions."""
     return [
-        one
-        for one in log.attempts()
-        if one.is_timed_out(log.now)
-        and one.started.deadline >= since
-        and (executions is None or one.started.execution_id in executions)
+        attempt
+        for attempt in log.attempts()
+        if attempt.is_timed_out(log.now)
+        and attempt.started.deadline >= since
+        and (executions is None or attempt.started.execution_id in executions)
     ]
 
 
 async def latest_attempts(log: EventLog, found: Sequence[LoggedAttempt], limit: int) -> list[PhaseAttempt]:
     """Build the last `limit` of the given attempts, latest first. Raises ChainError."""
-    return [await attempt_of(log, one) for one in reversed(found[-limit:])]
+    return [await attempt_of(log, events) for events in reversed(found[-limit:])]
 
 
 async def attempts_at(log: EventLog, execution_id: ExecutionId, index: PhaseIndex) -> list[PhaseAttempt]:
     """Return every attempt at one phase of an execution, in order. Raises ChainError."""
-    mine = [one for one in log.for_executions({execution_id}).attempts() if one.started.phase_index == index]
-    return [await attempt_of(log, one) for one in mine]
+    phase_attempts = [
+        events
+        for events in log.for_executions({execution_id}).attempts()
+        if events.started.phase_index == index
+    ]
+    return [await attempt_of(log, events) for events in phase_attempts]
 
 
 async def task_attempt(chain: Chain, mailbox: TaskMailbox, task: TaskView) -> PhaseAttempt:
@@ -150,28 +154,28 @@ class EndedAttempts:
     others.
     """
 
-    async def phases(self, wanted: Collection[WorkflowId] | None) -> list[PhaseAttempt]:
+    async def phases(self, workflow_ids: Collection[WorkflowId] | None) -> list[PhaseAttempt]:
         """Return the ended attempts of the given workflows, or of all workflows if None. Raises ChainError."""
         return await self._read(
-            (found.started.operator_set, partial(self._phase, found))
-            for found in self.log.attempts()
-            if (found.completed is not None or found.is_timed_out(self.log.now))
-            and found.started.deadline >= self.since
-            and (wanted is None or found.execution.workflow_id in wanted)
+            (events.started.operator_set, partial(self._phase, events))
+            for events in self.log.attempts()
+            if (events.completed is not None or events.is_timed_out(self.log.now))
+            and events.started.deadline >= self.since
+            and (workflow_ids is None or events.execution.workflow_id in workflow_ids)
         )
 
-    async def _phase(self, found: LoggedAttempt) -> PhaseAttempt | None:
+    async def _phase(self, events: LoggedAttempt) -> PhaseAttempt | None:
         """Read one attempt. Return None if it ended too early, or timed out on a condition that may never have been
         met.
         """
-        done, last = found.completed, found.last
-        if done is None or last is None:
-            attempt = await attempt_of(self.log, found)
+        completed, last = events.completed, events.last
+        if completed is None or last is None:
+            attempt = await attempt_of(self.log, events)
             return None if attempt.plan.gated and not attempt.is_condition_met else attempt
         if await self.log.time_of(last.block) < self.since:
             return None
-        attempt = await attempt_of(self.log, found)
-        return _signed_by(attempt, await certificate_of(self.chain, attempt, found))
+        attempt = await attempt_of(self.log, events)
+        return _signed_by(attempt, await certificate_of(self.chain, attempt, events))
 
     async def tasks(self, mailbox: EvmTaskMailbox) -> list[PhaseAttempt]:
         """Return the TaskMailbox tasks that were verified or have expired. Raises ChainError."""
@@ -180,20 +184,20 @@ class EndedAttempts:
         async for _, found in in_ranges(mailbox.events, first, head.number):
             events += found
         answers = {
-            one.event.task_hash: (one.block, one.event)
-            for one in events
-            if isinstance(one.event, TaskVerified)
+            logged.event.task_hash: (logged.block, logged.event)
+            for logged in events
+            if isinstance(logged.event, TaskVerified)
         }
         read = await self._read(
             (
-                one.event.operator_set,
-                partial(self._task, mailbox, one.block, one.event, answer, head.timestamp),
+                logged.event.operator_set,
+                partial(self._task, mailbox, logged.block, logged.event, answer, head.timestamp),
             )
-            for one in events
-            if isinstance(one.event, TaskCreated)
-            and ((answer := answers.get(one.event.task_hash)) or one.event.deadline < head.timestamp)
+            for logged in events
+            if isinstance(logged.event, TaskCreated)
+            and ((answer := answers.get(logged.event.task_hash)) or logged.event.deadline < head.timestamp)
         )
-        return [one for one in read if one.ended_at >= self.since]
+        return [attempt for attempt in read if attempt.ended_at >= self.since]
 
     async def _task(
         self,
@@ -219,21 +223,21 @@ class EndedAttempts:
             return expired
         mined, event = answer
         certified = CertifiedResult(Round(0), event.result, await self.log.time_of(mined))
-        about = expired.message_hash(Round(0), event.result)
-        certificate = checked(event.certificate, about, expired.table, default_backend())
+        signed_hash = expired.message_hash(Round(0), event.result)
+        certificate = checked(event.certificate, signed_hash, expired.table, default_backend())
         return _signed_by(replace(expired, status=PhaseStatus.COMPLETED, certified=certified), certificate)
 
     async def _read(
-        self, wanted: Iterable[tuple[OperatorSetId, Callable[[], Awaitable[PhaseAttempt | None]]]]
+        self, reads: Iterable[tuple[OperatorSetId, Callable[[], Awaitable[PhaseAttempt | None]]]]
     ) -> list[PhaseAttempt]:
         """Read the attempts concurrently, skipping those whose operator table cannot be read."""
-        free = asyncio.Semaphore(AT_ONCE)
+        semaphore = asyncio.Semaphore(AT_ONCE)
 
         async def one(
             operator_set: OperatorSetId, read: Callable[[], Awaitable[PhaseAttempt | None]]
         ) -> PhaseAttempt | None:
             try:
-                async with free:
+                async with semaphore:
                     return await read()
             except ChainError as error:
                 if error.reason not in WITHOUT_TABLE:
@@ -242,7 +246,7 @@ class EndedAttempts:
                 return None
 
         async with asyncio.TaskGroup() as group:
-            tasks = [group.create_task(one(*each)) for each in wanted]
+            tasks = [group.create_task(one(*arguments)) for arguments in reads]
         return [found for task in tasks if (found := task.result()) is not None]
 
 

@@ -58,8 +58,8 @@ class DeliveryState:
     @property
     def cause(self) -> Reason:
         """The failure reason: the aggregator's own reason if its error starts with one, otherwise CONSUMER_FAILED."""
-        own = (one for one in Reason if self.error.startswith(one.summary))
-        return next(own, Reason.CONSUMER_FAILED)
+        matches = (reason for reason in Reason if self.error.startswith(reason.summary))
+        return next(matches, Reason.CONSUMER_FAILED)
 
     def sentence(self, phase: int) -> str:
         """Return the sentence that `hourglass why` prints for this delivery."""
@@ -73,9 +73,9 @@ class DeliveryState:
             where += f": its block is not finalized yet ({self.blocks_left} blocks to go)"
         elif self.blocks_left:
             where += f": waiting for {self.blocks_left} more confirmations"
-        then = f" ({self.next_step})" if self.next_step else ""
-        trouble = f": {self.error}{then}" if self.error else ""
-        return f"not delivered yet to {self.consumer}{where}{trouble}"
+        next_step = f" ({self.next_step})" if self.next_step else ""
+        error_suffix = f": {self.error}{next_step}" if self.error else ""
+        return f"not delivered yet to {self.consumer}{where}{error_suffix}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -109,32 +109,37 @@ async def delivery_states(
         return None
     execution = log.execution(execution_id)
     phases = (await log.workflow_of(execution)).definition.phases
-    done = {
-        one.event.phase_index: one.block
-        for one in log.for_executions({execution_id}).events
-        if isinstance(one.event, PhaseCompleted) and not phases[one.event.phase_index].is_stream
+    completion_blocks = {
+        logged.event.phase_index: logged.block
+        for logged in log.for_executions({execution_id}).events
+        if isinstance(logged.event, PhaseCompleted) and not phases[logged.event.phase_index].is_stream
     }
     workflow, number = execution.workflow_id, 0
     states: dict[int, DeliveryState] = {}
-    for phase in done:
+    for phase in completion_blocks:
         consumer = await deliveries.consumer_of(workflow, phase)
         if consumer is not None:
             number = number or await deliveries.number_of(execution_id)
             is_delivered = await deliveries.is_delivered(workflow, phase, number)
             states[phase] = DeliveryState(consumer.account, is_delivered)
     if not all(state.is_delivered for state in states.values()):
-        for one in await asyncio.to_thread(ask_of_deliveries, network, execution_id):
-            if (state := states.get(one["phase"])) is not None:
-                states[one["phase"]] = _explained(state, one)
-    found: States = {phase: (state,) for phase, state in states.items()}
+        for report in await asyncio.to_thread(ask_of_deliveries, network, execution_id):
+            if (state := states.get(report["phase"])) is not None:
+                states[report["phase"]] = _explained(state, report)
+    all_states: States = {phase: (state,) for phase, state in states.items()}
     if network.chains:
         number = number or await deliveries.number_of(execution_id)
-        for phase, elsewhere in await _remote_states(chain, network, execution_id, workflow, number, done):
-            found[phase] = (*found.get(phase, ()), elsewhere)
-    if any(one.is_stream for one in phases) and execution.status is ExecutionStatus.RUNNING:
+        for phase, remote_state in await _remote_states(
+            chain, network, execution_id, workflow, number, completion_blocks
+        ):
+            all_states[phase] = (*all_states.get(phase, ()), remote_state)
+    if (
+        any(phase_definition.is_stream for phase_definition in phases)
+        and execution.status is ExecutionStatus.RUNNING
+    ):
         for phase, feed in await asyncio.to_thread(_feed_deliveries, network, execution_id):
-            found[phase] = (*found.get(phase, ()), feed)
-    return found
+            all_states[phase] = (*all_states.get(phase, ()), feed)
+    return all_states
 
 
 def _feed_deliveries(
@@ -142,17 +147,17 @@ def _feed_deliveries(
 ) -> list[tuple[PhaseIndex, FeedDelivery]]:
     """Query the aggregators for the state of each of the execution's stream feeds."""
     token = token_of(network)
-    told = [one for url in network.aggregators for one in ask_feeds(url, execution_id, token)]
-    told.sort(key=lambda one: FEED_STATES.get(one["state"], 0))
-    best = {(one["phase"], one["chain_id"]): one for one in told}
+    reports = [report for url in network.aggregators for report in ask_feeds(url, execution_id, token)]
+    reports.sort(key=lambda report: FEED_STATES.get(report["state"], 0))
+    best = {(report["phase"], report["chain_id"]): report for report in reports}
     return [
         (
             phase,
             FeedDelivery(
-                Address.parse(one["feed"]), one["state"] == UP_TO_DATE, one["error"], chain_id=chain
+                Address.parse(report["feed"]), report["state"] == UP_TO_DATE, report["error"], chain_id=chain
             ),
         )
-        for (phase, chain), one in sorted(best.items())
+        for (phase, chain), report in sorted(best.items())
     ]
 
 
@@ -162,7 +167,7 @@ async def _remote_states(
     execution_id: ExecutionId,
     workflow: WorkflowId,
     number: int,
-    done: Mapping[PhaseIndex, BlockNumber],
+    completion_blocks: Mapping[PhaseIndex, BlockNumber],
 ) -> list[tuple[PhaseIndex, DeliveryState]]:
     """Read the delivery states on destination chains. An unreachable chain is reported in the state's `error`.
 
@@ -170,56 +175,62 @@ async def _remote_states(
     """
     reports = await open_reports(chain, network.chain)
     assert reports is not None, "settings with destination chains always configure the Reports contract"
-    newest = (await chain.head()).number
-    told: dict[tuple[int, int], dict[str, Any]] | None = None
+    head_block = (await chain.head()).number
+    aggregator_reports: dict[tuple[int, int], dict[str, Any]] | None = None
     states = []
-    for named in network.chains:
-        async with open_remote(named.settings(), monotonic=True) as remote:
-            for phase, completed in done.items():
+    for destination in network.chains:
+        async with open_remote(destination.settings(), monotonic=True) as remote:
+            for phase, completed in completion_blocks.items():
                 consumer = await reports.consumer_of(workflow, phase, remote.chain_id)
                 if consumer is None:
                     continue
-                wanted = consumer.confirmations or 0
+                confirmations = consumer.confirmations or 0
                 state = DeliveryState(consumer.account, False, chain_id=remote.chain_id)
                 try:
                     if await is_settled(reports, remote, workflow, phase, number):
                         state = replace(state, is_delivered=True)
                     else:
-                        left = max(0, completed - await last_final_block(chain, wanted, newest))
-                        state = replace(state, blocks_left=left, needs_finality=wanted == UNTIL_FINALIZED)
+                        left = max(0, completed - await last_final_block(chain, confirmations, head_block))
+                        state = replace(
+                            state, blocks_left=left, needs_finality=confirmations == UNTIL_FINALIZED
+                        )
                 except ChainError as error:
                     state = replace(state, error=f"{error.reason.summary} {error.detail}")
                 if not state.is_delivered:
-                    if told is None:
-                        told = await asyncio.to_thread(_ask_of_other_chains, network, execution_id)
-                    if (known := told.get((phase, remote.chain_id))) is not None and known["error"]:
-                        state = _explained(state, known)
+                    if aggregator_reports is None:
+                        aggregator_reports = await asyncio.to_thread(
+                            _ask_of_other_chains, network, execution_id
+                        )
+                    if (report := aggregator_reports.get((phase, remote.chain_id))) is not None and report[
+                        "error"
+                    ]:
+                        state = _explained(state, report)
                 states.append((phase, state))
     return states
 
 
-def _explained(state: DeliveryState, told: dict[str, Any]) -> DeliveryState:
+def _explained(state: DeliveryState, report: dict[str, Any]) -> DeliveryState:
     """Return the state with the error and next step from an aggregator's report."""
-    match told["state"]:
+    match report["state"]:
         case "given up":
-            next_step = f"given up after {told['tries']} tries"
+            next_step = f"given up after {report['tries']} tries"
         case "declined":
-            next_step = UNTRUSTED if told["error"].startswith(STRANGERS) else DECLINED
+            next_step = UNTRUSTED if report["error"].startswith(STRANGERS) else DECLINED
         case _:
-            next_step = f"next retry in {told['next_try_in_s']} s"
-    return replace(state, error=told["error"], next_step=next_step)
+            next_step = f"next retry in {report['next_try_in_s']} s"
+    return replace(state, error=report["error"], next_step=next_step)
 
 
 def ask_of_deliveries(network: NetworkConfig, execution_id: ExecutionId) -> list[dict[str, Any]]:
     """Return the delivery reports of the first aggregator that reports a failure, or else the first non-empty reports."""
     token = token_of(network)
-    found: list[dict[str, Any]] = []
+    fallback: list[dict[str, Any]] = []
     for url in network.aggregators:
-        known = ask_deliveries(url, execution_id, token)
-        if any(one["error"] for one in known):
-            return known
-        found = found or known
-    return found
+        reports = ask_deliveries(url, execution_id, token)
+        if any(report["error"] for report in reports):
+            return reports
+        fallback = fallback or reports
+    return fallback
 
 
 def _ask_of_other_chains(
@@ -230,8 +241,8 @@ def _ask_of_other_chains(
     """
     token, found = token_of(network), dict[tuple[int, int], dict[str, Any]]()
     for url in network.aggregators:
-        for one in ask_remote_deliveries(url, execution_id, token):
-            which = one["phase"], one["chain_id"]
-            if which not in found or one["error"]:
-                found[which] = one
+        for report in ask_remote_deliveries(url, execution_id, token):
+            key = report["phase"], report["chain_id"]
+            if key not in found or report["error"]:
+                found[key] = report
     return found

@@ -68,16 +68,24 @@ async def logs(
     In JSON output, `data` contains complete results and the last object has a `cursor`. Pass the cursor to --since with
     the same options to resume from that point, even after a restart or a reorg.
     """
-    named = one_of(execution, execution_id)
-    if workflow_id is None and named is None:
+    execution_text = one_of(execution, execution_id)
+    if workflow_id is None and execution_text is None:
         raise typer.BadParameter("Name an execution, or a workflow with --workflow.")
     # Imported lazily, because shell completion loads this module and the records package is slow to import.
     from hourglass.cli.executions.timeline import Asked, print_timeline
 
     names = context.network.names
-    who = None if operator is None else str(operator_of(operator, names))
-    one = None if named is None else await execution_known(named, context.network.chain)
-    by = None if who is None else names.get(who, who)
-    most = LATEST if limit is None and since is None and output is not Format.json else limit
-    work = print_timeline(context, Asked(workflow_id, one, phase, by, since, most), log or (), follow, output)
+    operator_address = None if operator is None else str(operator_of(operator, names))
+    resolved_id = (
+        None if execution_text is None else await execution_known(execution_text, context.network.chain)
+    )
+    operator_name = None if operator_address is None else names.get(operator_address, operator_address)
+    max_executions = LATEST if limit is None and since is None and output is not Format.json else limit
+    work = print_timeline(
+        context,
+        Asked(workflow_id, resolved_id, phase, operator_name, since, max_executions),
+        log or (),
+        follow,
+        output,
+    )
     await (until_told_to_stop(work) if follow else work)

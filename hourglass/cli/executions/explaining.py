@@ -41,9 +41,9 @@ async def explain(
         if phase is not None:
             workflow = await log.workflow_of(log.execution(execution_id))
             index = phase_of(workflow.definition, phase)
-        found = await explain_execution(log, sources, execution_id, index, attempt)
+        explanation = await explain_execution(log, sources, execution_id, index, attempt)
         states = await delivery_states(chain, log, network, execution_id) or {}
-    return as_row(_with_delivery(found, states, index), network.names)
+    return as_row(_with_delivery(explanation, states, index), network.names)
 
 
 async def _about_schedule(context: Context, address: str) -> dict[str, Any]:
@@ -54,41 +54,50 @@ async def _about_schedule(context: Context, address: str) -> dict[str, Any]:
             f"{address} may be a schedule's address, but `chain.schedules` is not set in the network file."
         )
     deliveries = await open_deliveries(schedules.chain, context.network.chain)
-    found = (await inquire(schedules, address_of(address), deliveries)).standing
-    cause = None if found.cause is None else found.cause.code
-    told = {"sentence": found.sentence, "cause": cause, "advice": found.advice, "schedule": address}
-    return told | WITHOUT_EXECUTION
+    state = (await inquire(schedules, address_of(address), deliveries)).standing
+    cause = None if state.cause is None else state.cause.code
+    row = {"sentence": state.sentence, "cause": cause, "advice": state.advice, "schedule": address}
+    return row | WITHOUT_EXECUTION
 
 
 def _with_delivery(
-    found: Explanation, states: Mapping[int, tuple[DeliveryState, ...]], asked: PhaseIndex | None
+    explanation: Explanation,
+    states: Mapping[int, tuple[DeliveryState, ...]],
+    requested_phase: PhaseIndex | None,
 ) -> Explanation:
     """Add a failed or pending delivery to the explanation, because a consumer can reject a completed phase's result.
 
     If `requested_phase` is None, the deliveries of all phases are considered.
     """
-    explained = None if asked is None or found.verdict is None else found.verdict.attempt.slot.phase_index
+    explained = (
+        None
+        if requested_phase is None or explanation.verdict is None
+        else explanation.verdict.attempt.slot.phase_index
+    )
     relevant = [
-        (phase, state) for phase, known in states.items() for state in known if explained in (None, phase)
+        (phase, state)
+        for phase, phase_states in states.items()
+        for state in phase_states
+        if explained in (None, phase)
     ]
     for phase, state in relevant:
         if state.has_failed:
-            sentence = f"{found.sentence} {state.sentence(phase)}"
-            return replace(found, sentence=sentence, cause=found.cause or state.cause)
+            sentence = f"{explanation.sentence} {state.sentence(phase)}"
+            return replace(explanation, sentence=sentence, cause=explanation.cause or state.cause)
     for phase, state in relevant:
         if state.blocks_left:
             # Waiting for finality is not a failure, so no cause is set.
-            return replace(found, sentence=f"{found.sentence} {state.sentence(phase)}")
-    return found
+            return replace(explanation, sentence=f"{explanation.sentence} {state.sentence(phase)}")
+    return explanation
 
 
-def as_row(found: Explanation, names: dict[str, str]) -> dict[str, Any]:
+def as_row(explanation: Explanation, names: dict[str, str]) -> dict[str, Any]:
     """Convert an explanation to JSON. Weights are decimal strings, because they can exceed the precision of JSON
     numbers.
     """
-    verdict, cause = found.verdict, found.cause
+    verdict, cause = explanation.verdict, explanation.cause
     row: dict[str, Any] = {
-        "sentence": found.sentence,
+        "sentence": explanation.sentence,
         "cause": None if cause is None else cause.code,
         "advice": "" if cause is None else cause.advice,
     }
@@ -106,8 +115,12 @@ def as_row(found: Explanation, names: dict[str, str]) -> dict[str, Any]:
         "stake_signed": str(verdict.stake_signed),
         "stake_total": str(verdict.stake_total),
         "ticks": [
-            {"tick": one.attempt.slot.tick, "status": one.attempt.status.name, "cause": one.code or None}
-            for one in verdict.ticks
+            {
+                "tick": tick_verdict.attempt.slot.tick,
+                "status": tick_verdict.attempt.status.name,
+                "cause": tick_verdict.code or None,
+            }
+            for tick_verdict in verdict.ticks
         ],
         "proofs": VerdictText(verdict, names).proofs(),
     }

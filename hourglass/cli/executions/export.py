@@ -60,8 +60,8 @@ async def export(
     no secrets.
     """
     network = context.network
-    found = await execution_known(execution, network.chain)
-    path = file or Path(found.hex()[:NAMED_BY] + (PAGE_SUFFIX if html else SUFFIX))
+    execution_id = await execution_known(execution, network.chain)
+    path = file or Path(execution_id.hex()[:NAMED_BY] + (PAGE_SUFFIX if html else SUFFIX))
     # Never overwrite a regular file, which may hold messages that the bus has since dropped. Pipes and terminals are
     # fine.
     if path.is_file():
@@ -69,9 +69,9 @@ async def export(
     counts: dict[str, int] = {}
     with working("Reading the chain and the bus" if not html else "Querying the aggregators"):
         if html:
-            data = _page(network, found.hex())
+            data = _page(network, execution_id.hex())
         else:
-            recording = await read_recording(network, found)
+            recording = await read_recording(network, execution_id)
             data = encode_recording(recording)
             counts = {"events": len(recording.events), "messages": len(recording.messages)}
     path.write_bytes(data)
@@ -84,20 +84,20 @@ async def read_recording(network: NetworkConfig, execution: ExecutionId) -> Reco
     Raises ChainError.
     """
     async with EvmChain.connect(network.chain) as chain:
-        whole = await read_from_bus(network, lambda bus: record(chain, bus, execution), WITHOUT_BUS)
-        return await record(chain, None, execution) if whole is None else whole
+        recording = await read_from_bus(network, lambda bus: record(chain, bus, execution), WITHOUT_BUS)
+        return await record(chain, None, execution) if recording is None else recording
 
 
 def _page(network: NetworkConfig, execution: str) -> bytes:
     """Fetch the execution's console page from the first aggregator that has it. Raises ConfigError(UNKNOWN_NAME)."""
-    token, refusals = token_of(network), []
+    token, failures = token_of(network), []
     for url in network.aggregators:
-        asked = request(f"{url}/console/executions/0x{execution}.html", token)
+        page_request = request(f"{url}/console/executions/0x{execution}.html", token)
         try:
-            return fetch(asked, PAGE_TIMEOUT_S, 3 * PAGE_TIMEOUT_S)
+            return fetch(page_request, PAGE_TIMEOUT_S, 3 * PAGE_TIMEOUT_S)
         except HttpStatusError as error:
-            refusals.append(f"{url} {REFUSALS.get(error.status, f'answers {error.status}')}")
+            failures.append(f"{url} {REFUSALS.get(error.status, f'answers {error.status}')}")
         except OSError as error:
-            refusals.append(f"{url} is unreachable: {error}")
-    said = "; ".join(refusals) or "the network's file lists no `aggregators`"
-    raise unknown_name(f"No aggregator returned a page for execution 0x{execution}: {said}.")
+            failures.append(f"{url} is unreachable: {error}")
+    reasons = "; ".join(failures) or "the network's file lists no `aggregators`"
+    raise unknown_name(f"No aggregator returned a page for execution 0x{execution}: {reasons}.")

@@ -54,9 +54,9 @@ class FeedUpdates:
                 return False
             await self.payer.send(updating(self.feed, proof), "Updating the feed")
         except ChainError as error:
-            if (said := str(error)) != self._told:
-                note(f"Could not update the feed with the price of {new.time}: {said}")
-            self._told = said
+            if (message := str(error)) != self._told:
+                note(f"Could not update the feed with the price of {new.time}: {message}")
+            self._told = message
             return False
         self._known, self._told = new, ""
         return True

@@ -30,7 +30,7 @@ T = TypeVar("T")
 
 @asynccontextmanager
 async def open_records(
-    network: NetworkConfig, logs: Sequence[Path] = (), about: ExecutionId | None = None
+    network: NetworkConfig, logs: Sequence[Path] = (), execution_id: ExecutionId | None = None
 ) -> AsyncIterator[tuple[EvmChain, EventLog, Sources]]:
     """Yield the chain client, an event log that has not been read yet, and the off-chain sources.
 
@@ -43,22 +43,22 @@ async def open_records(
             token_of(network),
             network.names,
             bus,
-            [] if about is None else read_logs(logs, [about]),
+            [] if execution_id is None else read_logs(logs, [execution_id]),
             await bn254_end(chain),
             _tell_bus_failure,
         )
         yield chain, EventLog(chain, on_progress=got_to, count=partial(executions_until, chain)), sources
 
 
-async def task_named(chain: EvmChain, network: NetworkConfig, named: ExecutionId) -> PhaseAttempt | None:
+async def task_named(chain: EvmChain, network: NetworkConfig, task_hash: ExecutionId) -> PhaseAttempt | None:
     """Return the TaskMailbox task with this hash as a phase attempt, or None if there is no such task."""
     mailbox = await open_mailbox(chain, network.chain)
-    task = None if mailbox is None else await mailbox.task(TaskHash(named))
+    task = None if mailbox is None else await mailbox.task(TaskHash(task_hash))
     return None if mailbox is None or task is None else await task_attempt(chain, mailbox, task)
 
 
 @asynccontextmanager
-async def bus_if_any(network: NetworkConfig, without: str = "") -> AsyncIterator[StreamReader | None]:
+async def bus_if_any(network: NetworkConfig, consequence: str = "") -> AsyncIterator[StreamReader | None]:
     """Yield a connection to the network's bus, or None if it is unavailable. A connection error prints a warning.
 
     `consequence` describes what the command's output lacks without the bus. If it is given, a network file without a
@@ -66,8 +66,8 @@ async def bus_if_any(network: NetworkConfig, without: str = "") -> AsyncIterator
     """
     log_only(logging.ERROR)
     if network.bus is None:
-        if without:
-            _tell("The network file has no `bus` setting.", without)
+        if consequence:
+            _tell("The network file has no `bus` setting.", consequence)
         yield None
         return
     from hourglass.bus.nats import NatsBus
@@ -76,31 +76,31 @@ async def bus_if_any(network: NetworkConfig, without: str = "") -> AsyncIterator
         try:
             bus = await stack.enter_async_context(NatsBus.connect(network.bus))
         except BusError as error:
-            _tell(f"Could not connect to the bus: {error}", without)
+            _tell(f"Could not connect to the bus: {error}", consequence)
             yield None
             return
         yield bus
 
 
 async def read_from_bus(
-    network: NetworkConfig, read: Callable[[StreamReader], Awaitable[T]], without: str
+    network: NetworkConfig, read: Callable[[StreamReader], Awaitable[T]], consequence: str
 ) -> T | None:
     """Call `read` with the bus and return its result. If the bus is unavailable or fails, warn and return None."""
-    async with bus_if_any(network, without) as bus:
+    async with bus_if_any(network, consequence) as bus:
         if bus is None:
             return None
         try:
             return await read(bus)
         except BusError as error:
-            _tell_bus_failure(error, without)
+            _tell_bus_failure(error, consequence)
             return None
 
 
-def _tell_bus_failure(error: BusError, without: str = "") -> None:
-    _tell(f"Could not finish reading from the bus: {error}", without)
+def _tell_bus_failure(error: BusError, consequence: str = "") -> None:
+    _tell(f"Could not finish reading from the bus: {error}", consequence)
 
 
-def _tell(why: str, without: str) -> None:
+def _tell(problem: str, consequence: str) -> None:
     from hourglass.cli.common.screen import note
 
-    note(f"{why}\n{without}".rstrip())
+    note(f"{problem}\n{consequence}".rstrip())

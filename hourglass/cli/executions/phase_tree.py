@@ -25,11 +25,11 @@ def tree_of(title: str, rows: Sequence[Mapping[str, Any]]) -> Tree:
     """Build the tree, placing each phase under its dependency with the highest index."""
     tree = Tree(Text(title, style="bold"))
     nodes: dict[int, Tree] = {}
-    waiting = list(rows)
-    while waiting:
+    pending = list(rows)
+    while pending:
         # Phases may be defined in any order. The graph is acyclic, so at least one phase is always ready.
-        ready = next(row for row in waiting if all(one in nodes for one in row["after"]))
-        waiting.remove(ready)
+        ready = next(row for row in pending if all(one in nodes for one in row["after"]))
+        pending.remove(ready)
         above = nodes[max(ready["after"])] if ready["after"] else tree
         node = nodes[ready["phase"]] = above.add(_headline(ready))
         for line in _details(ready):
@@ -61,7 +61,7 @@ def _details(row: Mapping[str, Any]) -> list[Text]:
         )
     if row["signed by"]:
         lines.append(Text(f"signed by {', '.join(row['signed by'])}"))
-    lines += [Text(one) for one in map(_approvals, row.get("approvals", ()))]
+    lines += [Text(approval_line) for approval_line in map(_approvals, row.get("approvals", ()))]
     if row["ticks"]:
         lines.append(Text(f"ticks {row['ticks']}"))
     lines += [Text(line, style="red") for line in row["not counted"].splitlines()]
@@ -69,12 +69,15 @@ def _details(row: Mapping[str, Any]) -> list[Text]:
         lines.append(Text(f"result {row['result']}"))
     if row.get("delivery"):
         lines.append(Text(row["delivery"]))
-    lines += [Text(f"{one['what']} {one['transaction']}", style="dim") for one in row["transactions"]]
+    lines += [
+        Text(f"{transaction['what']} {transaction['transaction']}", style="dim")
+        for transaction in row["transactions"]
+    ]
     return lines
 
 
 def _approvals(state: Mapping[str, Any]) -> str:
-    approved, missing = (", ".join(state[which]) or "none" for which in ("approved", "missing"))
+    approved, missing = (", ".join(state[key]) or "none" for key in ("approved", "missing"))
     return f"{len(state['approved'])} of {state['required']} approvals: {approved}; missing: {missing}"
 
 

@@ -23,16 +23,20 @@ async def record(chain: Archive, bus: StreamReader | None, execution_id: Executi
     workflow = await log.workflow_of(log.execution(execution_id))
     certificates: dict[LoggedEvent, bytes] = {}
     tables = {}
-    for found in sorted(log.attempts(), key=lambda one: log.events.index(one.first)):
-        attempt = await attempt_of(log, found)
+    for attempt_events in sorted(log.attempts(), key=lambda item: log.events.index(item.first)):
+        attempt = await attempt_of(log, attempt_events)
         tables[attempt.table.operator_set, attempt.table.reference_timestamp] = attempt.table
-        certificate = await certificate_of(chain, attempt, found)
-        if found.last is not None and certificate is not None:
-            certificates[found.last] = certificate.encode()
+        certificate = await certificate_of(chain, attempt, attempt_events)
+        if attempt_events.last is not None and certificate is not None:
+            certificates[attempt_events.last] = certificate.encode()
     events = []
-    for one in log.events:
-        assert not isinstance(one.event, WorkflowRegistered), "an execution's log has no registration events"
-        events.append(RecordedEvent(await log.time_of(one.block), one.event, certificates.get(one, b"")))
+    for logged in log.events:
+        assert not isinstance(logged.event, WorkflowRegistered), (
+            "an execution's log has no registration events"
+        )
+        events.append(
+            RecordedEvent(await log.time_of(logged.block), logged.event, certificates.get(logged, b""))
+        )
     return Recording(
         chain_id=chain.chain_id,
         state_machine=chain.state_machine,
@@ -41,7 +45,9 @@ async def record(chain: Archive, bus: StreamReader | None, execution_id: Executi
         aggregators=await chain.aggregators(),
         events=tuple(events),
         tables=tuple(tables.values()),
-        messages=() if bus is None else await _messages(bus, execution_id, {which for which, _ in tables}),
+        messages=()
+        if bus is None
+        else await _messages(bus, execution_id, {operator_set for operator_set, _ in tables}),
     )
 
 
@@ -49,9 +55,11 @@ async def _messages(
     bus: StreamReader, execution_id: ExecutionId, sets: Iterable[OperatorSetId]
 ) -> tuple[RecordedMessage, ...]:
     """Read the execution's bus messages without duplicates, each with the time at which it first arrived."""
-    said = [
-        (recordable(one), int(at * SECOND_MS)) async for one, at in about_execution(bus, execution_id, sets)
+    received = [
+        (recordable(message), int(at * SECOND_MS))
+        async for message, at in about_execution(bus, execution_id, sets)
     ]
     return tuple(
-        RecordedMessage(at, one) for one, at in sorted(earliest(said).items(), key=lambda pair: pair[1])
+        RecordedMessage(at, message)
+        for message, at in sorted(earliest(received).items(), key=lambda pair: pair[1])
     )

@@ -74,24 +74,24 @@ async def replay(
     recording = _file_content(execution)
     if recording is None:
         with working("Reading the chain and the bus"):
-            found = await execution_known(execution, context.network.chain)
-            recording = await read_recording(context.network, found)
+            execution_id = await execution_known(execution, context.network.chain)
+            recording = await read_recording(context.network, execution_id)
     if handlers is None:
         await _replay(recording, output)
     else:
         await _rerun(recording, handlers, context, output)
 
 
-def _file_content(named: str) -> Recording | None:
+def _file_content(argument: str) -> Recording | None:
     """Load the recording file, or return None if no such file exists and the argument looks like an execution ID."""
-    path = Path(named)
-    if (named.startswith("0x") or BEGINNING.fullmatch(named)) and not path.exists():
+    path = Path(argument)
+    if (argument.startswith("0x") or BEGINNING.fullmatch(argument)) and not path.exists():
         return None
     try:
-        with path.open("rb") as opened:
-            return decode_recording(opened.read(MAX_FILE_BYTES + 1))
+        with path.open("rb") as file:
+            return decode_recording(file.read(MAX_FILE_BYTES + 1))
     except FileNotFoundError as error:
-        raise unknown_name(f"{named!r} is neither a file nor an execution's id.") from error
+        raise unknown_name(f"{argument!r} is neither a file nor an execution's id.") from error
 
 
 async def _replay(recording: Recording, output: Format) -> None:
@@ -99,7 +99,14 @@ async def _replay(recording: Recording, output: Format) -> None:
     with working("Replaying the execution"):
         attempts = await replay_attempts(recording, default_backend(), secrets.token_bytes)
     if output is Format.json:
-        show(output, "", [_row(definition, None), *(_row(one, at) for at in attempts for one in at.findings)])
+        show(
+            output,
+            "",
+            [
+                _row(definition, None),
+                *(_row(finding, replayed) for replayed in attempts for finding in replayed.findings),
+            ],
+        )
     else:
         workflow = recording.workflow
         _line(
@@ -109,8 +116,8 @@ async def _replay(recording: Recording, output: Format) -> None:
         _finding(definition)
         for attempt in attempts:
             _attempt(attempt)
-    found = [definition, *(one for attempt in attempts for one in attempt.findings)]
-    _conclude([one.verdict.value for one in found], "Bit-exact", output)
+    findings = [definition, *(finding for attempt in attempts for finding in attempt.findings)]
+    _conclude([finding.verdict.value for finding in findings], "Bit-exact", output)
 
 
 def _row(finding: ReplayFinding, replayed: ReplayedAttempt | None) -> dict[str, Any]:
@@ -149,17 +156,29 @@ async def _rerun(recording: Recording, spec: str, context: Context, output: Form
     with working("Running the handlers"), redirect_stdout(sys.stderr):
         past = await _past_chain(recording, context)
         tools = ReplayTools(recording.workflow, handlers, default_backend(), secrets.token_bytes, past)
-        found = await rerun(recording, workflow, tools)
-    if all(result.now == NO_TICKS for result in found):
+        results = await rerun(recording, workflow, tools)
+    if all(result.now == NO_TICKS for result in results):
         raise ConfigError(
             Reason.RECORDING_UNUSABLE,
             "There is nothing to compare: the recording has no phase result and no certified tick. The bus keeps "
             "ticks for a day at most, so export a stream while it is running.",
         )
     # The table shows only the results that do not match exactly. JSON output includes all results.
-    rows = [one for one in found if output is Format.json or one.verdict is not ReplayVerdict.EXACT]
-    show(output, f"{recording.workflow.definition.name}, {spec}", [_compared(one) for one in rows])
-    _conclude([one.verdict.value for one in found], "The new code matches the certified results", output)
+    rows = [
+        comparison
+        for comparison in results
+        if output is Format.json or comparison.verdict is not ReplayVerdict.EXACT
+    ]
+    show(
+        output,
+        f"{recording.workflow.definition.name}, {spec}",
+        [_compared(comparison) for comparison in rows],
+    )
+    _conclude(
+        [comparison.verdict.value for comparison in results],
+        "The new code matches the certified results",
+        output,
+    )
 
 
 async def _past_chain(recording: Recording, context: Context) -> PastChain | None:
@@ -183,18 +202,18 @@ async def _past_chain(recording: Recording, context: Context) -> PastChain | Non
     return PastChain(chain, None if settings.deliveries is None else Address.parse(settings.deliveries))
 
 
-def _compared(one: RerunResult) -> dict[str, Any]:
+def _compared(result: RerunResult) -> dict[str, Any]:
     return {
-        "phase": f"{one.phase_index} {one.phase}",
-        "attempt": one.attempt,
-        "tick": one.tick or "",
-        "recorded": one.recorded,
-        "now": one.now,
-        "verdict": one.verdict.value,
+        "phase": f"{result.phase_index} {result.phase}",
+        "attempt": result.attempt,
+        "tick": result.tick or "",
+        "recorded": result.recorded,
+        "now": result.now,
+        "verdict": result.verdict.value,
     }
 
 
-def _conclude(verdicts: Sequence[str], fine: str, output: Format) -> None:
+def _conclude(verdicts: Sequence[str], success_label: str, output: Format) -> None:
     count = Counter(verdicts)
     if output is Format.table:
         gaps = f", {count['gap']} could not be checked: the recording has gaps" if count["gap"] else ""
@@ -203,7 +222,7 @@ def _conclude(verdicts: Sequence[str], fine: str, output: Format) -> None:
         elif not count["exact"]:
             _line(f"\nNothing was compared{gaps}.", "bold yellow")
         else:
-            _line(f"\n{fine}: {count['exact']} of {len(verdicts)}{gaps}.", "bold")
+            _line(f"\n{success_label}: {count['exact']} of {len(verdicts)}{gaps}.", "bold")
     if count["differs"]:
         raise typer.Exit(Exit.FAILED)
 

@@ -126,12 +126,12 @@ async def status(
     """
     network = context.network
     filters = Filters(workflow, state, since, operator, limit)
-    named = one_of(execution, execution_id)
-    if named is not None and filters != Filters():
+    execution_text = one_of(execution, execution_id)
+    if execution_text is not None and filters != Filters():
         raise typer.BadParameter(
             "Filters apply only to the list of executions: remove either the filters or the execution ID."
         )
-    one = None if named is None else await execution_known(named, network.chain)
+    resolved_id = None if execution_text is None else await execution_known(execution_text, network.chain)
     from hourglass.chain.client import EvmChain
     from hourglass.extensions.delivery.contracts.execution_numbers import executions_until
     from hourglass.records.event_log import EventLog
@@ -140,18 +140,22 @@ async def status(
     log = EventLog(chain, on_progress=got_to, count=partial(executions_until, chain))
 
     def look() -> Awaitable[Seen]:
-        return _list(network, output, filters, log) if one is None else _phases(network, one, chain, log)
+        return (
+            _list(network, output, filters, log)
+            if resolved_id is None
+            else _phases(network, resolved_id, chain, log)
+        )
 
     first = await during("Querying the chain", look())
     is_plain = output is Format.json or not (watch or first[1])
     with nullcontext() if is_plain else _screen(watch) as draw:
-        async for title, stands, rows in repeated(look, first):
+        async for title, current_state, rows in repeated(look, first):
             if draw is None:
                 show(output, title, rows)
             else:
-                draw(_picture(title, stands, rows))
-            if not watch or stands in ENDED:
-                raise typer.Exit(ENDED.get(stands, Exit.FINE))
+                draw(_picture(title, current_state, rows))
+            if not watch or current_state in ENDED:
+                raise typer.Exit(ENDED.get(current_state, Exit.FINE))
 
 
 def _screen(live: bool) -> "AbstractContextManager[Callable[[RenderableType], None]]":
@@ -171,25 +175,25 @@ def _picture(title: str, state: str, rows: list[dict[str, Any]]) -> "RenderableT
     return tree_of(title, [{**row, "result": readable(row["result"])} for row in rows])
 
 
-async def repeated(look: Callable[[], Awaitable[T]], seen: T) -> AsyncIterator[T]:
+async def repeated(fetch: Callable[[], Awaitable[T]], snapshot: T) -> AsyncIterator[T]:
     """Yield the initial snapshot, then poll `fetch` and yield each result, backing off on errors.
 
     Raises HourglassError if polling keeps failing for `WATCH_ERROR_TIMEOUT_S`.
     """
-    pause_s, failing_s = WATCH_S, 0.0
-    yield seen
+    delay_s, failing_s = WATCH_S, 0.0
+    yield snapshot
     while True:
-        await asyncio.sleep(pause_s)
+        await asyncio.sleep(delay_s)
         try:
-            seen = await look()
+            snapshot = await fetch()
         except HourglassError:
-            failing_s += pause_s
+            failing_s += delay_s
             if failing_s >= PATIENCE_S:
                 raise
-            pause_s = min(2 * pause_s, LONGEST_PAUSE_S)
+            delay_s = min(2 * delay_s, LONGEST_PAUSE_S)
             continue
-        pause_s, failing_s = WATCH_S, 0.0
-        yield seen
+        delay_s, failing_s = WATCH_S, 0.0
+        yield snapshot
 
 
 async def _list(network: "NetworkConfig", output: Format, filters: Filters, log: "EventLog") -> Seen:
@@ -203,7 +207,7 @@ async def _list(network: "NetworkConfig", output: Format, filters: Filters, log:
     workflow, since = filters.workflow, filters.since
     position = None if since is None else ReadPosition.parse(since)
     is_id = workflow is not None and workflow.startswith("0x")
-    wanted = ExecutionFilter(
+    execution_filter = ExecutionFilter(
         WorkflowId(data_of(workflow, "--workflow")) if workflow and is_id else workflow,
         None if filters.state is None else ExecutionStatus[filters.state.name.upper()],
         None if since is None or position else since_of(since, (await log.chain.head()).timestamp),
@@ -211,22 +215,22 @@ async def _list(network: "NetworkConfig", output: Format, filters: Filters, log:
     )
 
     async def is_enough(log: "EventLog") -> bool:
-        return len(await listed(log, wanted)) >= filters.limit
+        return len(await listed(log, execution_filter)) >= filters.limit
 
     if position is not None:
         await log.read_since(BlockNumber(position.block))
-    elif wanted.since is not None:
-        await log.read_since(await block_at(log.chain, wanted.since))
+    elif execution_filter.since is not None:
+        await log.read_since(await block_at(log.chain, execution_filter.since))
     else:
         await log.read_latest(is_enough)
-    found = await listed(log, wanted)
+    found = await listed(log, execution_filter)
     shown, cursor = page_of(found, log, position, filters.limit)
-    rows = [one.row(await log.time_of(one.events[0].block)) for one in shown]
+    rows = [summary.row(await log.time_of(summary.events[0].block)) for summary in shown]
     if output is Format.json:
-        whole = [row | {"result": one.result} for one, row in zip(shown, rows, strict=True)]
-        rows = with_cursor(whole, cursor)
-    is_whole = log.is_whole or since is not None
-    title = f"{len(rows)} of {len(found)} executions" if is_whole else f"The latest {len(rows)} executions"
+        full_rows = [row | {"result": summary.result} for summary, row in zip(shown, rows, strict=True)]
+        rows = with_cursor(full_rows, cursor)
+    is_complete = log.is_whole or since is not None
+    title = f"{len(rows)} of {len(found)} executions" if is_complete else f"The latest {len(rows)} executions"
     return title, "", rows
 
 
@@ -239,16 +243,16 @@ async def _phases(
     from hourglass.cli.executions.delivery_states import delivery_states
     from hourglass.records.phase_rows import phase_rows, task_row
 
-    known = await asyncio.to_thread(ask_aggregators, network, execution_id)
+    aggregator_phases = await asyncio.to_thread(ask_aggregators, network, execution_id)
     mailbox = await open_mailbox(chain, network.chain)
     task = None if mailbox is None else await mailbox.task(TaskHash(execution_id))
     if task is not None:
-        row = task_row(task, known, network.names)
+        row = task_row(task, aggregator_phases, network.names)
         return f"Task 0x{execution_id.hex()}: {task.status.name}", task.status.name, [row]
     await log.read_execution(execution_id)
     execution = log.execution(execution_id)
     workflow = await log.workflow_of(execution)
-    rows = phase_rows(execution, log.events, workflow.definition, log.now, known, network.names)
+    rows = phase_rows(execution, log.events, workflow.definition, log.now, aggregator_phases, network.names)
     await _add_approvals(rows, network, execution_id, workflow.definition.phases)
     states = await delivery_states(chain, log, network, execution_id)
     if states is not None:
@@ -266,10 +270,10 @@ async def _add_approvals(
     from hourglass.records.approvals import approval_states, approvals_of, given_in
 
     waiting = [row for row in rows if row["seconds left"] != "" and approvals_of(phases[row["phase"]])]
-    told = await asyncio.to_thread(ask_for_approvals, network, execution_id) if waiting else []
+    approvals = await asyncio.to_thread(ask_for_approvals, network, execution_id) if waiting else []
     for row in waiting:
-        states = approval_states(phases[row["phase"]], given_in(told, row["phase"]))
-        row["approvals"] = [one.as_dict(network.names) for one in states]
+        states = approval_states(phases[row["phase"]], given_in(approvals, row["phase"]))
+        row["approvals"] = [state.as_dict(network.names) for state in states]
 
 
 def ask_for_approvals(network: "NetworkConfig", execution_id: "ExecutionId") -> list[dict[str, Any]]:
@@ -277,7 +281,7 @@ def ask_for_approvals(network: "NetworkConfig", execution_id: "ExecutionId") -> 
     from hourglass.monitoring.status_client import ask_approvals
 
     token = token_of(network)
-    return [one for url in network.aggregators for one in ask_approvals(url, execution_id, token)]
+    return [approval for url in network.aggregators for approval in ask_approvals(url, execution_id, token)]
 
 
 def ask_aggregators(network: "NetworkConfig", execution_id: "ExecutionId") -> list[dict[str, Any]]:
@@ -290,6 +294,6 @@ def ask_aggregators(network: "NetworkConfig", execution_id: "ExecutionId") -> li
     from hourglass.monitoring.status_client import ask_phases
 
     token, urls = token_of(network), network.aggregators[::-1]
-    with ThreadPoolExecutor() as at_once:
-        answers = at_once.map(lambda url: ask_phases(url, execution_id, token), urls)
-        return [phase for known in answers for phase in known or ()]
+    with ThreadPoolExecutor() as executor:
+        responses = executor.map(lambda url: ask_phases(url, execution_id, token), urls)
+        return [phase for phases in responses for phase in phases or ()]

@@ -77,8 +77,8 @@ async def stream(
     """
     log_only(logging.WARNING)
     network, chain = context.network, await context.chain()
-    found = await context.workflow(workflow)
-    index = stream_in(found.definition, phase)
+    registered = await context.workflow(workflow)
+    index = stream_in(registered.definition, phase)
     sources = Sources(network.aggregators, token_of(network), network.names)
     connection = Connection(chain, None, POLL_S, sources=sources)
     updates = None
@@ -92,7 +92,7 @@ async def stream(
         await updates.check()
 
     async def follow() -> None:
-        async with aclosing(proofs(connection, found, index, payload_of(payload))) as proven:
+        async with aclosing(proofs(connection, registered, index, payload_of(payload))) as proven:
             async for proof in proven:
                 if updates is None or await updates.bring(proof):
                     _print(proof, output)
@@ -106,7 +106,7 @@ def _print(proof: StreamProof, output: Format) -> None:
     signed = proof.signed
     value = read(signed.value)
     if output is Format.json:
-        told = {
+        row = {
             "time": signed.time,
             # Numbers are encoded as strings, because they can exceed the precision of JSON numbers.
             "value": value.whole if value.number is None else str(value.number),
@@ -114,6 +114,6 @@ def _print(proof: StreamProof, output: Format) -> None:
             "raw": "0x" + signed.value.hex(),
             "proof": "0x" + proof.encode().hex(),
         }
-        typer.echo(json.dumps(told))
+        typer.echo(json.dumps(row))
     else:
         say(f"{datetime.fromtimestamp(signed.time, UTC):%Y-%m-%d %H:%M:%S} UTC  {value.text}")

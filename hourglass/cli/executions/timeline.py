@@ -64,58 +64,60 @@ class _Reader:
         """Return the current timeline entries that match the filters."""
         executions = self.executions()
         found = await read_timeline(self.log, self.sources, executions, with_bus=self.execution is not None)
-        return [each for each in found if concerns(each, frozenset(executions), self.phase, self.operator)]
+        return [entry for entry in found if concerns(entry, frozenset(executions), self.phase, self.operator)]
 
 
 async def print_timeline(
-    context: Context, asked: Asked, log_options: Sequence[Path], follow: bool, output: Format
+    context: Context, query: Asked, log_options: Sequence[Path], follow: bool, output: Format
 ) -> None:
     """Print the current timeline. With `follow`, keep printing until cancelled. Raises ConfigError or ChainError."""
     network, files = context.network, log_files(context.file, log_options)
     async with open_records(network) as (chain, log, sources):
         with working("Reading the chain, the bus and logs"):
-            one = asked.execution
-            workflow = None if asked.workflow is None else await find_workflow(chain, network, asked.workflow)
-            if one is None:
+            execution_id = query.execution
+            workflow = None if query.workflow is None else await find_workflow(chain, network, query.workflow)
+            if execution_id is None:
                 assert workflow is not None, "an execution or a workflow is named"
-                head = await _read_workflow(log, workflow, asked)
+                head = await _read_workflow(log, workflow, query)
             else:
-                head = await log.read_execution(one)
-                mine = log.execution(one).workflow_id
+                head = await log.read_execution(execution_id)
+                mine = log.execution(execution_id).workflow_id
                 if workflow is not None and mine != workflow.workflow_id:
                     raise unknown_name(
-                        f"0x{one.hex()} is an execution of workflow 0x{mine.hex()}, not of {asked.workflow}."
+                        f"0x{execution_id.hex()} is an execution of workflow 0x{mine.hex()}, not of {query.workflow}."
                     )
-                workflow = await log.workflow_of(log.execution(one))
-            phase = None if asked.phase is None else phase_of(workflow.definition, asked.phase)
-            reader = _Reader(log, sources, one, workflow.workflow_id, phase, asked.operator)
+                workflow = await log.workflow_of(log.execution(execution_id))
+            phase = None if query.phase is None else phase_of(workflow.definition, query.phase)
+            reader = _Reader(log, sources, execution_id, workflow.workflow_id, phase, query.operator)
             logs = [LogReader(path, frozenset(reader.executions())) for path in files]
             sources.logs = [line for each in logs for line in each.lines()]
             timeline = await reader.timeline()
             depth = SETTLED.blocks(await measure_block_s(log.chain, await log.chain.head()))
-        shown = timeline if asked.since is None else _since(asked.since, timeline, log.now)
+        shown = timeline if query.since is None else _since(query.since, timeline, log.now)
         if not follow and output is Format.json:
-            show(output, "", with_cursor([one.row() for one in shown], all_read(timeline, head, depth)))
+            show(output, "", with_cursor([entry.row() for entry in shown], all_read(timeline, head, depth)))
             return
         _print_all(shown, output, all_read(timeline, head, depth))
         if follow:
             await _follow(reader, logs, set(timeline), BlockNumber(head + 1), output)
 
 
-async def _read_workflow(log: EventLog, workflow: RegisteredWorkflow, asked: Asked) -> BlockNumber:
+async def _read_workflow(log: EventLog, workflow: RegisteredWorkflow, query: Asked) -> BlockNumber:
     """Read the workflow's events as far back as the query requires, and return the head block number."""
-    which, limit = workflow.workflow_id, asked.limit
-    if asked.since is not None:
-        head = await log.read_since(await _first_block(log.chain, asked.since, workflow.definition))
+    workflow_id, limit = workflow.workflow_id, query.limit
+    if query.since is not None:
+        head = await log.read_since(await _first_block(log.chain, query.since, workflow.definition))
     else:
 
         async def is_enough(log: EventLog) -> bool:
-            is_full = limit is not None and len(log.executions_of(which)) >= limit
-            return is_full or log.has_registration(which)
+            is_full = limit is not None and len(log.executions_of(workflow_id)) >= limit
+            return is_full or log.has_registration(workflow_id)
 
         head = await log.read_latest(is_enough)
-    executions = log.executions_of(which)
-    if limit is not None and (len(executions) > limit or not (log.is_whole or log.has_registration(which))):
+    executions = log.executions_of(workflow_id)
+    if limit is not None and (
+        len(executions) > limit or not (log.is_whole or log.has_registration(workflow_id))
+    ):
         log.leave_out(executions[:-limit])
         from hourglass.cli.common.screen import note
 
@@ -127,10 +129,10 @@ async def _first_block(chain: Chain, since: str, definition: WorkflowDefinition)
     """Return the earliest block whose events may be relevant to entries after `since`."""
     now, position = (await chain.head()).timestamp, ReadPosition.parse(since)
     # Go back by the longest phase timeout: aggregators may have new entries for a phase that opened earlier.
-    opened = ChainTime(now - max(phase.timeout_s for phase in definition.phases))
+    earliest_open = ChainTime(now - max(phase.timeout_s for phase in definition.phases))
     if position is None:
-        return await block_at(chain, min(opened, since_of(since, now)))
-    return min(BlockNumber(position.block), await block_at(chain, opened))
+        return await block_at(chain, min(earliest_open, since_of(since, now)))
+    return min(BlockNumber(position.block), await block_at(chain, earliest_open))
 
 
 def _since(text: str, timeline: Sequence[TimelineEntry], now: ChainTime) -> list[TimelineEntry]:
@@ -147,22 +149,24 @@ async def _follow(
 
     log = reader.log
     if reader.execution is None:
-        for each in logs:
-            each.about = None  # Do not filter: nodes may log a new execution before this command sees it.
-    async for news in watch(log.chain, first, FOLLOW_S, heads=log.chain.heads):
-        match news:
+        for log_reader in logs:
+            log_reader.about = (
+                None  # Do not filter: nodes may log a new execution before this command sees it.
+            )
+    async for update in watch(log.chain, first, FOLLOW_S, heads=log.chain.heads):
+        match update:
             case Reorged(first_removed):
                 log.forget(first_removed)
                 note(f"Reorg: blocks from {first_removed} on were replaced, so their events no longer apply.")
             case HeadAdvanced(block, _, block_s):
-                reader.sources.logs = [line for one in logs for line in one.lines()]
+                reader.sources.logs = [line for file_reader in logs for line in file_reader.lines()]
                 try:
                     if reader.execution is None:
                         await log.complete(reader.workflow)
                     timeline = await reader.timeline()
                 except HourglassError:
                     continue  # The endpoint failed or a block was reorged out. Retry at the next block.
-                fresh = [one for one in timeline if one not in seen]
+                fresh = [entry for entry in timeline if entry not in seen]
                 seen.update(fresh)
                 if fresh:
                     _print_all(fresh, output, all_read(timeline, block.number, SETTLED.blocks(block_s)))
@@ -172,9 +176,9 @@ async def _follow(
 
 def _print_all(entries: Sequence[TimelineEntry], output: Format, cursor: ReadPosition) -> None:
     if output is Format.json:
-        for row in with_cursor([one.row() for one in entries], cursor):
+        for row in with_cursor([entry.row() for entry in entries], cursor):
             typer.echo(json.dumps(row))
         return
     styles = {Source.CHAIN: {"bold": True}, Source.LOG: {"dim": True}}
-    for one in entries:
-        typer.echo(styled(harmless(one.line()), **styles.get(one.source, {})))
+    for entry in entries:
+        typer.echo(styled(harmless(entry.line()), **styles.get(entry.source, {})))

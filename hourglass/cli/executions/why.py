@@ -36,13 +36,13 @@ async def why(
     from hourglass.cli.executions.explaining import explain
 
     with working("Querying the chain, aggregators and the bus"):
-        told = await explain(context, execution, phase, attempt, log or ())
+        explanation = await explain(context, execution, phase, attempt, log or ())
     if output is Format.json:
-        show_one(output, told)
+        show_one(output, explanation)
         return
-    say(told["sentence"])
-    show(output, "", told["proofs"])
-    if told["advice"]:
-        say(f"→ {told['advice']}")
-    if told["cause"]:
-        say(f"  {told['cause']}: docs/reasons.md", dim=True)
+    say(explanation["sentence"])
+    show(output, "", explanation["proofs"])
+    if explanation["advice"]:
+        say(f"→ {explanation['advice']}")
+    if explanation["cause"]:
+        say(f"  {explanation['cause']}: docs/reasons.md", dim=True)

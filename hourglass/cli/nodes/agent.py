@@ -52,7 +52,7 @@ async def _run(path: Path | None, stop: Stop) -> None:
         open_performer(config, signer.operator, files) as performer,
         EvmChain.connect(config.chain, votes_on_head=True) as chain,
         NatsBus.connect(config.bus) as bus,
-        AsyncExitStack() as others,
+        AsyncExitStack() as stack,
     ):
         handlers = Handlers(performer, config.handler_timeout_s, files)
         await chain.require_table_source()
@@ -63,8 +63,10 @@ async def _run(path: Path | None, stop: Stop) -> None:
         schedules = await open_schedules(chain, config.chain)
         initiators = EvmInitiators(chain, deliveries, schedules) if deliveries or schedules else None
         remotes = {
-            ChainId(one.chain_id): await others.enter_async_context(open_remote(one.settings()))
-            for one in config.chains
+            ChainId(destination.chain_id): await stack.enter_async_context(
+                open_remote(destination.settings())
+            )
+            for destination in config.chains
         }
 
         def ready(node: AgentNode) -> None:

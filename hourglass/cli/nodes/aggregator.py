@@ -129,15 +129,18 @@ async def _other_chains(
 ) -> AsyncIterator[tuple[OtherChain, ...]]:
     """Open the configured destination chains. They do not have to be reachable yet."""
     async with AsyncExitStack() as stack:
-        opened = []
-        for one in config.chains:
-            settings = one.settings()
+        destinations = []
+        for destination in config.chains:
+            settings = destination.settings()
             deliveries = await stack.enter_async_context(open_remote(settings))
-            pays = account if one.key is None else await open_account(one.key)
+            paying_account = account if destination.key is None else await open_account(destination.key)
             # Reserve at least half of the budget for executions that workflow creators started.
-            strangers = min(
-                config.strangers_ether_per_day or one.budget_ether_per_day, one.budget_ether_per_day / 2
+            unsponsored_budget = min(
+                config.strangers_ether_per_day or destination.budget_ether_per_day,
+                destination.budget_ether_per_day / 2,
             )
-            sender = TransactionSender.from_config(deliveries.chain, pays, settings, strangers)
-            opened.append(OtherChain(deliveries, sender))
-        yield tuple(opened)
+            sender = TransactionSender.from_config(
+                deliveries.chain, paying_account, settings, unsponsored_budget
+            )
+            destinations.append(OtherChain(deliveries, sender))
+        yield tuple(destinations)

@@ -49,25 +49,25 @@ async def change_account(
     moved = await _move_money(admin, former, new)
     missing = {}
     if former.address in listed:
-        missing = await _set_list(admin, [one for one in listed if one != former.address])
+        missing = await _set_list(admin, [address for address in listed if address != former.address])
     show_one(output, shown | {"ether moved": f"{moved / 10**18:g}"} | ({"next": MOVED} | missing))
 
 
-async def _set_list(admin: Payer, wanted: Sequence[Address]) -> dict[str, Any]:
+async def _set_list(admin: Payer, aggregators: Sequence[Address]) -> dict[str, Any]:
     """Set the state machine's aggregator list. If the account is not an admin, return the call for the admin to send."""
     chain = admin.chain
-    call = chain.machine.call("setAggregators", [str(one) for one in wanted])
-    (may,) = await chain.view(chain.machine, chain.state_machine, "hasRole", ADMIN, str(admin.address))
-    if not may:
-        told = "Ask the state machine's admin to send this call, then run the command again."
-        return {"next": told, "to": str(chain.state_machine), "data": "0x" + call.hex()}
+    call = chain.machine.call("setAggregators", [str(address) for address in aggregators])
+    (is_admin,) = await chain.view(chain.machine, chain.state_machine, "hasRole", ADMIN, str(admin.address))
+    if not is_admin:
+        instruction = "Ask the state machine's admin to send this call, then run the command again."
+        return {"next": instruction, "to": str(chain.state_machine), "data": "0x" + call.hex()}
     receipt = await admin.send(CallContract(chain.state_machine, call), "Updating the aggregator list")
     block = await chain.block(receipt.block)
     assert block is not None
-    answer = await chain.call_at(chain.state_machine, chain.machine.call("aggregators"), block)
-    (found,) = chain.machine.answer("aggregators", answer)
-    if tuple(found) != tuple(wanted):
-        detail = f"After the update, the state machine lists {', '.join(map(str, found))} in block {receipt.block}."
+    return_data = await chain.call_at(chain.state_machine, chain.machine.call("aggregators"), block)
+    (actual,) = chain.machine.answer("aggregators", return_data)
+    if tuple(actual) != tuple(aggregators):
+        detail = f"After the update, the state machine lists {', '.join(map(str, actual))} in block {receipt.block}."
         raise ChainError(Reason.TRANSACTION_FAILED, detail)
     return {}
 
@@ -93,8 +93,8 @@ async def _move_money(admin: Payer, former: SigningAccount, new: Address) -> int
     gas = await chain.estimate_gas(CallContract(new, b"", 1), address) * (100 + GAS_MARGIN_PERCENT) // 100
     # Reserve gas for the transfer. Its max fee is twice the base fee plus the tip, doubled here in case the base fee
     # rises.
-    kept = gas * 2 * (2 * quote.base_fee_wei + quote.priority_fee_wei)
-    if (left := balance - kept) <= 0:
+    gas_reserve = gas * 2 * (2 * quote.base_fee_wei + quote.priority_fee_wei)
+    if (left := balance - gas_reserve) <= 0:
         return 0
     await during("Moving the ether", sender.send(CallContract(new, b"", left)))
     return left

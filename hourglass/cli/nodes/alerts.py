@@ -32,10 +32,10 @@ async def try_out(
     """
     model: Any = model_of(node)
     settings = check_settings(given_to_node(config, model, os.environ), model)
-    wanted = getattr(settings, "alerts", None)
-    if wanted is None:
+    alerts_config = getattr(settings, "alerts", None)
+    if alerts_config is None:
         raise invalid_config("`alerts` is not configured.")
-    webhook = Webhook.from_config(wanted)
+    webhook = Webhook.from_config(alerts_config)
     for notice in _trial(node, time.time()):
         await webhook.post(body(notice))
     typer.echo(f"{webhook.host} accepted the test alert and its resolution.")

@@ -19,8 +19,8 @@ def health(
 
     For a container health check, run hourglass/monitoring/probe.py instead, which starts faster.
     """
-    wrong = complaint(url)
-    if wrong is not None:
-        note(wrong)
+    problem = complaint(url)
+    if problem is not None:
+        note(problem)
         raise typer.Exit(Exit.FAILED)
     out.print(f"{url} is ready.", soft_wrap=True)

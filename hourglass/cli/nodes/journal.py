@@ -51,10 +51,10 @@ def export(journal: JournalPath, file: InterchangeFile, operator: OperatorOption
     the old journal again.
     """
     _require_there(journal)
-    whose = address_of(operator)
+    owner = address_of(operator)
     with working("Reading the journal"), Journal.open(journal) as opened:
-        opened.check_owner(whose)
-        write_new(file, encode_journal(page_of(whose, opened, *opened.everything())))
+        opened.check_owner(owner)
+        write_new(file, encode_journal(page_of(owner, opened, *opened.everything())))
 
 
 @app.command(name="import")

@@ -124,8 +124,8 @@ async def _write(plan: "WrittenPlan", folder: Path) -> None:
 
     async with DevelopmentChain.at(plan.rpc_url) as chain:
         await during(f"Deploying the contracts on {plan.rpc_url}", write_network(plan, chain, folder))
-    sets = tuple(str(identified(one)) for one in plan.operator_sets)
-    servers = tuple(f"{one.name}={','.join(one.hosts)}" for one in plan.bus if one.name)
+    sets = tuple(str(identified(operator_set)) for operator_set in plan.operator_sets)
+    servers = tuple(f"{server.name}={','.join(server.hosts)}" for server in plan.bus if server.name)
     observer = OBSERVER.removeprefix("observer-")
     save_options(
         folder / BUS,

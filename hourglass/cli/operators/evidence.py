@@ -134,16 +134,16 @@ async def commitments(
 
     Exits with 1 unless every operator committed before that table's reference timestamp.
     """
-    which, address, chain = (
+    set_id, address, chain = (
         operator_set_of(operator_set),
         _judge_address(context, judge),
         await context.chain(),
     )
     contract = Judge(chain, address)
     await _require_judging_across_rounds(contract)
-    table = (await operator_set_state(chain, which)).table
+    table = (await operator_set_state(chain, set_id)).table
     if table is None:
-        raise invalid_config(f"Operator set {which} has no operator table: check its AVS and number.")
+        raise invalid_config(f"Operator set {set_id} has no operator table: check its AVS and number.")
     rows = []
     for member in table.operators:
         committed_at = await contract.committed_at(member.address)
@@ -161,10 +161,10 @@ async def commitments(
 
 
 def _judge_address(context: Context, option: str | None) -> Address:
-    where = option or context.network.judge
-    if where is None:
+    address = option or context.network.judge
+    if address is None:
         raise invalid_config("The network file has no `judge` setting: pass --judge ADDRESS.")
-    return address_of(where)
+    return address_of(address)
 
 
 async def _require_judging_across_rounds(contract: Judge) -> None:

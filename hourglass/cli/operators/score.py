@@ -84,49 +84,63 @@ async def score(
     """
     log_only(logging.ERROR)
     network = context.network
-    who = None if operator is None else operator_of(operator, network.names)
+    operator_address = None if operator is None else operator_of(operator, network.names)
     files = [*(from_ or ()), *([record] if record is not None and record.exists() else ())]
-    kept = merged(*(read_file(path, decode_record, RECORD) for path in files))
+    saved = merged(*(read_file(path, decode_record, RECORD) for path in files))
     with working("Reading the chain and the bus"):
-        judged = await _judged(network, since, workflow_id, kept, with_bus=not from_)
+        judged = await _judged(network, since, workflow_id, saved, with_bus=not from_)
     if record is not None:
         # Replace the file atomically, so that a failed write cannot destroy the existing history.
-        beside = record.with_name(record.name + ".new")
-        beside.write_bytes(encode_record(merged(kept, *(one.proven for one in judged))))
-        beside.replace(record)
-    mine = [
+        temp_file = record.with_name(record.name + ".new")
+        temp_file.write_bytes(
+            encode_record(merged(saved, *(judged_attempt.proven for judged_attempt in judged)))
+        )
+        temp_file.replace(record)
+    participations = [
         part
-        for one in judged
-        for part in one.participations
-        if who in (None, part.operator) and _is_meant(part, operator_set)
+        for judged_attempt in judged
+        for part in judged_attempt.participations
+        if operator_address in (None, part.operator) and _is_meant(part, operator_set)
     ]
-    if not mine and output is Format.table:
+    if not participations and output is Format.table:
         say("No phase assigned to the selected operators ended in this period.")
         return
     if each:
-        counted = [one for one in mine if one.standing.counts]
-        missed = [as_attempt(one, network.names) for one in counted if one.standing.value != "in_time"]
+        counted = [participation for participation in participations if participation.standing.counts]
+        missed = [
+            as_attempt(participation, network.names)
+            for participation in counted
+            if participation.standing.value != "in_time"
+        ]
         show(output, f"{len(missed)} of {len(counted)} responses were not in time", missed)
         return
     scores = sorted(
-        scores_of(mine), key=lambda one: (one.operator_set, network.names.get(str(one.operator), ""))
+        scores_of(participations),
+        key=lambda operator_score: (
+            operator_score.operator_set,
+            network.names.get(str(operator_score.operator), ""),
+        ),
     )
-    is_read = output is Format.table
-    rows = for_people(scores, network.names) if is_read else [as_row(one, network.names) for one in scores]
+    is_table = output is Format.table
+    rows = (
+        for_people(scores, network.names)
+        if is_table
+        else [as_row(operator_score, network.names) for operator_score in scores]
+    )
     show(output, f"{len(judged)} phase attempts", rows)
 
 
 async def _judged(
-    network: NetworkConfig, since: str, workflow: str | None, kept: Record, with_bus: bool
+    network: NetworkConfig, since: str, workflow: str | None, saved: Record, with_bus: bool
 ) -> list[JudgedAttempt]:
     """Classify each operator's participation in the period's attempts, using the chain, the bus and `saved` records."""
     async with EvmChain.connect(network.chain) as chain:
         now = (await chain.head()).timestamp
         attempts = await _attempts(chain, network, since_of(since, now), workflow)
-    heard = None
+    from_bus = None
     if with_bus:
-        heard = await read_from_bus(network, lambda bus: participation_in(bus, attempts, now), WITHOUT_BUS)
-    return judge_all(attempts, merged(kept, heard or {}), secrets.token_bytes)
+        from_bus = await read_from_bus(network, lambda bus: participation_in(bus, attempts, now), WITHOUT_BUS)
+    return judge_all(attempts, merged(saved, from_bus or {}), secrets.token_bytes)
 
 
 async def _attempts(
@@ -148,5 +162,5 @@ async def _attempts(
 
 
 def _is_meant(part: Participation, operator_set: str | None) -> bool:
-    which = part.operator_set
-    return operator_set is None or operator_set.lower() in (str(which.number), str(which).lower())
+    set_id = part.operator_set
+    return operator_set is None or operator_set.lower() in (str(set_id.number), str(set_id).lower())

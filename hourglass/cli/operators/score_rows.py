@@ -37,7 +37,11 @@ def as_row(score: Score, names: Mapping[str, str]) -> dict[str, Any]:
 def for_people(scores: Sequence[Score], names: Mapping[str, str]) -> list[dict[str, Any]]:
     """Format scores as table rows, omitting optional columns that have no data."""
     one_avs = len({score.operator_set.avs for score in scores}) == 1
-    shown = [one for one in Standing if one in ALWAYS_SHOWN or any(score.standings[one] for score in scores)]
+    shown = [
+        outcome
+        for outcome in Standing
+        if outcome in ALWAYS_SHOWN or any(score.standings[outcome] for score in scores)
+    ]
     ticking = any(score.ticks_certified for score in scores)
     return [
         {
@@ -56,18 +60,18 @@ def for_people(scores: Sequence[Score], names: Mapping[str, str]) -> list[dict[s
     ]
 
 
-def as_attempt(one: Participation, names: Mapping[str, str]) -> dict[str, Any]:
+def as_attempt(participation: Participation, names: Mapping[str, str]) -> dict[str, Any]:
     """Format an attempt in which an operator did not respond in time, for `--each`."""
-    slot = one.slot
+    slot = participation.slot
     return {
         "execution": "0x" + slot.execution_id.hex(),
         "phase": slot.phase_index,
         "attempt": slot.attempt,
-        "operator_set": str(one.operator_set),
-        "operator": names.get(str(one.operator), str(one.operator)),
-        "standing": one.standing.value,
-        "reason": one.reason,
-        "latency_ms": None if one.latency is None else one.latency.ms,
+        "operator_set": str(participation.operator_set),
+        "operator": names.get(str(participation.operator), str(participation.operator)),
+        "standing": participation.standing.value,
+        "reason": participation.reason,
+        "latency_ms": None if participation.latency is None else participation.latency.ms,
     }
 
 
@@ -90,5 +94,5 @@ def _latencies(score: Score) -> str:
     """Format the latency percentiles in seconds, prefixed with ≤ if some latencies are only upper bounds."""
     if not score.latencies:
         return "–"
-    told = ", ".join(f"{(score.latency_ms(percent) or 0) / SECOND_MS:.2f}" for percent in PERCENTILES)
-    return f"{told} s" if score.is_measured else f"≤ {told} s"
+    formatted = ", ".join(f"{(score.latency_ms(percent) or 0) / SECOND_MS:.2f}" for percent in PERCENTILES)
+    return f"{formatted} s" if score.is_measured else f"≤ {formatted} s"
