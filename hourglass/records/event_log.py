@@ -1,4 +1,4 @@
-"""Reads what the contract says happened, and when."""
+"""Reads the state machine's events, and the timestamps of their blocks."""
 
 from collections.abc import Awaitable, Callable, Collection
 from dataclasses import dataclass, field
@@ -19,54 +19,56 @@ if TYPE_CHECKING:
     from hourglass.records.attempt_events import AttemptEvents
 
 MAY_BE_REPLACED = 64
-"""Blocks that are read again: two epochs, after which Ethereum takes nothing back."""
+"""Number of recent blocks that are read again in case of a reorg. This is two epochs, Ethereum's usual time to
+finality.
+"""
 
 
 def _no_progress(done: int, total: int) -> None:
-    """Ignores the progress, which nobody watches."""
+    """The default progress callback, which does nothing."""
 
 
 async def _unknown(_block: BlockNumber) -> None:
-    """Gives no count, since nobody has counted."""
+    """The default execution counter, which returns None for an unknown count."""
 
 
 @dataclass(slots=True)
 class EventLog:
-    """A state machine's events in the chain's order, as far as they were read."""
+    """The state machine's events that have been read so far, in chain order."""
 
     chain: Chain
     events: list[LoggedEvent] = field(default_factory=list)
     now: ChainTime = ChainTime(0)
-    """Timestamp of the newest block when they were read."""
+    """Timestamp of the head block at the latest read."""
     on_progress: Callable[[int, int], None] = _no_progress
-    """The function that is told how many blocks of how many were read."""
+    """Progress callback, called with the number of blocks read and the total."""
     count: Callable[[BlockNumber], Awaitable[int | None]] = _unknown
-    """How many executions had started by the end of a block; None: not known."""
+    """Returns the number of executions started up to and including a block, or None if unknown."""
     is_whole: bool = False
-    """Did `read_latest` find every execution?"""
+    """True if `read_latest` found every execution."""
     looked_back_to: BlockNumber = BlockNumber(0)
     """The earliest block that `read_latest` has read."""
     _times: dict[BlockNumber, ChainTime] = field(default_factory=dict)
     _read_to: BlockNumber | None = None
 
     async def read(self) -> BlockNumber:
-        """Read everything; later calls read what is new. Returns the newest block's number.
+        """Read all events, or on later calls only the new ones, and return the head block number.
 
-        Raises ChainError, also for events that cannot have happened in this order. It may be called again then.
+        Raises ChainError, including when the events are in an impossible order. The call can be retried after an error.
         """
         head = await self.chain.head()
         await self._read_forward(self.chain.events, await self.chain.start_block(), head)
         return self._check(head)
 
     async def read_since(self, first: BlockNumber) -> BlockNumber:
-        """Read all events of the executions in which something has happened since this block."""
+        """Read the full history of every execution that has an event at or after block `first`."""
         head = await self.chain.head()
         await self._read_forward(self.chain.events, first, head)
         await self.complete()
         return self._check(head)
 
     async def read_execution(self, execution_id: ExecutionId) -> BlockNumber:
-        """Read the events of this execution, in few requests whatever its age."""
+        """Read one execution's events, using only a few requests regardless of the execution's age."""
         head = await self.chain.head()
         if self._read_to is None:
             self.events = list(await events_of_execution(self.chain, execution_id))
@@ -78,10 +80,10 @@ class EventLog:
     async def read_latest(
         self, is_enough: Callable[["EventLog"], Awaitable[bool]], since: BlockNumber = BlockNumber(0)
     ) -> BlockNumber:
-        """Read the newest blocks first, and only until `is_enough` says so of what has started in them.
+        """Read backwards from the head block until `is_enough` returns True for the executions read so far.
 
-        It goes no further back than `since`. Of executions in which something has happened from there on it reads
-        everything. Later calls read what is new, of executions that are known and of new ones.
+        The search stops at block `since`. If it gets that far, it also reads the earlier history of executions that
+        have events in the range. Later calls read only new events, of both known and new executions.
         """
         head = await self.chain.head()
         if self._read_to is not None:
@@ -115,7 +117,7 @@ class EventLog:
         first: BlockNumber,
         head: Block,
     ) -> None:
-        """Read events from this block on, or only those that are new since the latest time."""
+        """Read events from block `first`. After the first read, read only new blocks and those that a reorg may affect."""
         if self._read_to is not None:
             first = BlockNumber(max(0, min(self._read_to, head.number) - MAY_BE_REPLACED))
         self.forget(first)
@@ -126,9 +128,9 @@ class EventLog:
         self._read_to, self.now = head.number, head.timestamp
 
     async def complete(self, workflow_id: WorkflowId | None = None) -> None:
-        """Add what happened before the first block that was read, in executions that had started before it.
+        """Fetch the earlier events of executions that started before the first block read.
 
-        With a workflow, those of others are left out.
+        If `workflow_id` is given, such executions of other workflows are dropped instead.
         """
         unstarted = self._unstarted()
         if workflow_id is not None:
@@ -143,19 +145,21 @@ class EventLog:
             )
 
     def _check(self, head: Block) -> BlockNumber:
-        """Do all events fit together? Raises ChainError."""
+        """Validate the event sequence and return the head block number. Raises ChainError if the events are
+        inconsistent.
+        """
         try:
             self.executions()
         except IllegalTransitionError as error:
             raise ChainError(
                 Reason.ENDPOINT_REFUSED,
-                f"Its events do not fit together: {error}. If blocks were replaced meanwhile, ask again; otherwise the "
-                "endpoint holds only a part of the chain's history.",
+                f"The endpoint returned inconsistent events: {error}. If a reorg happened during the read, try "
+                "again; otherwise the endpoint holds only a part of the chain's history.",
             ) from error
         return head.number
 
     def _unstarted(self) -> tuple[ExecutionId, ...]:
-        """Executions whose start is not among the events."""
+        """Return the executions that have events in the log but no start event."""
         started = {
             one.event.execution_id for one in self.events if isinstance(one.event, WorkflowExecutionStarted)
         }
@@ -172,27 +176,29 @@ class EventLog:
 
     @property
     def settled(self) -> BlockNumber:
-        """The first block that may still be replaced, as of the latest `read`."""
+        """The first block that a reorg may still replace, as of the latest read."""
         return BlockNumber(max(0, (self._read_to or 0) - MAY_BE_REPLACED))
 
     def forget(self, first_removed: BlockNumber) -> None:
-        """Drop what happened from this block on: the block was replaced."""
+        """Drop the events and cached timestamps from this block on, after a reorg."""
         self.events = [one for one in self.events if one.block < first_removed]
         self._times = {block: time for block, time in self._times.items() if block < first_removed}
 
     async def time_of(self, block: BlockNumber) -> ChainTime:
-        """A block's timestamp. Raises ConfigError(UNKNOWN_NAME) if a reorg removed it meanwhile."""
+        """Return a block's timestamp. Raises ConfigError(UNKNOWN_NAME) if a reorg has removed the block."""
         if block not in self._times:
             found = await self.chain.block(block)
             if found is None:
-                raise ConfigError(Reason.UNKNOWN_NAME, f"Block {block} was replaced meanwhile; ask again.")
+                raise ConfigError(
+                    Reason.UNKNOWN_NAME, f"Block {block} was removed by a reorg during the read; try again."
+                )
             self._times[block] = found.timestamp
         return self._times[block]
 
     # ── Executions ────────────────────────────────────────────────────────────────────────────────────
 
     def executions(self) -> dict[ExecutionId, ExecutionState]:
-        """Each as its events leave it, oldest first. Raises IllegalTransitionError."""
+        """Return each execution's state after applying its events, oldest first. Raises IllegalTransitionError."""
         found: dict[ExecutionId, ExecutionState] = {}
         for event in (one.event for one in self.events):
             if not isinstance(event, WorkflowRegistered):
@@ -200,22 +206,22 @@ class EventLog:
         return found
 
     def for_executions(self, wanted: Collection[ExecutionId]) -> "EventLog":
-        """The log with only the events of these executions."""
+        """Return a new log that contains only the events of the given executions."""
         those = frozenset(wanted)
         mine = [one for one in self.events if getattr(one.event, "execution_id", None) in those]
         return EventLog(self.chain, mine, self.now, _times=self._times)
 
     def execution(self, execution_id: ExecutionId) -> ExecutionState:
-        """The execution as its events leave it. Raises ConfigError(UNKNOWN_NAME) if the chain does not have it."""
+        """Return the execution's state after applying its events. Raises ConfigError(UNKNOWN_NAME) if it is unknown."""
         found = self.for_executions({execution_id}).executions()
         if not found:
             raise ConfigError(Reason.UNKNOWN_NAME, f"The chain has no execution 0x{execution_id.hex()}.")
         return found[execution_id]
 
     async def workflow_of(self, execution: ExecutionState) -> RegisteredWorkflow:
-        """The workflow that it executes. Raises ChainError."""
+        """Fetch the workflow that the execution runs. Raises ChainError."""
         found = await self.chain.workflow(execution.workflow_id)
-        assert found is not None, "it has an execution"
+        assert found is not None, "a workflow with an execution is registered"
         return found
 
     def executions_of(self, workflow_id: WorkflowId) -> list[ExecutionId]:
@@ -227,12 +233,12 @@ class EventLog:
         ]
 
     def has_registration(self, workflow_id: WorkflowId) -> bool:
-        """Has this version's registration been read? No execution of it is older."""
+        """Return True if the log contains this workflow version's registration, which precedes all of its executions."""
         events = (one.event for one in self.events)
         return any(isinstance(one, WorkflowRegistered) and one.workflow_id == workflow_id for one in events)
 
     def attempts(self) -> "list[AttemptEvents[LoggedEvent]]":
-        """Every phase attempt, by the block in which it started."""
+        """Return every phase attempt, ordered by the block in which it started."""
         from hourglass.records.attempt_events import attempts_in
 
         return sorted(attempts_in(self.events), key=lambda one: one.first.block)

@@ -1,4 +1,4 @@
-"""Lists executions, as the contract's events tell of them."""
+"""Lists and filters executions using the state machine's events."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -15,20 +15,20 @@ from hourglass.workflow.identifiers import Address, BlockNumber, ChainTime, Exec
 
 @dataclass(frozen=True, slots=True)
 class ExecutionFilter:
-    """Which executions; None: any."""
+    """Criteria for selecting executions. A field that is None matches any execution."""
 
     workflow: WorkflowId | str | None = None
-    """One version, or all of a name."""
+    """A workflow ID to match one version, or a name to match all versions."""
     status: ExecutionStatus | None = None
     since: ChainTime | None = None
-    """The earliest start of the executions."""
+    """Match only executions that started at or after this time."""
     operator: Address | None = None
-    """An operator that was asked to work on the executions."""
+    """Match only executions with a phase whose operator table includes this operator."""
 
 
 @dataclass(frozen=True, slots=True)
 class ListedExecution:
-    """One execution in the list."""
+    """An execution in the list, with its workflow and events."""
 
     execution: ExecutionState
     workflow: RegisteredWorkflow
@@ -36,23 +36,22 @@ class ListedExecution:
 
     @property
     def changed_in(self) -> BlockNumber:
-        """The block of its latest event."""
+        """The block of the execution's latest event."""
         return self.events[-1].block
 
     @property
     def key(self) -> bytes:
-        """Identifies it as it stands now."""
+        """A short hash of the execution's events, which changes whenever the execution changes."""
         return key_of([one.event for one in self.events])
 
     @property
     def result(self) -> str:
-        """Whole, of the last phase that has one."""
+        """The full hex result of the completed phase with the highest index, or an empty string."""
         done = [one.event for one in self.events if isinstance(one.event, PhaseCompleted)]
         return "0x" + max(done, key=lambda one: one.phase_index).result.hex() if done else ""
 
     def row(self, started_at: ChainTime) -> dict[str, Any]:
-        """The execution's row, for the table and for programs. `started_at`: the timestamp of its first event's
-        block."""
+        """Return the execution's row for table and JSON output. `started_at` is the timestamp of its first event."""
         execution = self.execution
         return {
             "execution": "0x" + execution.execution_id.hex(),
@@ -65,9 +64,10 @@ class ListedExecution:
 
 
 async def listed(log: EventLog, wanted: ExecutionFilter) -> list[ListedExecution]:
-    """The wanted executions, the newest first. Raises ChainError.
+    """Return the executions that match the filter, latest first. Raises ChainError.
 
-    There may be thousands, and an endpoint tells one block's time at a time: so it is asked for a few only.
+    There may be thousands of executions and each block timestamp takes a request, so the start time filter uses binary
+    search.
     """
     events: dict[ExecutionId, list[LoggedEvent]] = {}
     for logged in log.events:
@@ -89,7 +89,7 @@ async def listed(log: EventLog, wanted: ExecutionFilter) -> list[ListedExecution
 
 
 async def _first_since(log: EventLog, executions: Sequence[ListedExecution], since: ChainTime) -> int:
-    """The place of the first of these, which are in order, that started no earlier."""
+    """Binary-search the ordered executions for the index of the first that started at or after `since`."""
     first, end = 0, len(executions)
     while first < end:
         middle = (first + end) // 2
@@ -112,10 +112,10 @@ async def _was_asked(log: EventLog, one: ListedExecution, who: Address) -> bool:
 def page_of(
     found: Sequence[ListedExecution], log: EventLog, position: ReadPosition | None, limit: int
 ) -> tuple[list[ListedExecution], ReadPosition]:
-    """The next executions, up to `limit` of them, and the position behind these.
+    """Return the next page of up to `limit` executions, and the cursor position after that page.
 
-    Without a position to go on from, the newest, and older ones count as read. Otherwise those that have changed since,
-    the latest change last; if there are more, they come next.
+    Without a `position`, the page has the latest executions, and older ones count as read. With a `position`, it has
+    the executions that changed since then, oldest change first, and any remainder follows on the next page.
     """
     shown, left = list(found[:limit]), list[ListedExecution]()
     if position is not None:

@@ -1,4 +1,4 @@
-"""Says in a sentence why an execution, or one of its phases, stands or ended as it did."""
+"""Explains the current state or the outcome of an execution or one of its phases."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
@@ -23,12 +23,12 @@ from hourglass.workflow.trigger_encoding import decode
 
 @dataclass(frozen=True, slots=True)
 class Explanation:
-    """One sentence or a few, and what proves them."""
+    """A short explanation, with its cause and the supporting verdict."""
 
     sentence: str
     cause: Reason | None
     verdict: Verdict | None = None
-    """About the phase's latest attempt; None if it has had none, or its operators are unknown."""
+    """The verdict on the explained attempt. None if the phase has no attempt or its operators are unknown."""
 
 
 async def explain_execution(
@@ -38,9 +38,10 @@ async def explain_execution(
     phase: PhaseIndex | None = None,
     attempt: int | None = None,
 ) -> Explanation:
-    """Why a phase stands or ended as it did. `phase` None: the one that matters most; `attempt` None: its latest.
+    """Explain the state or outcome of a phase.
 
-    Raises ChainError, and ConfigError(UNKNOWN_NAME) if there is no such execution or attempt.
+    `phase` defaults to the phase that failed or blocks the execution, and `attempt` to the latest attempt. Raises
+    ChainError, or ConfigError(UNKNOWN_NAME) if there is no such execution or attempt.
     """
     execution = log.execution(execution_id)
     workflow = await log.workflow_of(execution)
@@ -57,7 +58,7 @@ async def explain_execution(
         state = execution.phase(index)
         if error.reason in UNANSWERED or state.started is None:
             raise
-        # Without its operator table the chain still tells the phase's status.
+        # The phase's status can be read from the chain even without its operator table.
         status = status_at(state, mine.now)
         told = f"Phase {index} ({definition.phases[index].name}): {status.name.lower().replace('_', ' ')}."
         cause = Reason.QUORUM_NOT_REACHED if status is PhaseStatus.TIMED_OUT else None
@@ -69,7 +70,7 @@ async def explain_execution(
 
 
 async def explain_attempt(sources: Sources, attempt: PhaseAttempt, is_latest: bool = True) -> Explanation:
-    """Why an attempt, or a plain task, stands or ended as it did."""
+    """Explain the state or outcome of a phase attempt or a TaskMailbox task."""
     verdict = await sources.verdict(attempt, is_latest)
     return Explanation(VerdictText(verdict, sources.names).whole(), verdict.cause, verdict)
 
@@ -81,10 +82,10 @@ async def _explain_phase(
     execution: ExecutionState,
     index: PhaseIndex,
 ) -> Explanation:
-    """The explanation of the phase's latest attempt. If it waits for another phase, that one's explanation follows."""
+    """Explain the phase's latest attempt. If the phase is waiting for a dependency, also explain that dependency."""
     if execution.phase(index).status not in (PhaseStatus.PENDING, PhaseStatus.FAILED):
         attempts = await attempts_at(log, execution.execution_id, index)
-        if attempts:  # A phase that was skipped may have had none.
+        if attempts:  # A skipped phase may have no attempts.
             found = await explain_attempt(sources, attempts[-1])
             before = [await sources.verdict(one, is_latest=False) for one in attempts[:-1]]
             return replace(found, sentence=found.sentence + _other_causes(before, found.cause))
@@ -100,7 +101,7 @@ async def _explain_phase(
 
 
 def _other_causes(earlier: Sequence[Verdict], cause: Reason | None) -> str:
-    """A sentence about earlier attempts that failed for another known cause than the latest."""
+    """Return a sentence about earlier attempts whose known cause differs from `cause`, or an empty string."""
     others = [
         f"attempt {one.attempt.slot.attempt}: {summary(one.code)}"
         for one in earlier
@@ -110,8 +111,9 @@ def _other_causes(earlier: Sequence[Verdict], cause: Reason | None) -> str:
 
 
 def _blamed_phase(execution: ExecutionState, events: Sequence[WorkflowEvent]) -> PhaseIndex:
-    """The phase that the execution failed with; else the open one whose time ends first; else the latest with an
-    event."""
+    """Pick the phase to explain: the failed phase, else the open phase with the earliest deadline, else the last
+    active.
+    """
     failed = next((event.phase_index for event in events if isinstance(event, WorkflowFailed)), None)
     if failed is not None:
         return failed
@@ -131,7 +133,7 @@ def _why_not_started(
     execution: ExecutionState,
     index: PhaseIndex,
 ) -> Explanation | tuple[str, PhaseIndex]:
-    """The explanation of a phase without an attempt. If it waits for another: a sentence, and for which."""
+    """Explain a phase that has no attempt. If it is waiting for a dependency, return a sentence and that phase's index."""
     phase = definition.phases[index]
     name = f"Phase {index} ({phase.name})"
     for event in reversed(events):
@@ -147,13 +149,17 @@ def _why_not_started(
                 pass
     waits_for = next((one for one in phase.dependencies if not execution.is_resolved(one)), None)
     if waits_for is None:
-        sentence = f"{name} was not needed: it stands in for a phase that has not failed."
+        sentence = f"{name} was not needed: it is the fallback for a phase that has not failed."
         return Explanation(sentence, Reason.PHASE_NOT_OPEN)
-    itself = ", which waits itself" if execution.phase(waits_for).status is PhaseStatus.PENDING else ""
+    itself = (
+        ", which has not started either" if execution.phase(waits_for).status is PhaseStatus.PENDING else ""
+    )
     return f"{name} has not started: it waits for phase {waits_for}{itself}.", waits_for
 
 
 def _ruled_out(what: str, phase: PhaseDefinition) -> Explanation:
     condition = describe(decode(phase.trigger_condition, phase.dependencies))
-    sentence = f"{what}: the results before it rule out that {condition[:1].lower()}{condition[1:]}."
+    sentence = (
+        f"{what}: the results of its dependencies rule out that {condition[:1].lower()}{condition[1:]}."
+    )
     return Explanation(sentence, Reason.CONDITION_RULED_OUT)

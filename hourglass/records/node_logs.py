@@ -1,4 +1,4 @@
-"""Reads nodes' JSON logs: what they wrote about executions, and whether they were cut off."""
+"""Reads nodes' JSON logs for entries about executions and about connectivity failures."""
 
 import json
 import re
@@ -14,9 +14,9 @@ from hourglass.records.attempt import PhaseAttempt
 from hourglass.workflow.identifiers import Address, ExecutionId, PhaseIndex
 
 NODE_LOGS = ("*/log.jsonl", "run/*/*/log.jsonl")
-"""Where `hourglass dev` and DevKit keep nodes' logs, from the network's file."""
+"""Glob patterns for the node logs of `hourglass dev` and DevKit, relative to the network file's directory."""
 CUT_OFF = OF_THE_BUS | {Reason.CHAIN_UNREACHABLE.code, Reason.ENDPOINT_REFUSED.code, Reason.RATE_LIMITED.code}
-"""What keeps a node from receiving requests, or from answering."""
+"""Reason codes of connectivity failures, which prevent a node from receiving requests or responding."""
 EXECUTION = re.compile(rb'"execution": *"(?:0x)?([0-9a-fA-F]{64})"')
 CUT_OFF_LINE = re.compile(rb'"reason": *"(?:%s)"' % "|".join(sorted(CUT_OFF)).encode())
 
@@ -27,20 +27,22 @@ class LogLine:
 
     node: str
     at: float
-    """The time of the line, in seconds since 1970."""
+    """The line's Unix timestamp."""
     event: str
     reason: str
-    """A reason's code; empty if the line has none."""
+    """The reason code, or an empty string if the line has none."""
     detail: str
     error: str = ""
     execution_id: ExecutionId | None = None
-    """None: the line is about no execution."""
+    """The execution that the line refers to, if any."""
     phase: PhaseIndex | None = None
     attempt: int | None = None
 
 
 def log_files(network_file: Path, named: Sequence[Path]) -> list[Path]:
-    """The logs that were named, else those beside the network's file. Raises ConfigError for one that is not there."""
+    """Return the given log files, or else those next to the network file. Raises ConfigError if a given file is
+    missing.
+    """
     for path in named:
         if not path.is_file():
             raise ConfigError(Reason.INVALID_CONFIG, f"--log {path}: there is no such file.")
@@ -51,25 +53,25 @@ def log_files(network_file: Path, named: Sequence[Path]) -> list[Path]:
 
 
 def read_logs(files: Iterable[Path], about: Iterable[ExecutionId] | None = None) -> list[LogLine]:
-    """Every line that can be read, file by file. `about`: as for `LogReader`."""
+    """Return the parsable lines of each file in order. `about` filters by execution, as in `LogReader`."""
     which = None if about is None else frozenset(about)
     return [line for path in files for line in LogReader(path, which).lines()]
 
 
 @dataclass(slots=True)
 class LogReader:
-    """Reads one file, and later only what has come since."""
+    """Reads a log file incrementally: each call parses only the newly appended lines."""
 
     path: Path
     about: Set[ExecutionId] | None = None
-    """Leaves out what tells nothing of these executions: a log may have millions of lines."""
+    """If set, skip lines that are irrelevant to these executions. A log may have millions of lines."""
     _position: int = 0
     _lines: list[LogLine] = field(default_factory=list)
     _is_connected: bool = False
-    """Does the last line that was kept show that the node was not cut off? Then another one says nothing new."""
+    """True if the last kept line shows the node as connected, so that further irrelevant lines can be skipped."""
 
     def lines(self) -> Sequence[LogLine]:
-        """All complete lines so far. A file that has become shorter is read anew."""
+        """Return all complete lines so far. A file that has been truncated is read again from the start."""
         if self.path.stat().st_size < self._position:
             self._position, self._is_connected = 0, False
             self._lines.clear()
@@ -81,7 +83,7 @@ class LogReader:
                 is_left_out = self._is_connected and not tells
                 line = None if is_left_out else parse_line(text.decode("utf-8", errors="replace"), node)
                 if line is None and not text.endswith(b"\n"):
-                    break  # The node is writing it.
+                    break  # The node is still writing this line.
                 self._position += len(text)
                 if line is not None:
                     self._lines.append(line)
@@ -98,7 +100,7 @@ class LogReader:
 
 
 def parse_line(text: str, node: str) -> LogLine | None:
-    """None for anything else than a line of a node's JSON log."""
+    """Parse a line of a node's JSON log. Return None if the text is not such a line."""
     try:
         said = json.loads(text)
         at = datetime.fromisoformat(said["timestamp"]).timestamp()
@@ -123,16 +125,16 @@ def parse_line(text: str, node: str) -> LogLine | None:
 
 
 def answers_in_logs(lines: Sequence[LogLine], attempt: PhaseAttempt, names: Mapping[str, str]) -> Answers:
-    """Why each operator has not answered since the attempt began, by its own log.
+    """Find in each operator's own log why it has not responded since the attempt started.
 
-    Logs do not always name the attempt, so this is right for a phase's latest attempt only. They never name a tick, so
-    of a CONTINUOUS phase they only tell which operators were cut off.
+    Log lines do not always include the attempt number, so the result is valid only for a phase's latest attempt. They
+    never include a tick, so for a CONTINUOUS phase only connectivity failures are reported.
     """
     operators = {name: Address.parse(address) for address, name in names.items()}
     until = float("inf") if attempt.is_open else float(attempt.deadline)
     mine = [one for one in lines if one.node in operators]
     problems: dict[Address, Problem] = {}
-    # A node that is connected again writes something else after that.
+    # Check only each node's last line: a node that has reconnected logs something else after the failure.
     for line in {one.node: one for one in mine if one.at <= until}.values():
         if line.reason in CUT_OFF and line.at >= attempt.started_at:
             problems[operators[line.node]] = Problem(

@@ -1,11 +1,12 @@
-"""What the bus said about phase attempts, to be kept: the chain never forgets, the bus does after a day. Pure.
+"""Participation records: archives of bus messages about phase attempts, which the bus retains for only a day.
 
-In a file each message is a line:
+A record file has one JSON line per message:
 
     {"at": 1700000100250, "subject": "attest.….<operator>", "message": "<base64>"}
 
-`message` is what travelled on the bus, signature included, so a reader judges it without trusting the file's author.
-Lines are sorted and unique: the same facts give the same bytes. Records of several days, or readers, can be joined.
+`message` is the encoded bus message with its signature, so a reader can verify it without trusting the file's author.
+Lines are sorted and unique, so the same messages always produce the same bytes. Records from different days or
+observers can be merged.
 """
 
 import json
@@ -24,16 +25,16 @@ from messages.types import Attestation, Observation, PhaseRequest, Proposal, Ref
 from messages.wire import Message, decode, encode
 
 Record = Mapping[Message, int]
-"""The time at which each message was first stored, in milliseconds since 1970 by the bus server's clock."""
+"""Maps each message to the time it was first stored, in Unix milliseconds on the bus server's clock."""
 FIELDS = {"at", "subject", "message"}
 UNSIGNED = bytes(SIGNATURE_BYTES)
 
 
 def bare(message: Message) -> Message | None:
-    """The message without what says nothing about participation, so that repetitions are equal.
+    """Strip the fields that are irrelevant to participation, so that repeated messages compare equal.
 
-    Of requests and proposals it only matters that they were made, of refusals only the reason. None for messages that
-    do not matter at all.
+    For requests and proposals only their existence matters, and for refusals only the reason. Returns None for message
+    types that are irrelevant to participation.
     """
     match message:
         case PhaseRequest():
@@ -60,12 +61,12 @@ def bare(message: Message) -> Message | None:
 
 
 def merged(*records: Record) -> dict[Message, int]:
-    """All of them as one, whatever their order."""
+    """Merge records, keeping each message's earliest time. The order of the records does not matter."""
     return earliest(one for record in records for one in record.items())
 
 
 def earliest(messages: Iterable[tuple[Message, int]]) -> dict[Message, int]:
-    """Each message with its earliest time."""
+    """Deduplicate messages, keeping the earliest time of each."""
     found: dict[Message, int] = {}
     for message, at in messages:
         found[message] = min(at, found.get(message, at))
@@ -73,13 +74,13 @@ def earliest(messages: Iterable[tuple[Message, int]]) -> dict[Message, int]:
 
 
 def slot_of(message: Message) -> ObservationSlot:
-    """The phase attempt that a message is about: tick 0 of its slot."""
+    """Return the slot of the phase attempt that a message belongs to, with the tick set to 0."""
     slot = message.slot
     return (slot if isinstance(slot, ObservationSlot) else slot.observation_slot).at_tick(Tick(0))
 
 
 def is_ahead(message: Message) -> bool:
-    """Whether it was said about a phase that the chain had yet to start. Refusals do not tell."""
+    """Return True if the message was sent speculatively, before the phase started. Always False for refusals."""
     match message:
         case PhaseRequest():
             return message.certified is not None
@@ -92,7 +93,7 @@ def is_ahead(message: Message) -> bool:
 
 
 def by_attempt(record: Record) -> dict[ObservationSlot, dict[Message, int]]:
-    """The messages about each attempt."""
+    """Group a record's messages by phase attempt."""
     found: dict[ObservationSlot, dict[Message, int]] = {}
     for message, at in record.items():
         found.setdefault(slot_of(message), {})[message] = at
@@ -103,7 +104,7 @@ def by_attempt(record: Record) -> dict[ObservationSlot, dict[Message, int]]:
 
 
 def encode_record(record: Record) -> bytes:
-    """The file's bytes."""
+    """Serialize a record as sorted JSON lines."""
     lines = sorted((str(subject_of(one)), at, b64encode(encode(one)).decode()) for one, at in record.items())
     return b"".join(
         json.dumps({"at": at, "subject": subject, "message": message}).encode() + b"\n"
@@ -112,7 +113,7 @@ def encode_record(record: Record) -> bytes:
 
 
 def decode_record(data: bytes) -> dict[Message, int]:
-    """The record in one file, or in several concatenated. Raises DecodeError(MALFORMED), naming the line."""
+    """Parse a record file, or several concatenated files. Raises DecodeError(MALFORMED) with the line number."""
     messages = []
     for number, line in enumerate(data.splitlines(), start=1):
         try:
@@ -133,5 +134,5 @@ def _read(line: bytes) -> tuple[Message, int]:
     check_subject(message, said["subject"])
     kept = bare(message)
     if kept is None:
-        raise ValueError("a message of this kind says nothing about participation")
+        raise ValueError("this message type is not valid in a participation record")
     return kept, said["at"]

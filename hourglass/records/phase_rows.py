@@ -1,4 +1,4 @@
-"""An execution's phases as `hourglass status` shows them: by the contract's events, and by an aggregator. Pure."""
+"""Builds the phase rows of `hourglass status` from contract events and aggregator snapshots."""
 
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
@@ -13,7 +13,7 @@ from hourglass.workflow.execution import OPEN, ExecutionState, PhaseStatus, stat
 from hourglass.workflow.identifiers import ChainTime, PhaseIndex
 
 UNDECIDED = OPEN | {PhaseStatus.PENDING}
-"""While the chain says so, aggregators may know more."""
+"""On-chain statuses for which an aggregator may know of progress that is not on-chain yet."""
 
 
 def phase_rows(
@@ -24,7 +24,7 @@ def phase_rows(
     snapshots: Iterable[Snapshot] = (),
     names: Mapping[str, str] | None = None,
 ) -> list[dict[str, Any]]:
-    """Every phase, with its whole result. `events`: the execution's own."""
+    """Return one row per phase, including the full result. `events` must be the events of this execution."""
     known = by_phase(snapshots)
     mine: dict[int, list[LoggedEvent]] = {}
     for one in events:
@@ -72,7 +72,7 @@ def _row(
 
 
 def task_row(task: TaskView, snapshots: Iterable[Snapshot], names: Mapping[str, str]) -> dict[str, Any]:
-    """A plain task in the same columns."""
+    """Return the row of a TaskMailbox task, with the same columns as a phase row."""
     return {
         "phase": 0,
         "name": "task",
@@ -98,7 +98,7 @@ def _by_aggregator(phase: Snapshot | None, names: Mapping[str, str], is_undecide
         return {}
     known = counted(phase)
     signers = next(iter(known.results.values()), ())
-    # While nobody in a set has any stake, no signature is any part of it.
+    # Avoid dividing by zero if the operator set has no stake.
     stake, total = known.stake(signers)[0], known.totals[0] or 1
     named = {who: names.get(str(who), str(who)) for who in known.weights}
     return {
@@ -118,7 +118,7 @@ def _ticks(ticks: Mapping[str, Any] | None) -> str:
         return ""
     missed = sum(one["missed"] for one in ticks["known"])
     lost = f", {missed} missed" if missed else ""
-    # Nodes of earlier releases do not count them.
+    # Aggregators of earlier releases do not report the number of certified ticks.
     certified = ticks.get("certified", len(ticks["known"]) - missed)
     return f"{certified} of {ticks['scheduled']}{lost}"
 

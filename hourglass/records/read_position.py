@@ -1,7 +1,8 @@
-"""The `cursor` that commands give to programs: how much they have read, so that they can go on there. Pure.
+"""The `cursor` in JSON output, which lets a program resume reading where it stopped.
 
-Neither a block nor a time would do: a reorg moves events to other blocks, and nodes' clocks differ. So a position is a
-block and a time before which nothing changes any more, and keys of what was read after them.
+A block number or a timestamp alone is not enough, because a reorg moves events to other blocks and nodes' clocks
+differ. A cursor therefore holds a block and a time before which nothing can change, plus the keys of the later entries
+already read.
 """
 
 from base64 import urlsafe_b64decode, urlsafe_b64encode
@@ -14,20 +15,20 @@ from hourglass.errors import ConfigError
 from hourglass.reasons import Reason
 
 FORM = "c1"
-"""Begins the text of every cursor, and tells it from a time."""
+"""The version prefix of every cursor, which distinguishes a cursor from a time in `--since`."""
 KEY_BYTES = 6
 
 
 @dataclass(frozen=True, slots=True)
 class ReadPosition:
-    """What a program has read."""
+    """A cursor that records which entries a program has already read."""
 
     block: int = 0
-    """Everything that the chain had before this block."""
+    """All chain events before this block have been read."""
     at: int = 0
-    """Everything that nodes had said before this time, in seconds since 1970."""
+    """All node messages and log lines before this Unix time have been read."""
     keys: frozenset[bytes] = frozenset()
-    """The keys of what was read of later blocks and times."""
+    """The keys of the entries already read at or after `block` and `at`."""
 
     def __str__(self) -> str:
         keys = urlsafe_b64encode(b"".join(sorted(self.keys))).decode("ascii")
@@ -35,7 +36,7 @@ class ReadPosition:
 
     @classmethod
     def parse(cls, text: str) -> Self | None:
-        """The reverse of `str`; None if it is not a cursor. Raises ConfigError(INVALID_CONFIG) for a damaged one."""
+        """Parse a cursor, or return None if the text is not one. Raises ConfigError(INVALID_CONFIG) if it is corrupt."""
         form, _, rest = text.partition(":")
         if form != FORM:
             return None
@@ -52,10 +53,10 @@ class ReadPosition:
 
 
 def key_of(what: object) -> bytes:
-    """Identifies an entry, or an execution's events. Programs keep cursors, so `repr` of both must not change."""
+    """Return a short hash of `repr(value)`. Programs store cursors, so the `repr` of hashed values must stay stable."""
     return sha256(repr(what).encode()).digest()[:KEY_BYTES]
 
 
 def with_cursor(rows: Sequence[dict[str, Any]], position: ReadPosition) -> list[dict[str, Any]]:
-    """The last row has it: a program that has read that has read all."""
+    """Add a `cursor` field to each row. Only the last row gets a value, so a reader that has it has seen all rows."""
     return [row | {"cursor": str(position) if row is rows[-1] else ""} for row in rows]

@@ -1,6 +1,7 @@
-"""Results as readable text. Pure.
+"""Formats phase results as human-readable text.
 
-The contract stores bytes without a type. The types of `workflow.value_codecs` are tried, most specific first.
+The contract stores results as untyped bytes, so this module tries the codecs in `workflow.value_codecs`, most specific
+first.
 """
 
 from collections.abc import Iterable
@@ -13,45 +14,47 @@ from hourglass.workflow.streams import decode_latest
 from hourglass.workflow.value_codecs import BYTES_LIST, INT, INTS, TEXT, TEXTS
 
 MAX_CHARACTERS = 2_000
-"""The longest text of one value on a page. The status API has all of it."""
+"""Maximum number of characters of a value on a console page. The status API returns the full value."""
 MAX_IN_SENTENCE = 40
-"""Characters of a text: two that differ mostly do so at their ends."""
+"""Maximum number of characters of a text value quoted in a sentence. Long enough to show differences at the end of
+typical values.
+"""
 MAX_HEXADECIMAL = len("0x") + 16
-"""Characters within a sentence."""
+"""Maximum number of characters of a hex value quoted in a sentence."""
 MAX_BYTES = 32
-"""Longer values are cut where people read them in hexadecimal."""
+"""Values longer than this are truncated when displayed in hexadecimal."""
 SERIES, LATEST = "series", "latest value"
-"""What the results of CONTINUOUS phases are read as."""
+"""The `form` values for the results of CONTINUOUS phases."""
 MAX_NUMBER = 10**40
-"""A larger number is more likely a hash or an address."""
+"""A number this large is more likely a hash or an address, so it is not shown as a number."""
 
 
 @dataclass(frozen=True, slots=True)
 class Reading:
-    """A readable value."""
+    """A result's bytes, together with their most likely human-readable interpretation."""
 
     data: bytes
     form: str
-    """What it was read as."""
+    """The type that the bytes were decoded as, such as "text" or "number"."""
     value: str
     number: int | None = None
     """The value, if it is a number."""
     stops: bool = False
-    """Whether the series ends with this tick."""
+    """True if this tick's value ends the series."""
 
     @property
     def whole(self) -> str:
-        """All of it."""
+        """The full text, without truncation."""
         return self.value + (", and stop" if self.stops else "")
 
     @property
     def text(self) -> str:
-        """The value, as much of it as fits a page."""
+        """The text, truncated to fit a console page."""
         return cut(self.whole, MAX_CHARACTERS)
 
     @property
     def brief(self) -> str:
-        """The value as it stands within a sentence: all but numbers and text in hexadecimal."""
+        """A short form for use in a sentence. Values other than numbers and text are shown in hexadecimal."""
         if self.number is not None:
             value = str(self.number)
         elif self.form == "text":
@@ -62,7 +65,10 @@ class Reading:
 
 
 def read(data: bytes, *, of_tick: bool = False) -> Reading:
-    """Never fails. `of_tick`: it was observed or signed at a tick, and says as well whether the series ends there."""
+    """Decode a result for display, falling back to hexadecimal.
+
+    Set `of_tick` for a value observed or signed at a tick, which also carries a flag that ends the series.
+    """
     if of_tick:
         with suppress(ValueError):
             tick = certified_value(data)
@@ -80,7 +86,7 @@ def read(data: bytes, *, of_tick: bool = False) -> Reading:
 
 
 def _single(data: bytes) -> Reading:
-    """What is not a series."""
+    """Decode a value that is not a series."""
     with suppress(ValueError):
         text = TEXT.decode(data)
         if text and text.replace("\n", "").replace("\t", "").isprintable():
@@ -99,7 +105,7 @@ def _single(data: bytes) -> Reading:
 
 
 def _item(data: bytes) -> str:
-    """Format a value among others. Commas separate those, so a number has no thousands separators."""
+    """Format one value of a series. Numbers get no thousands separators, because commas separate the values."""
     reading = _single(data)
     return reading.text if reading.number is None else str(reading.number)
 
@@ -109,19 +115,19 @@ def _listed(data: bytes, form: str, items: Iterable[str]) -> Reading:
 
 
 def hexadecimal(data: bytes) -> str:
-    """Cut, with its length, if it is long."""
+    """Format bytes as hex. Long values are truncated and followed by their length."""
     if len(data) <= MAX_BYTES:
         return "0x" + data.hex()
     return f"0x{data[:MAX_BYTES].hex()}… ({len(data)} bytes)"
 
 
 def cut(text: str, most: int) -> str:
-    """The text, or as many of its characters."""
+    """Truncate text to `max_chars` characters, appending an ellipsis if it was shortened."""
     return text if len(text) <= most else text[:most] + "…"
 
 
 def alike(one: AnyStr, other: AnyStr) -> int:
-    """How much both begin with. Found by bisection, since results may be long."""
+    """Return the length of the common prefix. Uses binary search, because results may be long."""
     same, most = 0, min(len(one), len(other))
     while same < most:
         middle = (same + most + 1) // 2

@@ -1,4 +1,4 @@
-"""Sums up what operators did about single attempts as one score per operator and operator set."""
+"""Aggregates participation in individual attempts into one score per operator and operator set."""
 
 from collections import Counter, defaultdict
 from collections.abc import Iterable, Mapping, Sequence
@@ -10,32 +10,32 @@ from hourglass.records.standings import Latency, Participation, Standing
 from hourglass.workflow.identifiers import Address, OperatorSetId
 
 MEDIAN, MOST, NEARLY_ALL = 50, 95, 99
-"""The percentiles that are told."""
+"""The latency percentiles that scores report."""
 
 
 class Tier(Enum):
-    """Best first: an operator has the first whose terms it meets.
+    """The SLA tiers, best first. An operator gets the first tier whose criteria it meets.
 
-    Each tier has three terms:
+    Each tier has three criteria:
 
-    - **Share in time**, weighted by the operator's stake in each phase, since stake is what a quorum lacks. With 90 %
-      each, five equal operators that need four reach their quorum nine times in ten, and the next attempt does the
-      rest; with 97 % in 99 of 100 phases, with 99 % in 999 of 1,000.
-    - **95th percentile of latency**, as a share of the phase's timeout. A quarter leaves time for a round that failed,
-      a half for being asked again, four fifths for the certificate to be mined at all.
-    - **Phases**, enough to believe the share. An operator that misses none of 3 / m phases misses, with 95 % certainty,
-      less than a share of m.
+    - **On-time share**, weighted by the operator's stake in each phase, because quorums depend on stake. If five equal
+      operators each respond on time in 90 % of phases, a quorum of four is reached in 9 of 10 attempts, and retries
+      cover the rest. At 97 % the quorum is reached in 99 of 100 attempts, and at 99 % in 999 of 1,000.
+    - **95th percentile of latency**, as a share of the phase's timeout. A quarter leaves time for a failed round, a
+      half for a repeated request, and four fifths only for mining the certificate.
+    - **Number of phases**, large enough to make the share statistically meaningful. An operator that misses none of 3 /
+      m phases has a miss rate below m, with 95 % confidence.
     """
 
     title: str
     least_share_bps: int
-    """The least share of its stake-phases that it answered in time."""
+    """Minimum stake-weighted share of on-time responses, in basis points."""
     greatest_p95_bps: int
-    """The greatest 95th percentile of its latency, as a share of the timeout."""
+    """Maximum 95th percentile of latency, in basis points of the phase timeout."""
     fewest_phases: int
 
     def __new__(cls, code: str, title: str, share: int, p95: int, phases: int) -> "Tier":
-        """One row of the table below."""
+        """Create a tier from its code, display title and criteria."""
         tier = object.__new__(cls)
         tier._value_ = code
         tier.title = title
@@ -52,7 +52,14 @@ class Tier(Enum):
 
 
 def tier_of(phases: int, in_time: int, total: int, p95_bps: int | None) -> Tier:
-    """`phases`: those that count. `in_time` of `total`: stake-phases. `p95_bps`: None if no latency is known."""
+    """Return the best tier whose criteria are met.
+
+    Args:
+        phases: Number of attempts that count.
+        in_time: The operator's stake, summed over the attempts with an on-time response.
+        total: The operator's stake, summed over all attempts that count.
+        p95_bps: 95th percentile of latency in basis points of the timeout, or None if unknown.
+    """
     return next(
         tier
         for tier in Tier
@@ -64,55 +71,56 @@ def tier_of(phases: int, in_time: int, total: int, p95_bps: int | None) -> Tier:
 
 @dataclass(frozen=True, slots=True)
 class Score:
-    """How one operator has answered for one operator set."""
+    """One operator's participation statistics in one operator set."""
 
     operator: Address
     operator_set: OperatorSetId
     standings: Mapping[Standing, int]
-    """How many attempts each; every standing is there, and together they are all that it was asked."""
+    """Number of attempts per participation outcome. Every outcome has an entry, and they sum to all assigned attempts.
+    """
     stake_in_time: int
-    """Its stake, summed over the attempts that it answered in time: stake-phases."""
+    """The operator's stake, summed over the attempts with an on-time response."""
     stake_counted: int
     """The operator's stake, summed over all attempts that count."""
     reasons: tuple[tuple[str, int], ...]
-    """Codes of its refusals, the commonest first."""
+    """The reason codes of the operator's refusals with their counts, most frequent first."""
     latencies: tuple[Latency, ...]
     ticks: int
-    """The certified ticks of CONTINUOUS phases that it is known to have signed, of `ticks_certified`."""
+    """Number of certified ticks that the operator is known to have signed, out of `ticks_certified`."""
     ticks_certified: int
 
     @property
     def asked(self) -> int:
-        """All attempts that it was asked to answer."""
+        """Total number of attempts assigned to the operator."""
         return sum(self.standings.values())
 
     @property
     def counted(self) -> int:
-        """The number of attempts that count, for the operator or against it."""
+        """Number of attempts that affect the score."""
         return sum(number for standing, number in self.standings.items() if standing.counts)
 
     @property
     def share_bps(self) -> int | None:
-        """The share of the attempts that count which it answered in time, rounded down; None if none counts."""
+        """The on-time share of the counted attempts in basis points, rounded down. None if no attempt counts."""
         return _share(self.standings[Standing.IN_TIME], self.counted)
 
     @property
     def stake_share_bps(self) -> int | None:
-        """The share with each attempt weighing as much as the operator's stake in it."""
+        """The on-time share in basis points, with each attempt weighted by the operator's stake in it."""
         return _share(self.stake_in_time, self.stake_counted)
 
     @property
     def is_measured(self) -> bool:
-        """Are all latencies from the bus, and none the most that it can have been?"""
+        """True if all latencies were measured on the bus, and none is only an upper bound."""
         return all(one.is_measured for one in self.latencies)
 
     def latency_ms(self, percent: int) -> int | None:
-        """A percentile, by nearest rank; None without any latency."""
+        """Return a latency percentile by the nearest-rank method, or None if there are no latencies."""
         return percentile([one.ms for one in self.latencies], percent)
 
     @property
     def tier(self) -> Tier:
-        """The operator's tier by its stake-phases, or by its phases if it never had any stake."""
+        """The operator's SLA tier, based on the stake-weighted share, or on the unweighted share if it never had stake."""
         of_timeouts = [one.ms * FULL // max(one.timeout_ms, 1) for one in self.latencies]
         in_time, total = self.stake_in_time, self.stake_counted
         if total == 0:
@@ -121,7 +129,7 @@ class Score:
 
 
 def scores_of(participations: Iterable[Participation]) -> list[Score]:
-    """One score for each operator in each operator set, in the order of sets and operators."""
+    """Return one score per operator and operator set, sorted by set and then by operator."""
     grouped: dict[tuple[OperatorSetId, Address], list[Participation]] = defaultdict(list)
     for one in participations:
         grouped[one.operator_set, one.operator].append(one)
@@ -145,7 +153,7 @@ def _score(operator_set: OperatorSetId, operator: Address, mine: Sequence[Partic
 
 
 def percentile(values: Sequence[int], percent: int) -> int | None:
-    """The least value that so many per cent of all do not exceed (nearest rank); None of none."""
+    """Return a percentile by the nearest-rank method, or None if there are no values."""
     if not values:
         return None
     return sorted(values)[max(0, -(-len(values) * percent // 100) - 1)]

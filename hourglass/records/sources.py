@@ -1,4 +1,4 @@
-"""Asks everybody who may know more than the chain about an attempt: aggregators, the bus, nodes' own logs."""
+"""Queries the off-chain sources of information about an attempt: aggregators, the bus and node logs."""
 
 import asyncio
 import secrets
@@ -24,37 +24,43 @@ if TYPE_CHECKING:
     from hourglass.records.bus_answers import BusMessages
 
 MAX_BEHIND_S = 120
-"""An aggregator waits for the next block, and for a few more if it wants confirmations."""
+"""Seconds by which an aggregator may trail the chain before it counts as lagging. This allows for block time and
+confirmations.
+"""
 
 
 def _ignore(error: BusError) -> None:
-    """Ignores an error of which nobody needs to know."""
+    """The default bus error callback, which does nothing."""
 
 
 @dataclass(slots=True)
 class Sources:
-    """Whom to ask. Without any the chain alone tells."""
+    """The off-chain sources to query. Without any, verdicts rely on the chain alone."""
 
     aggregators: Sequence[str] = ()
-    """URLs of status APIs."""
+    """The URLs of the aggregators' status APIs."""
     token: str = ""
-    """Shown to aggregators; empty: none."""
+    """The access token for the aggregators, or an empty string for none."""
     names: Mapping[str, str] = field(default_factory=dict)
     """Operators' names by address."""
     bus: StreamReader | None = None
-    """None: it cannot be read, or has failed meanwhile."""
+    """The bus reader. None if the bus is unavailable or has failed."""
     logs: Sequence[LogLine] = ()
     bn254_end: ChainTime | None = None
-    """The last second at which the contract accepts BN254 signatures, if there is one."""
+    """The last timestamp at which the contract accepts BN254 signatures, or None if there is no cutoff."""
     on_bus_failure: Callable[[BusError], None] = _ignore
 
     async def snapshots(self, execution_id: ExecutionId) -> list[dict[str, Any]]:
-        """What aggregators remember of the execution's phase attempts."""
+        """Fetch all aggregators' snapshots of the execution's phase attempts."""
         asked = [asyncio.to_thread(ask_phases, url, execution_id, self.token) for url in self.aggregators]
         return [phase for known in await asyncio.gather(*asked) for phase in known or ()]
 
     async def verdict(self, attempt: PhaseAttempt, is_latest: bool = True) -> Verdict:
-        """Why an attempt stands or ended as it did. `is_latest`: of its phase, since logs may name no attempt."""
+        """Explain an attempt's state or outcome using all sources.
+
+        Logs are used only if `is_latest` marks this as the phase's latest attempt, because log lines may omit the
+        attempt number.
+        """
         snapshots = await self.snapshots(attempt.slot.execution_id)
         known = [answers_of(snapshots, attempt)]
         if is_latest:
@@ -77,14 +83,14 @@ class Sources:
         return with_ticks(verdict, ticks)
 
     def _keys_have_ended(self, attempt: PhaseAttempt) -> bool:
-        """Did BN254 signatures cease to count before the attempt had a result?"""
+        """Return True if the BN254 cutoff passed before the attempt had a result."""
         if self.bn254_end is None or attempt.is_task or attempt.status is PhaseStatus.COMPLETED:
             return False
         is_over = self.bn254_end < min(attempt.as_of, attempt.deadline)
         return attempt.table.curve is CurveType.BN254 and is_over
 
     async def _aggregators_now(self, attempt: PhaseAttempt) -> Answers:
-        """What keeps aggregators from their work at this moment."""
+        """Fetch the problems that currently block the aggregators, such as failing readiness checks."""
         asked = [asyncio.to_thread(_problems_of, url, self.token, attempt) for url in self.aggregators]
         problems = [one for each in await asyncio.gather(*asked) for one in each]
         return Answers(aggregator_problems=tuple(problems), is_complete=False)
@@ -92,10 +98,11 @@ class Sources:
     # ── The bus ───────────────────────────────────────────────────────────────────────────────────────
 
     async def _on_bus(self, attempt: PhaseAttempt) -> "tuple[BusMessages, AgentPositions] | None":
-        """None if the bus cannot be read."""
+        """Read the attempt's messages from the bus. Return None if the bus cannot be read."""
         if self.bus is None:
             return None
-        # Programs that use `hourglass.client` may have a module `messages` of their own, and never read the bus.
+        # Imported lazily, because programs that use `hourglass.client` without the bus may have their own `messages`
+        # module.
         from hourglass.records.bus import AgentPositions, messages_about
 
         try:
@@ -107,19 +114,21 @@ class Sources:
     async def _heard(
         self, attempt: PhaseAttempt, known: Answers, on_bus: "tuple[BusMessages, AgentPositions] | None"
     ) -> Answers:
-        """What the bus adds to what aggregators know of an attempt, or of one of its ticks."""
+        """Return the responses and problems that the bus shows for an attempt or tick, including why operators were
+        silent.
+        """
         if on_bus is None:
             return NOTHING_KNOWN
         whole, positions = on_bus
         messages, is_tick = whole.about(attempt), bool(attempt.slot.tick)
         asked_at = messages.asked_at
         if asked_at is None:
-            # While ticks are worked, nobody is asked for the whole: then a request for any tick counts.
+            # While ticks are running there is no request for the whole phase, so a request for any tick counts.
             is_asked = known.by_operator or (known.is_complete and not is_tick)
             is_asked = is_asked or (whole.asked_at is not None and not is_tick)
             if is_asked or not messages.is_complete:
                 return NOTHING_KNOWN
-            problem = Problem(Reason.NOT_ASKED.code, Source.BUS, "the bus holds no request about it")
+            problem = Problem(Reason.NOT_ASKED.code, Source.BUS, "the bus has no request for it")
             return Answers(aggregator_problems=(problem,), is_complete=False)
         said = messages.answers(secrets.token_bytes)
         if not messages.is_complete or self.bus is None:
@@ -129,13 +138,13 @@ class Sources:
         try:
             problems = {who: await positions.problem_of(who, asked_at) for who in silent}
         except BusError as error:
-            # Set-ups of earlier releases let observers read the bus, and not its consumers.
+            # Bus configurations from earlier releases let observers read messages, but not consumer positions.
             self._give_up_bus(error)
             return said
         return joined((said, with_problems(problems)))
 
     def _give_up_bus(self, error: BusError) -> None:
-        """Most may not read the bus, and know it. Any other failure is reported, and the bus is not asked again."""
+        """Report a bus failure and stop using the bus. Permission errors are expected for most users, and are ignored."""
         if error.reason is not Reason.BUS_DENIED:
             self.on_bus_failure(error)
             self.bus = None

@@ -1,7 +1,8 @@
-"""What each operator did about one phase attempt that ended: the chain's facts against the bus' messages. Pure.
+"""Classifies each operator's participation in an ended phase attempt, by comparing the chain with the bus messages.
 
-The chain proves who is in a certificate; only the bus knows whether the others were late, wrong or silent. What they
-have signed counts, for and against them. Refusals are not signed: they explain a missing answer and change no score.
+The chain proves who signed a certificate. Only the bus shows whether the other operators were late, wrong or silent.
+Signed messages count for or against an operator. Refusals are unsigned, so they explain a missing response but do not
+change a score.
 """
 
 from collections import defaultdict
@@ -28,17 +29,17 @@ from messages.types import Attestation, Observation, PhaseRequest, Proposal, Ref
 from messages.wire import Message, encode
 
 LIARS = 3
-"""Operators with up to one part in this many of the stake may lie."""
+"""Up to 1 in this many parts of the stake (one third) is assumed to be Byzantine."""
 
 
 class Standing(Enum):
-    """What an operator did about one attempt. `counts`: does it count, for the operator or against it?"""
+    """An operator's participation outcome in one attempt. `counts` is True if the outcome affects the score."""
 
     counts: bool
     meaning: str
 
     def __new__(cls, code: str, counts: bool, meaning: str) -> "Standing":
-        """One row of the table below."""
+        """Create an outcome from its code, whether it affects the score, and its description."""
         standing = object.__new__(cls)
         standing._value_ = code
         standing.counts = counts
@@ -48,39 +49,61 @@ class Standing(Enum):
     IN_TIME = (
         "in_time",
         True,
-        "It is in the certificate, or its signature of the certified result was on the bus before that was mined.",
+        (
+            "The operator signed the certificate, or its signature of the certified result reached the bus before that "
+            "result was mined."
+        ),
     )
     LATE = (
         "late",
         True,
-        "It signed after the result was mined, or after the deadline if there is none; or heard of the phase too late.",
+        (
+            "The operator signed after the result was mined, or after the deadline if there is no result, or it "
+            "received the request too late."
+        ),
     )
     WRONG = (
         "wrong",
         True,
-        "It signed another result than the certified one, in the same round; or two results in one round.",
+        (
+            "The operator signed a result other than the certified one in the same round, or signed two results in one "
+            "round."
+        ),
     )
-    REFUSED = ("refused", True, "It signed nothing, and said why.")
-    SILENT = ("silent", True, "Others' answers are on the bus or in a record, and none of its own.")
+    REFUSED = ("refused", True, "The operator signed nothing, and sent a refusal with a reason.")
+    SILENT = (
+        "silent",
+        True,
+        "The bus or a record has responses from other operators, but none from this operator.",
+    )
     ABSENT = (
         "absent",
         True,
-        "It is not in the certificate, and no bus or record says whether it was late, wrong or silent.",
+        (
+            "The operator did not sign the certificate, and neither the bus nor a record shows whether it was late, "
+            "wrong or silent."
+        ),
     )
     AHEAD = (
         "ahead",
         False,
-        "Others signed the phase ahead of its start. Not every operator can, and it had never signed this phase so.",
+        (
+            "Other operators signed the phase speculatively. Not every operator can, and this one had never signed "
+            "this phase speculatively."
+        ),
     )
     UNDECIDED = (
         "undecided",
         False,
-        "It answered in time, and the attempt came to no result that its answer could be held against.",
+        "The operator responded in time, but the attempt produced no result to compare its response with.",
     )
     UNKNOWN = (
         "unknown",
         False,
-        "Without a result or a readable certificate, too little stake answered to prove that the others were asked.",
+        (
+            "There is no result or readable certificate, and too little stake responded to prove that the other "
+            "operators got a request."
+        ),
     )
 
 
@@ -89,49 +112,52 @@ SIGNED = (Standing.IN_TIME, Standing.LATE, Standing.WRONG)
 
 @dataclass(frozen=True, slots=True, order=True)
 class Latency:
-    """How long an answer took, from the message that asked for it."""
+    """The time between a request and the operator's response."""
 
     ms: int
     timeout_ms: int
-    """The time that the attempt had in all."""
+    """The attempt's total time limit."""
     is_measured: bool
-    """Else the bus does not tell, and it is the time until the result was mined: the most that it can have been."""
+    """True if measured on the bus. Otherwise `ms` is an upper bound: the time until the result was mined."""
 
 
 @dataclass(frozen=True, slots=True)
 class Participation:
-    """What one operator did about one attempt."""
+    """One operator's participation in one attempt."""
 
     slot: ObservationSlot
     operator_set: OperatorSetId
     operator: Address
     stake: StakeWeight
-    """The operator's stake, of the first kind where the table has several."""
+    """The operator's stake. If the table has several stake weight types, this is the first."""
     standing: Standing
     reason: str = ""
-    """A reason's code, of a refusal."""
+    """The reason code if the operator refused, otherwise empty."""
     latency: Latency | None = None
-    """None without an answer, and where time passes by plan: while a condition is awaited, or ticks."""
+    """The response latency. None without a response, or if the delay is by design, as when waiting for a condition or
+    ticks.
+    """
     ticks: int = 0
-    """How many certified ticks of a CONTINUOUS phase it is known to have signed."""
+    """Number of certified ticks of a CONTINUOUS phase that the operator is known to have signed."""
     ticks_certified: int = 0
-    """How many certified ticks have any signature that is remembered."""
+    """Number of certified ticks for which at least one signature is known."""
 
 
 @dataclass(frozen=True, slots=True)
 class JudgedAttempt:
-    """One attempt, judged."""
+    """The participation outcomes of one attempt, with the messages that support them."""
 
     participations: tuple[Participation, ...]
-    """What every member of its table did, in the table's order."""
+    """The participation of every member of the operator table, in table order."""
     proven: Record
-    """The messages that count: enough to judge the attempt again."""
+    """The relevant messages, which are sufficient to classify the attempt again."""
 
 
 def judge_all(attempts: Iterable[PhaseAttempt], said: Record, entropy: Entropy) -> list[JudgedAttempt]:
-    """Judge attempts in the order in which they ended.
+    """Classify participation in each attempt. The attempts must be in the order in which they ended.
 
-    Whoever has signed a phase ahead of its start can do so again: from then on its silence there counts.
+    Once an operator has signed a phase speculatively, it is known to be capable of that, and its later silence in
+    speculative attempts at that phase counts against it.
     """
     about = by_attempt(said)
     able: dict[tuple[OperatorSetId, PhaseDefinition], set[Address]] = defaultdict(set)
@@ -147,16 +173,20 @@ def judge_all(attempts: Iterable[PhaseAttempt], said: Record, entropy: Entropy) 
 def judge(
     attempt: PhaseAttempt, said: Record, entropy: Entropy, able: Collection[Address] = ()
 ) -> JudgedAttempt:
-    """Compare everything that was said about an attempt with what the chain has. `said` may hold anything at all.
+    """Classify each table member's participation by comparing the bus messages with the chain.
 
-    `entropy`: no signer may foresee it. It changes nothing about the result. `able`: who is known to sign this phase
-    ahead of its start.
+    Args:
+        attempt: The ended attempt.
+        messages: The bus messages, which may be invalid or irrelevant.
+        entropy: Randomness for batch verification, which signers must not be able to predict. It does not affect the
+            result.
+        speculative_signers: The operators known to sign this phase speculatively.
     """
     said = to_last_question(attempt, said)
     ticks = {} if attempt.series is None else attempt.series.values
     relevant = {one: at for one, at in said.items() if _can_matter(one, attempt, ticks)}
     proven = proven_attestations(attempt, relevant, entropy)
-    # Whoever signed the result has done its part; only without one, or ahead of the start, it matters who observed.
+    # Observations matter only if there is no result or it was signed speculatively. Otherwise the signatures decide.
     observes = attempt.certified is None or attempt.is_certified_ahead
     observed = first_observations(attempt, said) if observes else {}
     in_vain = _said_in_vain(attempt, (*proven, *observed.values()))
@@ -192,8 +222,11 @@ def judge(
 
 
 def _can_matter(one: Message, attempt: PhaseAttempt, ticks: Mapping[Tick, bytes]) -> bool:
-    """Whether the message is of the certified round, or of any if there is no result; of ticks only the values in the
-    series."""
+    """Return True for an attestation that can affect the classification.
+
+    These are attestations from the certified round (or any round if there is no result), and tick attestations whose
+    value is in the series.
+    """
     if not isinstance(one, Attestation):
         return False
     if one.slot.tick:
@@ -205,14 +238,17 @@ def _can_matter(one: Message, attempt: PhaseAttempt, ticks: Mapping[Tick, bytes]
 def _said_in_vain(
     attempt: PhaseAttempt, answers: Iterable[Attestation | Observation]
 ) -> set[Attestation | Observation]:
-    """What operators signed ahead of the start for inputs that did not come. It is no answer, and rules out another."""
+    """Return the speculative responses made for inputs that did not materialize.
+
+    They do not count as responses, and they prevent the operator from signing another result speculatively.
+    """
     if not attempt.is_certified_ahead:
         return set()
     return {one for one in answers if one.inputs_hash != attempt.inputs.hash}
 
 
 def _last_refusals(attempt: PhaseAttempt, said: Record) -> dict[Address, Refusal]:
-    """Each member's last."""
+    """Return each table member's latest refusal."""
     refusals = [one for one in said if isinstance(one, Refusal)]
     refusals.sort(key=lambda one: (said[one], one.reason_code))
     return {one.operator: one for one in refusals if attempt.table.index_of(one.operator) is not None}
@@ -223,8 +259,11 @@ def _problem(refusal: Refusal, said: Record) -> Problem:
 
 
 def _first_question(attempt: PhaseAttempt, said: Record) -> Message | None:
-    """What the signers of the result have answered: the first request, or if proposals decide the bytes, the certified
-    round's. It need not be signed; None without a result."""
+    """Return the message that the result's signers responded to, or None if there is no result.
+
+    This is the first request, or the certified round's first proposal for phases with rounds. Its signature is not
+    checked.
+    """
     certified = attempt.certified
     if certified is None:
         return None
@@ -238,22 +277,22 @@ def _first_question(attempt: PhaseAttempt, said: Record) -> Message | None:
 
 @dataclass(frozen=True, slots=True)
 class _Judging:
-    """Everything that counts about one attempt. Times are in seconds."""
+    """The verified data from which one attempt's participation is classified. Times are in seconds."""
 
     attempt: PhaseAttempt
     certified: Digest | None
-    """What the signers of the result have signed."""
+    """The digest of the certified result, or None if there is no result."""
     answers: Mapping[Address, Answer]
     witnesses: Sequence[Address]
-    """Who has observed or signed anything."""
+    """The operators that observed or signed anything."""
     asked_at: float | None
     tick_signers: Mapping[Tick, set[Address]]
     """The signers of certified ticks whose signatures are known."""
     able: Collection[Address]
-    """The operators that could have signed ahead of the phase's start."""
+    """The operators that could have signed the phase speculatively."""
 
     def participation(self, who: Address) -> Participation:
-        """What this member did."""
+        """Classify one table member's participation."""
         answer = self.answers.get(who, Answer())
         standing = self._standing(who, answer)
         return Participation(
@@ -288,29 +327,33 @@ class _Judging:
         return self._without_answer(answer)
 
     def _without_answer(self, answer: Answer) -> Standing:
-        """Anybody may claim that there was a request: only answers that others signed prove it. And a few operators
-        may answer what nobody asked."""
+        """Classify an operator that has no valid response.
+
+        Anyone can publish a request, so only other operators' signed responses prove that one was sent. Without a
+        readable certificate, more than a third of the stake must have responded, because Byzantine operators could
+        respond unprompted.
+        """
         certified, table = self.attempt.certified, self.attempt.table
         is_listed = certified is not None and certified.signers is not None
         if not is_listed and LIARS * table.weight_of(self.witnesses)[0] <= table.total_weights[0]:
             return Standing.UNKNOWN
         if answer.problem is not None:
-            # Before the end, the same refusal means that the operator's chain endpoint lags.
+            # Before the attempt ended, the same refusal instead means that the operator's RPC endpoint lags.
             end = self.attempt.deadline if certified is None else certified.at
             is_late = answer.problem.code in CAME_TOO_LATE and not _is_by(answer.problem.at or 0.0, end)
             return Standing.LATE if is_late else Standing.REFUSED
         return Standing.SILENT if self.witnesses else Standing.ABSENT
 
     def _latency(self, standing: Standing, answer: Answer) -> Latency | None:
-        """The time from the question to the signature, or the most that it can have been."""
+        """Return the time from the request to the signature, or an upper bound if the bus does not show both."""
         attempt, certified = self.attempt, self.attempt.certified
         if certified is None or attempt.plan.gated or standing not in (Standing.IN_TIME, Standing.LATE):
             return None
         timeout_ms = (attempt.deadline - attempt.started_at) * SECOND_MS
         answered_at = min(map(_time, answer.signed), default=None)
         if self.asked_at is not None and answered_at is not None and answered_at >= self.asked_at:
-            # An aggregator that asks too early makes nobody slow. An answer from before the start means that the
-            # chain's clock is ahead of the bus'.
+            # Measure from the attempt's start at the earliest, so that a premature request does not inflate the
+            # latency. A response from before the start means that the chain's clock is ahead of the bus's clock.
             is_early = answered_at < attempt.started_at
             asked_at = self.asked_at if is_early else max(self.asked_at, attempt.started_at)
             return Latency(round((answered_at - asked_at) * SECOND_MS), timeout_ms, True)
@@ -320,10 +363,10 @@ class _Judging:
 
 
 def _time(one: SignedResult) -> float:
-    assert one.at is not None, "the bus dates every message"
+    assert one.at is not None, "every bus message has a timestamp"
     return one.at
 
 
 def _is_by(at: float, second: ChainTime) -> bool:
-    """A block's second counts to its end."""
+    """Return True if `at` is no later than the end of the given second. Block timestamps have one-second resolution."""
     return at < second + 1

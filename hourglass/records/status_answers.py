@@ -1,4 +1,4 @@
-"""Reads `Answers` from what aggregators' status APIs say of an execution's phases (`GET /executions/{id}`). Pure."""
+"""Parses aggregators' status API snapshots (`GET /executions/{id}`) into `Answers`."""
 
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -12,27 +12,29 @@ from hourglass.workflow.identifiers import Address, Digest, Round, Tick
 from hourglass.workflow.series import MAX_TICKS, TickValue
 
 Snapshot = Mapping[str, Any]
-"""One phase attempt as one aggregator tells it."""
+"""One phase attempt as reported by one aggregator."""
 FIRST_SIGNATURE, LAST_SIGNATURE = "first attestation", "last attestation"
 """Steps in a snapshot's `journey`."""
 
 
 def snapshots_of(snapshots: Iterable[Snapshot], attempt: PhaseAttempt) -> list[Snapshot]:
-    """The snapshots that are about this attempt."""
+    """Return the snapshots that describe this attempt."""
     slot = attempt.slot
     which = ("0x" + slot.execution_id.hex(), slot.phase_index, slot.attempt)
     return [one for one in snapshots if (one["execution"], one["phase"], one["attempt"]) == which]
 
 
 def by_phase(snapshots: Iterable[Snapshot]) -> dict[int, Snapshot]:
-    """The snapshot that tells most of each phase: of its latest attempt, by whoever has it certified, else the last."""
+    """Pick the most informative snapshot per phase: the latest attempt, preferring certified snapshots, then the last
+    given.
+    """
     ordered = sorted(snapshots, key=lambda one: (one["attempt"], one.get("unmined", False)))
     return {one["phase"]: one for one in ordered}
 
 
 def progress(snapshot: Snapshot) -> str:
-    """What the chain does not tell yet, for people: “it is …”. Empty if there is nothing."""
-    # Aggregators of earlier releases do not say it.
+    """Describe progress that is not on-chain yet, as a phrase that follows "it is". Empty if there is none."""
+    # Aggregators of earlier releases do not report these fields.
     if snapshot.get("unmined"):
         return "certified, not mined yet"
     is_worked = snapshot.get("ahead") and snapshot["decided"] is None
@@ -40,13 +42,13 @@ def progress(snapshot: Snapshot) -> str:
 
 
 def answers_of(snapshots: Iterable[Snapshot], attempt: PhaseAttempt) -> Answers:
-    """What all aggregators know of the attempt, or of the tick that it is."""
+    """Merge all aggregators' responses for the attempt, or for the tick that it represents."""
     about = _about_tick if attempt.slot.tick else _about_phase
     return joined(_without_silence(about(one, attempt)) for one in snapshots_of(snapshots, attempt))
 
 
 def _without_silence(answers: Answers) -> Answers:
-    """The answers without the operators that this aggregator has not heard: another source may know more."""
+    """Drop the NO_ANSWER entries, because another source may have a response that this aggregator missed."""
     heard = {
         who: replace(one, problem=None) if one.problem and one.problem.reason is Reason.NO_ANSWER else one
         for who, one in answers.by_operator.items()
@@ -55,9 +57,9 @@ def _without_silence(answers: Answers) -> Answers:
 
 
 def answers_in(snapshot: Snapshot) -> Answers:
-    """What one aggregator knows of the slot that it works on: the phase, or the tick that `snapshot` names.
+    """Parse one aggregator's responses for its current slot: the phase, or the tick named in `snapshot`.
 
-    Every member is in it, also those that have said nothing.
+    The result includes every table member, even those that have not responded.
     """
     results = {one["digest"]: _result_in(one) for one in snapshot["digests"]}
     journey = snapshot.get("journey") or {}
@@ -74,7 +76,8 @@ def answers_in(snapshot: Snapshot) -> Answers:
         },
         _aggregator_problems(snapshot),
         from_aggregator=True,
-        # By the chain's clock, as deadlines are. An aggregator asks at once.
+        # `opened_by` uses the chain's clock, like deadlines. An aggregator sends its request as soon as it opens the
+        # attempt.
         asked_at=snapshot.get("opened_by"),
         first_signature_s=journey.get(FIRST_SIGNATURE),
         last_signature_s=journey.get(LAST_SIGNATURE),
@@ -86,7 +89,7 @@ def _result_in(digest: Mapping[str, Any]) -> SignedResult:
 
 
 def _about_phase(snapshot: Snapshot, _: PhaseAttempt) -> Answers:
-    """While ticks are worked, nobody has signed the series: who signed the latest tick has observed."""
+    """Parse the responses for a whole phase. While ticks are running, signers of the latest tick count as observers."""
     answers = answers_in(snapshot)
     if not snapshot.get("tick"):
         return answers
@@ -102,35 +105,35 @@ def _about_phase(snapshot: Snapshot, _: PhaseAttempt) -> Answers:
 
 @dataclass(frozen=True, slots=True)
 class CountedAnswers:
-    """What one aggregator knows of a slot, with the stake behind it."""
+    """One aggregator's responses for a slot, with the operators' stake."""
 
     answers: Answers
     weights: Mapping[Address, tuple[int, ...]]
-    """Every member's, per column of the operator table."""
+    """Each member's stake, with one value per stake weight type."""
     totals: tuple[int, ...]
     results: Mapping[SignedResult, Sequence[Address]]
-    """Each result that members signed, and who did: the decided one first, then by stake."""
+    """The signers of each result. The decided result comes first, then the others by descending stake."""
     is_decided: bool
-    """Has the first its quorum?"""
+    """True if the first result has reached its quorum."""
 
     def stake(self, whom: Iterable[Address]) -> tuple[int, ...]:
-        """The stake of these members together, per column."""
+        """Return the operators' combined stake, per stake weight type."""
         return tuple(
             map(sum, zip((0,) * len(self.totals), *(self.weights[who] for who in whom), strict=True))
         )
 
     def share(self, whom: Iterable[Address]) -> float:
-        """The part of all stake that they have."""
+        """Return the operators' share of the total stake, from 0 to 1."""
         return self.part(self.stake(whom))
 
     def part(self, stake: tuple[int, ...]) -> float:
-        """0 to 1, by the kind of stake with the smallest share: there a threshold is missed first."""
+        """Return the smallest share (0 to 1) across the stake weight types, which is the one that limits the quorum."""
         whole = zip(stake, self.totals, strict=True)
         return min((some / total for some, total in whole if total), default=0.0)
 
 
 def counted(snapshot: Snapshot) -> CountedAnswers:
-    """The answers in a snapshot, and who has how much stake."""
+    """Parse a snapshot into responses and stake weights."""
     weights = {Address.parse(one["operator"]): _integers(one["weights"]) for one in snapshot["operators"]}
     answers, decided = answers_in(snapshot), snapshot["decided"]
     known = CountedAnswers(answers, weights, _integers(snapshot["total_weights"]), {}, decided is not None)
@@ -153,7 +156,7 @@ def _integers(numbers: Iterable[str]) -> tuple[int, ...]:
 
 
 def ticks_of(attempt: PhaseAttempt, snapshots: Iterable[Snapshot]) -> list[PhaseAttempt]:
-    """Every tick whose state is known: by the chain's result, else by the aggregators."""
+    """Return every tick whose state is known, from the on-chain result if there is one, or else from the aggregators."""
     schedule, series = attempt.schedule, attempt.series
     assert schedule is not None, "the phase has ticks"
     if series is not None:
@@ -163,7 +166,7 @@ def ticks_of(attempt: PhaseAttempt, snapshots: Iterable[Snapshot]) -> list[Phase
     known = [one for each in snapshots_of(snapshots, attempt) for one in each["ticks"]["known"]]
     statuses = {one["tick"]: PhaseStatus.TIMED_OUT for one in known}
     statuses |= {one["tick"]: PhaseStatus.COMPLETED for one in known if not one["missed"]}
-    # Between two blocks aggregators are ahead of the chain.
+    # Between blocks, aggregators may know of later ticks than the chain's clock implies.
     latest = max([schedule.tick_at(attempt.as_of), *statuses])
     last = min((one["tick"] for one in known if one.get("stop")), default=latest)
     for tick in range(max(1, last - MAX_TICKS), last + 1):
@@ -177,7 +180,7 @@ def _about_tick(snapshot: Snapshot, tick: PhaseAttempt) -> Answers:
     known = next((one for one in snapshot["ticks"]["known"] if one["tick"] == number), None)
     if known is None:
         return answers_in(snapshot) if snapshot["tick"] == number else NOTHING_KNOWN
-    if known.get("answers") is None:  # The aggregator was not there.
+    if known.get("answers") is None:  # The aggregator did not process this tick.
         return NOTHING_KNOWN
     observers = addresses(known["answers"]["observers"])
     reasons = {Address.parse(who): code for who, code in known["answers"]["reasons"].items()}
@@ -185,11 +188,11 @@ def _about_tick(snapshot: Snapshot, tick: PhaseAttempt) -> Answers:
     for one in known["answers"]["signed"]:
         signers[_signed(tick, one["round"], raw(one["result"]))] = addresses(one["signers"])
     if not known["missed"]:
-        # Nodes of earlier releases tell the value alone.
+        # Aggregators of earlier releases report only the value, not the signed bytes.
         result = known.get("signed")
         encoded = TickValue(known["stop"], raw(known["value"])).encode() if result is None else raw(result)
         value = _signed(tick, known["round"], encoded)
-        # Operators that were late for the certificate have done their part, too.
+        # Count operators that signed too late for the certificate as signers too.
         late = [who for who, code in reasons.items() if code == Reason.LATE.code]
         signers[value] = [*signers.get(value, ()), *addresses(known["signers"]), *late]
         reasons = {who: code for who, code in reasons.items() if who not in late}
@@ -220,7 +223,7 @@ def _signed(tick: PhaseAttempt, round: int, result: bytes) -> SignedResult:
 
 
 def _refusals(snapshot: Snapshot, tick: Tick) -> dict[tuple[Address, str], Problem]:
-    """What operators said beside their reason, by operator and reason."""
+    """Return the details of the tick's refusals, keyed by operator and reason code."""
     return {
         (Address.parse(one["operator"]), one["about"]): Problem(
             one["about"], Source.AGGREGATOR, one["detail"], snapshot["opened_at"] + one["at_s"]
@@ -238,10 +241,10 @@ def _aggregator_problems(snapshot: Snapshot) -> tuple[Problem, ...]:
 
 
 def addresses(whom: Iterable[str]) -> list[Address]:
-    """Operators as the status API names them."""
+    """Parse the operator addresses in a status API response."""
     return [Address.parse(who) for who in whom]
 
 
 def raw(hexadecimal: str) -> bytes:
-    """Bytes as the status API writes them."""
+    """Decode a hex string from the status API."""
     return bytes.fromhex(hexadecimal.removeprefix("0x"))

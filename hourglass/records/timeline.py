@@ -1,9 +1,10 @@
-"""What happened to executions, in causal order: by the chain, the bus, aggregators and nodes' logs. Pure.
+"""Merges chain events, bus messages, aggregator snapshots and node logs into a causally ordered timeline.
 
-Each source has its own clock: an event its block's timestamp in whole seconds, a message the bus server's, a log line
-its node's. By clocks alone an operator could answer before it was asked. So nothing about an attempt comes before its
-start, unless it was worked ahead of that, and what was said in the second of its end comes before the end. Aggregators
-do not date the answers that they counted: these come at the attempt's end, or last while it is open.
+Each source has its own clock: events use block timestamps in whole seconds, messages the bus server's clock, and log
+lines their node's clock. Sorting by time alone could place a response before its request. So no entry precedes the
+start of its attempt unless the attempt ran speculatively, and entries from the second in which an attempt ends precede
+the end event. Responses from aggregator snapshots have no timestamp; they are placed at the attempt's end, or last
+while the attempt is open.
 """
 
 from collections.abc import Container, Iterable, Mapping, Sequence
@@ -43,47 +44,47 @@ from messages.wire import Message
 
 STARTS = PhaseStarted.__name__
 ENDS = frozenset(one.__name__ for one in (PhaseCompleted, PhaseFailed, PhaseTimedOut, PhaseSkipped))
-"""What ends an attempt."""
+"""Names of the events that end an attempt."""
 NOT_COUNTED = "NotCounted"
-"""What aggregators say of an answer that is missing or does not count."""
+"""The entry type for a response that an aggregator reports as missing or invalid."""
 IN_COLUMNS = frozenset({"execution_id", "phase_index", "attempt", "workflow_id"})
-"""Fields of events that an entry has columns for."""
+"""Event fields that have their own columns in a timeline entry, and are therefore omitted from its details."""
 
 IS_AHEAD = (("ahead", True),)
-"""Among an entry's data: it was said before the chain had started the phase."""
+"""The marker in an entry's `data` for a message sent speculatively, before the phase started on-chain."""
 
 AttemptKey = tuple[ExecutionId | None, PhaseIndex | None, int | None]
 
 
 @dataclass(frozen=True, slots=True)
 class TimelineEntry:
-    """One thing that happened."""
+    """One entry in an execution's timeline: a chain event, bus message, aggregator report or log line."""
 
     at: float | None
-    """The time of the entry, in seconds since 1970; None for an answer that nobody dated."""
+    """The entry's Unix time, or None for a response from an aggregator snapshot."""
     source: Source
     execution_id: ExecutionId | None
     phase: PhaseIndex | None
     attempt: int | None
     what: str
     who: str = ""
-    """An operator, a node or an account."""
+    """The operator, node or account that the entry refers to."""
     detail: str = ""
     block: BlockNumber | None = None
     tx: str = ""
     reason: str = ""
-    """A reason's code, of a log line that has one."""
+    """The reason code of a log line, if it has one."""
     data: tuple[tuple[str, Any], ...] = field(default=(), compare=False)
-    """The whole values by name. `detail` has them for people, where long ones are cut."""
+    """The full values as (name, value) pairs. `detail` shows them in human-readable, possibly truncated form."""
 
     @property
     def about(self) -> AttemptKey:
-        """The phase attempt that it is about."""
+        """The (execution, phase, attempt) key of the entry."""
         return self.execution_id, self.phase, self.attempt
 
     @property
     def time(self) -> str:
-        """The time in UTC, to the millisecond where the clock has any."""
+        """The time in ISO 8601 UTC, with milliseconds except for chain events."""
         if self.at is None:
             return ""
         moment = datetime.fromtimestamp(self.at, UTC)
@@ -91,18 +92,18 @@ class TimelineEntry:
         return text.replace("+00:00", "Z")
 
     def line(self) -> str:
-        """The entry for people. One about a whole execution has its id whole, to be copied; others its beginning."""
+        """Format the entry as text. Execution-level entries show the full ID for copying, and phase entries a prefix."""
         execution = "" if self.execution_id is None else "0x" + self.execution_id.hex()
         where = [execution] if self.phase is None else [execution[:10], f"phase {self.phase}"]
         if self.attempt:
             where.append(f"attempt {self.attempt}")
         told = " ".join([self.what, self.who]).rstrip() + (f": {self.detail}" if self.detail else "")
-        # Operators and contracts write some of it: no line of theirs may look like an entry.
+        # Indent continuation lines, so that text from operators or contracts cannot pose as a separate entry.
         told = f"\n{'':36}".join(told.splitlines())
         return f"{self.time:25}{self.source.value:11}{' '.join(where)}  {told}"
 
     def row(self) -> dict[str, Any]:
-        """The entry for programs."""
+        """Return the entry as a JSON-compatible dict."""
         return {
             "time": self.time,
             "source": self.source.value,
@@ -122,7 +123,7 @@ class TimelineEntry:
 
 
 def entry_of_event(logged: LoggedEvent, timestamp: int, names: Mapping[str, str]) -> TimelineEntry:
-    """What the contract says happened, in the contract's words."""
+    """Convert a contract event to a timeline entry, using the event's own name and field names."""
     event: Any = logged.event
     who = ""
     details, data = [], []
@@ -152,7 +153,9 @@ def entry_of_event(logged: LoggedEvent, timestamp: int, names: Mapping[str, str]
 
 
 def _whole(name: str, value: Any) -> Any:
-    """Weights are decimal strings: they exceed what JSON readers keep."""
+    """Convert an event field to JSON. Weights are decimal strings, because they can exceed the precision of JSON
+    numbers.
+    """
     if isinstance(value, bytes) and not isinstance(value, Address):
         return "0x" + value.hex()
     if isinstance(value, bool | int) and not name.endswith("weight"):
@@ -169,7 +172,7 @@ def _plain(value: Any) -> str:
 def entries_of_snapshots(
     execution_id: ExecutionId, snapshots: Iterable[Snapshot], names: Mapping[str, str]
 ) -> list[TimelineEntry]:
-    """What an aggregator's status API says of each operator in each phase attempt."""
+    """Convert aggregator snapshots to timeline entries for each operator's responses in each attempt."""
     entries = []
     for phase in snapshots:
         about = (execution_id, PhaseIndex(phase["phase"]), phase["attempt"])
@@ -201,14 +204,14 @@ def entries_of_snapshots(
 
 
 def entry_of_line(line: LogLine) -> TimelineEntry:
-    """What a node wrote in its log."""
+    """Convert a node's log line to a timeline entry."""
     detail = ": ".join(part for part in (line.reason, line.detail) if part)
     about = (line.execution_id, line.phase, line.attempt)
     return TimelineEntry(line.at, Source.LOG, *about, line.event, line.node, detail, reason=line.reason)
 
 
 def entry_of_message(message: Message, at: float, names: Mapping[str, str]) -> TimelineEntry:
-    """What a node said on the bus."""
+    """Convert a bus message to a timeline entry."""
     slot, tick = slot_of(message), tick_of(message.slot)
     ahead = is_ahead(message)
     when = AHEAD_OF_START if ahead else ""
@@ -254,7 +257,7 @@ def entry_of_message(message: Message, at: float, names: Mapping[str, str]) -> T
 
 
 def once(entries: Iterable[TimelineEntry]) -> list[TimelineEntry]:
-    """The entries without repetitions: an operator that fails is asked again every other second, and fails again."""
+    """Drop repeated entries. A failing operator gets the request again every two seconds, and fails the same way."""
     first: dict[TimelineEntry, TimelineEntry] = {}
     for one in sorted(entries, key=lambda one: one.at or 0.0):
         first.setdefault(replace(one, at=None), one)
@@ -264,7 +267,7 @@ def once(entries: Iterable[TimelineEntry]) -> list[TimelineEntry]:
 def merged(
     events: Sequence[TimelineEntry], answers: Iterable[TimelineEntry], dated: Iterable[TimelineEntry]
 ) -> list[TimelineEntry]:
-    """All of them in order: events as the chain has them, the dated by their clocks as far as causes allow it."""
+    """Merge the entries: chain events in chain order, and timestamped entries by time as far as causality allows."""
     timeline: list[TimelineEntry] = []
     queue = sorted(dated, key=lambda one: one.at or 0.0, reverse=True)
     worked_ahead = {one.about for one in queue if one.data[:1] == IS_AHEAD}
@@ -284,12 +287,14 @@ def merged(
 
 
 def _is_caused_later(entry: TimelineEntry, to_start: Container[AttemptKey]) -> bool:
-    """Is its attempt still to start? A log line that names no attempt is about the phase's first."""
+    """Return True if the entry's attempt has not started yet. A log line without an attempt number counts as attempt 1."""
     return (entry.execution_id, entry.phase, 1 if entry.attempt is None else entry.attempt) in to_start
 
 
 def _is_before(entry: TimelineEntry, event: TimelineEntry) -> bool:
-    """Whether it was before the event by the clocks. A block's second is over before anybody knows of the end in it."""
+    """Return True if the entry precedes the event in time. An end event of the same phase counts from the end of its
+    second.
+    """
     assert entry.at is not None
     assert event.at is not None
     same_phase = entry.about[:2] == event.about[:2]
@@ -302,36 +307,36 @@ def concerns(
     phase: PhaseIndex | None,
     operator: str | None = None,
 ) -> bool:
-    """Is it about one of these executions, about this phase if one is named, and by this operator?
+    """Return True if the entry matches the executions, and the phase and operator if those are given.
 
-    The start and end of an execution concern every phase; what the chain says, every operator.
+    Execution-level entries match every phase, and chain events match every operator.
     """
     is_theirs = operator is None or entry.source is Source.CHAIN or entry.who == operator
     return entry.execution_id in executions and (phase is None or entry.phase in (None, phase)) and is_theirs
 
 
 CLOCKS_S = 60.0
-"""How far nodes' clocks may be apart, and how late their words may come."""
+"""Tolerance in seconds for clock skew between nodes and for late delivery of their messages."""
 
 
 @dataclass(frozen=True, slots=True)
 class _Placed:
-    """An entry with its place. Answers that nobody dated stand where their attempt ended."""
+    """A timeline entry with its block and time. Responses without a timestamp take those of their attempt's end."""
 
     entry: TimelineEntry
     block: BlockNumber | None
-    """None: a node said it, or it is about an attempt that is open."""
+    """The block, or None for a node's message or log line, and for an aggregator's report on an open attempt."""
     at: float | None
 
     def is_before(self, position: ReadPosition) -> bool:
-        """Is it older than what may still change?"""
+        """Return True if the entry lies before the cursor's block or time, where nothing can change any more."""
         if self.entry.source in (Source.CHAIN, Source.AGGREGATOR):
             return self.block is not None and self.block < position.block
         return self.at is not None and self.at < position.at
 
     @property
     def key(self) -> bytes:
-        """Identifies the entry, without what a reorg changes and sentences that a release may word otherwise."""
+        """The entry's cursor key. It excludes values that a reorg may change and text that may differ between releases."""
         one = self.entry
         about = None if one.execution_id is None else bytes(one.execution_id)
         detail = "" if one.what == NOT_COUNTED else one.detail
@@ -340,20 +345,20 @@ class _Placed:
 
 
 def unread(timeline: Sequence[TimelineEntry], position: ReadPosition) -> list[TimelineEntry]:
-    """What a program has not read yet, in the same order."""
+    """Return the entries that the cursor has not read yet, in timeline order."""
     placed = _placed(timeline)
     return [one.entry for one in placed if not one.is_before(position) and one.key not in position.keys]
 
 
 def not_before(timeline: Sequence[TimelineEntry], moment: float) -> list[TimelineEntry]:
-    """What happened from this moment on, and everything that aggregators remember of open attempts."""
+    """Return the entries at or after `moment`, plus all aggregator reports on open attempts."""
     return [one.entry for one in _placed(timeline) if one.at is None or one.at >= moment]
 
 
 def all_read(
     timeline: Sequence[TimelineEntry], head: BlockNumber, depth: int = SETTLED_DEPTH
 ) -> ReadPosition:
-    """The position behind the whole timeline, as of this block. No reorg reaches `depth`."""
+    """Return the cursor that marks the whole timeline as read at block `head`. Reorgs must be shallower than `depth`."""
     said = [one.at for one in timeline if one.at is not None and one.source is not Source.CHAIN]
     settled = ReadPosition(max(0, head - depth), max(0, int(max(said, default=0.0) - CLOCKS_S)))
     keys = frozenset(one.key for one in _placed(timeline) if not one.is_before(settled))

@@ -1,4 +1,4 @@
-"""Reads what happened to executions, from everybody who tells of it."""
+"""Reads the timeline of executions from the chain, the bus, aggregators and node logs."""
 
 import asyncio
 from collections.abc import Iterable, Sequence
@@ -24,9 +24,10 @@ from hourglass.workflow.identifiers import ExecutionId
 async def read_timeline(
     log: EventLog, sources: Sources, executions: Sequence[ExecutionId], with_bus: bool = True
 ) -> list[TimelineEntry]:
-    """What happened to these executions, in order. Raises ChainError.
+    """Return the ordered timeline of the given executions. Raises ChainError.
 
-    The bus has every message of every node. Without it, or for many executions, aggregators tell who answered what.
+    The bus provides every node's messages. If the bus is unavailable or `with_bus` is False, operators' responses come
+    from the aggregators instead.
     """
     names = sources.names
     events = [
@@ -55,13 +56,13 @@ async def _on_bus(sources: Sources, execution_id: ExecutionId) -> list[TimelineE
 
 
 async def _remembered(sources: Sources, executions: Iterable[ExecutionId]) -> list[TimelineEntry]:
-    """The answers that aggregators hold, each once however many hold it."""
+    """Fetch the operators' responses from all aggregators, without duplicates."""
     entries: dict[TimelineEntry, None] = {}
     urls = sources.aggregators
     for execution_id in executions:
         asked = [asyncio.to_thread(ask_phases, url, execution_id, sources.token) for url in urls]
         answers = dict(zip(urls, await asyncio.gather(*asked), strict=True))
-        # An aggregator that is away is not asked about thousands of executions.
+        # Stop querying an unreachable aggregator, because there may be thousands of executions.
         urls = [url for url, phases in answers.items() if phases is not None]
         for phases in filter(None, answers.values()):
             entries.update(dict.fromkeys(entries_of_snapshots(execution_id, phases, sources.names)))

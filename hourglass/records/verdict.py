@@ -1,6 +1,6 @@
-"""Why a phase attempt stands or ended as it did: whose stake was missing, and why. Pure.
+"""Determines why a phase attempt is stalled or ended as it did: whose stake was missing, and why.
 
-It never says more than is known: where no source knows the answers, the cause is `forgotten`.
+A verdict never guesses. If no source has the operators' responses, the cause is `forgotten`.
 """
 
 from collections import Counter
@@ -24,11 +24,11 @@ from hourglass.workflow.identifiers import Address, StakeWeight
 from hourglass.workflow.speculation import FIRST_ROUND_AHEAD, round_name
 
 ENDPOINT_IS_BEHIND = frozenset({Reason.UNKNOWN_EXECUTION.code, Reason.TASK_UNKNOWN.code})
-"""What an operator says whose endpoint does not show yet what the chain has."""
+"""Refusal codes that mean the operator's RPC endpoint does not show the execution or task yet."""
 SIGNED_TOO_MUCH = frozenset({Reason.CONFLICTING.code, Reason.FLOODING.code})
-"""Problems of operators whose signature counts all the same."""
+"""Problem codes for operators that signed too much, but whose signature still counts."""
 ABOUT_SIGNATURE = SIGNED_TOO_MUCH | {Reason.OUTVOTED.code, Reason.INVALID_SIGNATURE.code}
-"""What an aggregator says of a signature; any other problem is from before it was given."""
+"""Problem codes that describe a signature. Any other problem was reported before the operator signed."""
 HARMLESS = frozenset(
     reason.code
     for reason in (
@@ -41,23 +41,23 @@ HARMLESS = frozenset(
         Reason.DEADLINE_PASSED,
     )
 )
-"""What aggregators report of themselves that kept nothing from happening."""
+"""Problem codes from aggregators that do not block progress, and so are never reported as a cause."""
 
 AGAIN = "and execute the workflow again if its result is still wanted."
 AFTERWARDS = {
     Reason.CONDITION_UNMET: "Give the phase a longer timeout if its condition may hold later.",
     Reason.EVENT_UNSEEN: "Replace the chain endpoints of operators that do not see the event.",
-    Reason.TABLE_DISABLED: f"Wait for the next stake table, {AGAIN}",
-    Reason.PAUSED: f"Have the contract's admin unpause it, {AGAIN}",
+    Reason.TABLE_DISABLED: f"Wait for the next operator table, {AGAIN}",
+    Reason.PAUSED: f"Ask the contract's admin to unpause it, {AGAIN}",
     Reason.FEE_TOO_LOW: f"Raise `chain.max_fee_gwei`, {AGAIN}",
     Reason.SPEND_CAPPED: f"Raise the node's budget, {AGAIN}",
 }
-"""What to do once an attempt is over, where the reason's advice is to wait for it."""
+"""Advice for attempts that have already ended, replacing a reason's default advice to wait."""
 
 
 @dataclass(frozen=True, slots=True)
 class Miss:
-    """One operator whose stake did not count."""
+    """An operator whose stake did not count towards the quorum, with the reason."""
 
     operator: Address
     problem: Problem
@@ -65,44 +65,44 @@ class Miss:
 
 @dataclass(frozen=True, slots=True)
 class Verdict:
-    """One attempt, explained. Stake is of the column that was furthest from its threshold."""
+    """The explanation of one attempt. Stake figures use the stake weight type that was furthest from the threshold."""
 
     attempt: PhaseAttempt
     answers: Answers
     cause: Reason | None
-    """What kept the quorum away; None: nothing has, or not yet."""
+    """The reason why the attempt has no result, or None if nothing has prevented one so far."""
     code: str
-    """The cause's code, which a later release may have added; empty without a cause."""
+    """The cause's reason code, which may come from a later release. Empty if there is no cause."""
     leading: SignedResult | None
-    """The result with the most stake; None: nobody has signed anything."""
+    """The signed result with the most stake, or None if no operator has signed."""
     signed: tuple[Address, ...]
-    """Who signed it; if nobody has signed anything, who has observed."""
+    """The signers of the leading result. If no operator has signed, the operators that observed."""
     misses: tuple[Miss, ...]
-    """All others of whom something is known, the most stake first."""
+    """The operators with a known problem, by descending stake."""
     aggregator_problems: tuple[Problem, ...]
     column: int
     stake_signed: StakeWeight
     stake_total: StakeWeight
     stake_short: StakeWeight
     ticks: tuple["Verdict", ...] = ()
-    """The verdict about each tick of a CONTINUOUS attempt whose state is known, in order."""
+    """For a CONTINUOUS attempt, the verdict on each tick whose state is known, in order."""
 
     @property
     def advice(self) -> str:
-        """What to do next."""
+        """The recommended next step, or an empty string if there is no cause."""
         if self.cause is None:
             return ""
         return (not self.attempt.is_open and AFTERWARDS.get(self.cause)) or self.cause.advice
 
     @property
     def is_aggregators_fault(self) -> bool:
-        """Is the cause an aggregator's problem? Not of a completed attempt: it got its result all the same."""
+        """True if the cause is an aggregator's problem. Always False for a completed attempt."""
         is_theirs = any(one.code == self.code for one in self.aggregator_problems)
         return is_theirs and self.attempt.status is not PhaseStatus.COMPLETED
 
     @property
     def misses_by_code(self) -> dict[str, list[Miss]]:
-        """The misses by their reason's code, in the same order."""
+        """The misses grouped by reason code, in their original order."""
         groups: dict[str, list[Miss]] = {}
         for one in self.misses:
             groups.setdefault(one.problem.code, []).append(one)
@@ -110,7 +110,7 @@ class Verdict:
 
 
 def explain(attempt: PhaseAttempt, answers: Answers) -> Verdict:
-    """Why this attempt stands or ended as it did."""
+    """Derive the verdict on an attempt from the operators' responses."""
     signers, problems = answers.signers, answers.problems
     leading = max(signers, key=lambda one: (attempt.stake(signers[one]), one.result), default=None)
     if leading is None:
@@ -120,7 +120,7 @@ def explain(attempt: PhaseAttempt, answers: Answers) -> Verdict:
         have = signers[leading] - forgers
     signed = attempt.members(have)
     asked_late = _asked_too_late(attempt, answers)
-    # Behind a shut gate, or before the deadline, nobody was asked, so nobody's silence is a miss.
+    # If the trigger was not activated or no request was sent before the deadline, silence does not count as a miss.
     misses = () if attempt.waiting or asked_late is not None else _misses(attempt, answers, leading, have)
     reported = tuple(one for one in answers.aggregator_problems if one.code not in HARMLESS)
     if asked_late is None:
@@ -146,11 +146,11 @@ def explain(attempt: PhaseAttempt, answers: Answers) -> Verdict:
 
 
 def _asked_too_late(attempt: PhaseAttempt, answers: Answers) -> Problem | None:
-    """If aggregators were away until the deadline, that is the cause, whatever operators have said since."""
+    """Return a NOT_ASKED problem if the first request came after the deadline. This overrides any operator's problem."""
     asked_at = answers.asked_at
     if asked_at is None or attempt.status is PhaseStatus.COMPLETED or attempt.is_condition_unmet:
         return None
-    # The deadline is the last second that counts.
+    # The deadline is inclusive: its whole second still counts.
     if asked_at < attempt.deadline + 1:
         return None
     detail = f"the first request came {asked_at - attempt.deadline:.0f} s after the deadline"
@@ -166,7 +166,7 @@ def _misses(
         for who in members
         if (problem := _problem(attempt, answers, leading, who, who in have)) is not None
     ]
-    # Anybody may answer; of strangers it is only worth telling that they are no members.
+    # Anyone can respond. For non-members, report only that they are not in the table.
     found += [
         Miss(who, one)
         for who, one in answers.problems.items()
@@ -178,7 +178,7 @@ def _misses(
 def _problem(
     attempt: PhaseAttempt, answers: Answers, leading: SignedResult | None, who: Address, has_counted: bool
 ) -> Problem | None:
-    """Why this member's stake did not count; None if it did, or nothing is known."""
+    """Return why this member's stake did not count, or None if it counted or nothing is known."""
     answer = answers.by_operator.get(who, Answer())
     said, signed = answer.problem, answer.signed
     if answer.is_conflicting:
@@ -194,23 +194,29 @@ def _problem(
         return Problem(Reason.DISAGREED.code, Source.SIGNATURE, results=(other.result,))
     if said is None:
         if other is not None:
-            detail = f"It signed in {round_name(other.round)} only."
+            detail = f"It signed only in {round_name(other.round)}."
             return Problem(Reason.NO_ANSWER.code, Source.SIGNATURE, detail)
         return Problem(Reason.NO_ANSWER.code, Source.AGGREGATOR) if answers.is_complete else None
     if said.code in ENDPOINT_IS_BEHIND:
         return replace(said, code=Reason.ENDPOINT_LAGS.code)
     if attempt.slot.tick and said.code == Reason.TICK_MISSED.code:
-        return replace(said, code=Reason.NO_ANSWER.code, detail="it took the request when the tick was over")
+        return replace(
+            said, code=Reason.NO_ANSWER.code, detail="it received the request after the tick had ended"
+        )
     was_over = said.code in CAME_TOO_LATE and (said.at or 0.0) >= attempt.ended_at
     if was_over and answer.observed is None:
-        return replace(said, code=Reason.NO_ANSWER.code, detail="it took the request when the phase was over")
+        return replace(
+            said, code=Reason.NO_ANSWER.code, detail="it received the request after the phase had ended"
+        )
     if other is not None and said.code == Reason.OUTVOTED.code:
         return replace(said, results=(other.result,))
     return said
 
 
 def _has_said_the_same(signed: Sequence[SignedResult], leading: SignedResult | None) -> bool:
-    """Whether this result was also signed ahead of the phase's start, or after it if the leading one was not."""
+    """Return True if the operator signed the leading result in the other mode: speculatively instead of normally, or
+    vice versa.
+    """
     return leading is not None and any(
         one.result == leading.result
         and (one.round >= FIRST_ROUND_AHEAD) != (leading.round >= FIRST_ROUND_AHEAD)
@@ -226,15 +232,15 @@ def _cause(
     misses: Sequence[Miss],
     reported: Sequence[Problem],
 ) -> str:
-    """The reason's code."""
+    """Return the reason code of the attempt's cause, or an empty string if there is none."""
     if attempt.status is PhaseStatus.COMPLETED:
         return ""
     if attempt.is_condition_unmet:
         return Reason.CONDITION_UNMET.code
     if attempt.has_quorum(signed):
-        # What was observed still has to be proposed over the bus.
+        # Observations still have to be proposed over the bus.
         needs_bus = leading is None and not attempt.plan.ticks
-        # Problems of the bus are over once enough stake has signed.
+        # Once a quorum has signed, bus problems no longer matter.
         of_sending = [one.code for one in reported if needs_bus or one.code not in OF_THE_BUS]
         if of_sending:
             return of_sending[-1]
@@ -243,10 +249,10 @@ def _cause(
         if leading is None:
             return Reason.NOT_PROPOSED.code
         return (Reason.TICK_MISSED if attempt.slot.tick else Reason.NOT_MINED).code
-    # Without a time it is so now.
+    # A problem without a timestamp is current.
     blamed = [one.code for one in reported if not signed or (one.at is None and one.code in OF_THE_BUS)]
     if blamed:
-        # An operator's own log may say the same: the bus is down for all.
+        # An operator's own log may report the same problem, for example if the bus is down for everyone.
         silent = (Reason.NO_ANSWER.code, blamed[-1])
         if all(one.problem.code in silent for one in misses):
             return blamed[-1]
@@ -260,7 +266,7 @@ def _cause(
 
 
 def _column(attempt: PhaseAttempt, signed: Sequence[Address]) -> int:
-    """The one that is furthest from its threshold, as a share of its whole; the first if none lacks stake."""
+    """Return the stake weight type that is relatively furthest from the threshold, or the first if none falls short."""
     have, totals = attempt.table.weight_of(signed), attempt.table.total_weights
 
     def lacking(column: int) -> float:
@@ -271,7 +277,9 @@ def _column(attempt: PhaseAttempt, signed: Sequence[Address]) -> int:
 
 
 def with_ticks(verdict: Verdict, ticks: Sequence[Verdict]) -> Verdict:
-    """The whole attempt's verdict. If the series was never signed, or is in the result, its ticks are the cause."""
+    """Add tick verdicts to an attempt's verdict. The ticks supply the cause unless the series itself is or was being
+    signed.
+    """
     attempt = verdict.attempt
     schedule = attempt.schedule
     assert schedule is not None, "the phase has ticks"

@@ -1,4 +1,4 @@
-"""A verdict in words: one sentence that says it all, a few about ticks, and a line of proof for each problem. Pure."""
+"""Formats a verdict as text: a summary sentence, sentences about ticks, and a detail row for each problem."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
@@ -13,14 +13,14 @@ from hourglass.workflow.execution import PhaseStatus
 from hourglass.workflow.identifiers import Address
 
 MAX_REASONS = 4
-"""The most reasons in one sentence; the lines of proof have all."""
+"""Maximum number of reasons in the summary sentence. The detail rows list all reasons."""
 MAX_NAMES = 3
-"""Operators with the same reason that are called by name."""
+"""Maximum number of operators listed by name for one reason."""
 MAX_DETAIL = 60
-"""Characters of a detail within the sentence; longer ones stand in the lines of proof alone."""
+"""Maximum length of a detail in the summary sentence. Longer details appear only in the detail rows."""
 MAX_TICK_SENTENCES = 3
 SPANS = ((2 * 86_400, 86_400, "days"), (2 * 3_600, 3_600, "h"), (120, 60, "min"), (0, 1, "s"))
-"""The seconds from which on a span is given in a unit, the unit's length, and its name."""
+"""Units for durations, as (minimum duration in seconds, seconds per unit, unit name)."""
 
 DONE: Mapping[str, tuple[str, str]] = {
     Reason.NO_ANSWER.code: ("never answered", "never answered"),
@@ -30,43 +30,43 @@ DONE: Mapping[str, tuple[str, str]] = {
     Reason.OUTVOTED.code: ("signed another value", "signed other values"),
     Reason.LATE.code: ("signed too late", "signed too late"),
     Reason.NOT_A_MEMBER.code: ("is not in the operator set's table", "are not in the operator set's table"),
-    Reason.INVALID_SIGNATURE.code: ("sent a signature of another key", "sent signatures of other keys"),
+    Reason.INVALID_SIGNATURE.code: ("signed with the wrong key", "signed with the wrong keys"),
     Reason.CONFLICTING.code: ("signed two different values", "signed two different values each"),
-    Reason.NOT_AHEAD.code: ("signs nothing ahead of its start", "sign nothing ahead of its start"),
+    Reason.NOT_AHEAD.code: ("does not sign speculatively", "do not sign speculatively"),
     Reason.ENDPOINT_LAGS.code: (
         "reads a chain endpoint that is behind",
         "read chain endpoints that are behind",
     ),
 }
-"""What one operator, or several, did, where the reason's summary is about something else."""
+"""The (singular, plural) verb phrases for reason codes whose summary does not describe what the operator did."""
 SO_FAR: Mapping[str, tuple[str, str]] = {
     Reason.NO_ANSWER.code: ("has not answered yet", "have not answered yet"),
     Reason.NOT_RECEIVED.code: ("has not received it", "have not received it"),
     Reason.STILL_WORKING.code: ("is still working on it", "are still working on it"),
 }
-"""What one operator, or several, do while the attempt is open."""
+"""The (singular, plural) verb phrases used while the attempt is still open."""
 SOURCES = {Source.CHAIN: "contract", Source.LOG: "own log"}
-"""What a line of proof calls them, if not by their value."""
+"""Display names of the sources in detail rows. Other sources use their enum value."""
 
 
 @dataclass(frozen=True, slots=True)
 class VerdictText:
-    """One verdict in words."""
+    """Formats one verdict as human-readable text."""
 
     verdict: Verdict
     names: Mapping[str, str]
     """Operators' names by address."""
 
     def whole(self) -> str:
-        """What happened and why; of a CONTINUOUS phase, also in which ticks."""
+        """Return the full explanation: the summary sentence, plus sentences about ticks for a CONTINUOUS phase."""
         return " ".join([self.sentence(), *self._about_ticks()])
 
     def sentence(self) -> str:
-        """What happened, and why."""
+        """Return the summary sentence, which states what happened and why."""
         return f"{self._subject()} {self._predicate()}."
 
     def name(self, who: Address) -> str:
-        """The operator's name in the network's file, or its address."""
+        """Return the operator's name from the network file, or its address if it has none."""
         return self.names.get(str(who), str(who))
 
     def _subject(self) -> str:
@@ -86,21 +86,25 @@ class VerdictText:
         if attempt.is_condition_unmet:
             if attempt.is_open:
                 return (
-                    f"waits for a source to show that its condition holds, with {left}: nobody signs before"
+                    f"waits for a trigger source to show that its condition holds, with {left}; operators do not "
+                    "sign until then"
                 )
             within = span(attempt.deadline - attempt.started_at)
             end = "was skipped" if is_skipped else "timed out"
             return f"{end}: its condition was not shown to hold within {within}"
         if attempt.status is PhaseStatus.COMPLETED:
             if not verdict.signed:
-                return "completed; nobody who answers remembers who signed it"
+                return "completed; no available source knows which operators signed it"
             return f"completed with {self._share()} of the stake, of {self._needed()} needed{self._because()}"
         if attempt.schedule is not None and attempt.is_open and verdict.leading is None:
-            return f"is open, and worked tick by tick, with {left}{self._because()}"
+            return f"is open and running tick by tick, with {left}{self._because()}"
         over = "was skipped, although its condition holds," if is_skipped else "timed out"
         if verdict.cause is Reason.FORGOTTEN:
             state = "is open" if attempt.is_open else over
-            return f"{state}; why is unknown, for nobody who answers remembers who signed{self._because()}"
+            return (
+                f"{state}; the cause is unknown, because no available source knows which operators "
+                f"signed{self._because()}"
+            )
         if attempt.has_quorum(verdict.signed):
             did = "observed" if verdict.leading is None else "signed"
             state = f"is open, with {left}" if attempt.is_open else over
@@ -123,14 +127,14 @@ class VerdictText:
             if verdict.answers.from_aggregator:
                 next_ = "proposal" if verdict.leading is None else "certificate"
                 return f", which is enough: a {next_} is on its way"
-            return ", which is enough; no aggregator answers that would submit it"
+            return ", which is enough, but no reachable aggregator is working on it"
         latest = reversed(verdict.aggregator_problems)
         problem = next((one for one in latest if one.code == verdict.code), None)
         enough = ", which is enough" if verdict.attempt.has_quorum(verdict.signed) else ""
         return f"{enough}: {summary(verdict.code)}{self._in_brackets(problem)}"
 
     def _because(self) -> str:
-        """The missing stake, by reason, the most first; or what kept aggregators from asking."""
+        """Describe the missing stake grouped by reason, or the aggregator problem that prevented the request."""
         groups = self.verdict.misses_by_code
         if self.verdict.code not in groups and self.verdict.is_aggregators_fault:
             return self._because_of_aggregators()
@@ -141,7 +145,7 @@ class VerdictText:
         return f": {', '.join(told)}" if told else ""
 
     def _group(self, those: Sequence[Miss]) -> str:
-        """Operators with the same problem."""
+        """Describe a group of operators that have the same problem."""
         whom, problem = [one.operator for one in those], those[0].problem
         called = [self.name(who) for who in whom[:MAX_NAMES]]
         if len(whom) > MAX_NAMES:
@@ -169,14 +173,14 @@ class VerdictText:
         return f" ({', '.join(parts)})" if parts else ""
 
     def _values(self, results: Sequence[bytes]) -> str:
-        """Each once, and not too many."""
+        """Format the distinct values, listing at most `MAX_NAMES`."""
         different = list(dict.fromkeys(map(self._value, results)))
         more = [f"{len(different) - MAX_NAMES} more"] if len(different) > MAX_NAMES else []
         return " and ".join([*different[:MAX_NAMES], *more])
 
     def _value(self, result: bytes) -> str:
         attempt = self.verdict.attempt
-        # If time ran out during a tick, the attempt's verdict has what was signed there.
+        # If the deadline passed during a tick, the attempt's verdict contains the values signed for that tick.
         is_of_tick = bool(attempt.slot.tick) or (
             attempt.plan.ticks and read(result).form not in (SERIES, LATEST)
         )
@@ -185,13 +189,13 @@ class VerdictText:
     # ── Ticks ─────────────────────────────────────────────────────────────────────────────────────────
 
     def _about_ticks(self) -> list[str]:
-        """How many have their quorum, and what was wrong in which: ticks with the same problem share a sentence."""
+        """Describe how many ticks reached quorum and what went wrong. Ticks with the same problem share a sentence."""
         ticks = self.verdict.ticks
         over = [one for one in ticks if not one.attempt.is_open]
         certified = [one for one in over if one.attempt.status is PhaseStatus.COMPLETED]
         schedule = self.verdict.attempt.schedule
         which = "the latest " if schedule is not None and schedule.keeps_latest else ""
-        told = [f"{len(certified)} of {which}{len(over)} ticks have their quorum."] if over else []
+        told = [f"{len(certified)} of {which}{len(over)} ticks reached their quorum."] if over else []
         alike: dict[object, list[Verdict]] = {}
         for one in sorted(ticks, key=lambda one: (one in certified, one.attempt.slot.tick)):
             if one not in certified or one.misses:
@@ -208,7 +212,7 @@ class VerdictText:
     # ── Proofs ────────────────────────────────────────────────────────────────────────────────────────
 
     def proofs(self) -> list[dict[str, str]]:
-        """Who says what, and when: of each operator that did not count, then of aggregators, then of ticks."""
+        """Return the detail rows, each with its source and time: operators first, then aggregators, then ticks."""
         verdict = self.verdict
         proofs = [self.proof(one) for one in verdict.misses]
         for problem in verdict.aggregator_problems:
@@ -227,7 +231,7 @@ class VerdictText:
         ]
 
     def proof(self, miss: Miss) -> dict[str, str]:
-        """The line of proof about one operator."""
+        """Return the detail row for one operator."""
         return {"who": self.name(miss.operator), "stake": self._stake([miss.operator])} | self._row(
             miss.problem
         )
@@ -239,7 +243,7 @@ class VerdictText:
 
 
 def ticks_named(ticks: Sequence[Verdict]) -> str:
-    """Ticks by their numbers, in order; several in a row as a span."""
+    """Format tick numbers in order, collapsing consecutive numbers into ranges."""
     spans: list[list[int]] = []
     for number in sorted(one.attempt.slot.tick for one in ticks):
         if spans and number == spans[-1][-1] + 1:
@@ -251,7 +255,7 @@ def ticks_named(ticks: Sequence[Verdict]) -> str:
 
 
 def summary(code: str) -> str:
-    """A reason in the middle of a sentence."""
+    """Return a reason's summary in a form that fits the middle of a sentence."""
     reason = reason_by_code(code)
     if reason is None:
         return f"{code}, a reason that this release does not know"
@@ -260,17 +264,17 @@ def summary(code: str) -> str:
 
 
 def percent(part: int, whole: int) -> str:
-    """A share of stake as text."""
+    """Format a share of stake as a percentage."""
     return f"{part * 100 / whole:.1f} %" if whole else "none"
 
 
 def clock(at: float | None) -> str:
-    """The time of day, in UTC."""
+    """Format a Unix time as HH:MM:SS in UTC, or return an empty string for None."""
     return "" if at is None else datetime.fromtimestamp(at, UTC).strftime("%H:%M:%S")
 
 
 def span(seconds: int) -> str:
-    """How long."""
+    """Format a duration in the most suitable unit."""
     left = max(0, seconds)
     size, unit = next((size, unit) for least, size, unit in SPANS if left >= least)
     return f"{round(left / size, 1):g} {unit}"
