@@ -98,7 +98,7 @@ class EventLog:
             self.events = found
             self.events = self._without(self._unstarted())
             self.on_progress(head.number - start, head.number + 1 - first)
-            started += sum(isinstance(one.event, WorkflowExecutionStarted) for one in events)
+            started += sum(isinstance(logged.event, WorkflowExecutionStarted) for logged in events)
             self.is_whole = started == count
             if self.is_whole or (events and await is_enough(self)):
                 break
@@ -134,14 +134,22 @@ class EventLog:
         """
         unstarted = self._unstarted()
         if workflow_id is not None:
-            views = {which: await self.chain.execution(which) for which in unstarted}
-            mine = [which for which, view in views.items() if view and view.workflow_id == workflow_id]
-            self.leave_out(views.keys() - mine)
-            unstarted = tuple(mine)
+            views = {execution_id: await self.chain.execution(execution_id) for execution_id in unstarted}
+            matching = [
+                execution_id
+                for execution_id, view in views.items()
+                if view and view.workflow_id == workflow_id
+            ]
+            self.leave_out(views.keys() - matching)
+            unstarted = tuple(matching)
         if unstarted:
-            whole = [one for which in unstarted for one in await events_of_execution(self.chain, which)]
+            histories = [
+                logged
+                for execution_id in unstarted
+                for logged in await events_of_execution(self.chain, execution_id)
+            ]
             self.events = sorted(
-                [*self._without(unstarted), *whole], key=lambda one: (one.block, one.log_index)
+                [*self._without(unstarted), *histories], key=lambda logged: (logged.block, logged.log_index)
             )
 
     def _check(self, head: Block) -> BlockNumber:
@@ -161,10 +169,18 @@ class EventLog:
     def _unstarted(self) -> tuple[ExecutionId, ...]:
         """Return the executions that have events in the log but no start event."""
         started = {
-            one.event.execution_id for one in self.events if isinstance(one.event, WorkflowExecutionStarted)
+            logged.event.execution_id
+            for logged in self.events
+            if isinstance(logged.event, WorkflowExecutionStarted)
         }
-        named = (getattr(one.event, "execution_id", None) for one in self.events)
-        return tuple(dict.fromkeys(one for one in named if one is not None and one not in started))
+        execution_ids = (getattr(logged.event, "execution_id", None) for logged in self.events)
+        return tuple(
+            dict.fromkeys(
+                execution_id
+                for execution_id in execution_ids
+                if execution_id is not None and execution_id not in started
+            )
+        )
 
     def leave_out(self, executions: Collection[ExecutionId]) -> None:
         """Drop the events of these executions."""
@@ -172,7 +188,9 @@ class EventLog:
 
     def _without(self, executions: Collection[ExecutionId]) -> list[LoggedEvent]:
         left_out = frozenset(executions)
-        return [one for one in self.events if getattr(one.event, "execution_id", None) not in left_out]
+        return [
+            logged for logged in self.events if getattr(logged.event, "execution_id", None) not in left_out
+        ]
 
     @property
     def settled(self) -> BlockNumber:
@@ -181,7 +199,7 @@ class EventLog:
 
     def forget(self, first_removed: BlockNumber) -> None:
         """Drop the events and cached timestamps from this block on, after a reorg."""
-        self.events = [one for one in self.events if one.block < first_removed]
+        self.events = [logged for logged in self.events if logged.block < first_removed]
         self._times = {block: time for block, time in self._times.items() if block < first_removed}
 
     async def time_of(self, block: BlockNumber) -> ChainTime:
@@ -200,16 +218,18 @@ class EventLog:
     def executions(self) -> dict[ExecutionId, ExecutionState]:
         """Return each execution's state after applying its events, oldest first. Raises IllegalTransitionError."""
         found: dict[ExecutionId, ExecutionState] = {}
-        for event in (one.event for one in self.events):
+        for event in (logged.event for logged in self.events):
             if not isinstance(event, WorkflowRegistered):
                 found[event.execution_id] = apply(found.get(event.execution_id), event)
         return found
 
-    def for_executions(self, wanted: Collection[ExecutionId]) -> "EventLog":
+    def for_executions(self, execution_ids: Collection[ExecutionId]) -> "EventLog":
         """Return a new log that contains only the events of the given executions."""
-        those = frozenset(wanted)
-        mine = [one for one in self.events if getattr(one.event, "execution_id", None) in those]
-        return EventLog(self.chain, mine, self.now, _times=self._times)
+        selected = frozenset(execution_ids)
+        selected_events = [
+            logged for logged in self.events if getattr(logged.event, "execution_id", None) in selected
+        ]
+        return EventLog(self.chain, selected_events, self.now, _times=self._times)
 
     def execution(self, execution_id: ExecutionId) -> ExecutionState:
         """Return the execution's state after applying its events. Raises ConfigError(UNKNOWN_NAME) if it is unknown."""
@@ -227,18 +247,20 @@ class EventLog:
     def executions_of(self, workflow_id: WorkflowId) -> list[ExecutionId]:
         """The executions of one version of a workflow, oldest first."""
         return [
-            one.event.execution_id
-            for one in self.events
-            if isinstance(one.event, WorkflowExecutionStarted) and one.event.workflow_id == workflow_id
+            logged.event.execution_id
+            for logged in self.events
+            if isinstance(logged.event, WorkflowExecutionStarted) and logged.event.workflow_id == workflow_id
         ]
 
     def has_registration(self, workflow_id: WorkflowId) -> bool:
         """Return True if the log contains this workflow version's registration, which precedes all of its executions."""
-        events = (one.event for one in self.events)
-        return any(isinstance(one, WorkflowRegistered) and one.workflow_id == workflow_id for one in events)
+        events = (logged.event for logged in self.events)
+        return any(
+            isinstance(event, WorkflowRegistered) and event.workflow_id == workflow_id for event in events
+        )
 
     def attempts(self) -> "list[AttemptEvents[LoggedEvent]]":
         """Return every phase attempt, ordered by the block in which it started."""
         from hourglass.records.attempt_events import attempts_in
 
-        return sorted(attempts_in(self.events), key=lambda one: one.first.block)
+        return sorted(attempts_in(self.events), key=lambda attempt: attempt.first.block)

@@ -42,13 +42,15 @@ class ListedExecution:
     @property
     def key(self) -> bytes:
         """A short hash of the execution's events, which changes whenever the execution changes."""
-        return key_of([one.event for one in self.events])
+        return key_of([logged.event for logged in self.events])
 
     @property
     def result(self) -> str:
         """The full hex result of the completed phase with the highest index, or an empty string."""
-        done = [one.event for one in self.events if isinstance(one.event, PhaseCompleted)]
-        return "0x" + max(done, key=lambda one: one.phase_index).result.hex() if done else ""
+        completions = [logged.event for logged in self.events if isinstance(logged.event, PhaseCompleted)]
+        return (
+            "0x" + max(completions, key=lambda event: event.phase_index).result.hex() if completions else ""
+        )
 
     def row(self, started_at: ChainTime) -> dict[str, Any]:
         """Return the execution's row for table and JSON output. `started_at` is the timestamp of its first event."""
@@ -63,7 +65,7 @@ class ListedExecution:
         }
 
 
-async def listed(log: EventLog, wanted: ExecutionFilter) -> list[ListedExecution]:
+async def listed(log: EventLog, execution_filter: ExecutionFilter) -> list[ListedExecution]:
     """Return the executions that match the filter, latest first. Raises ChainError.
 
     There may be thousands of executions and each block timestamp takes a request, so the start time filter uses binary
@@ -74,17 +76,17 @@ async def listed(log: EventLog, wanted: ExecutionFilter) -> list[ListedExecution
         if not isinstance(logged.event, WorkflowRegistered):
             events.setdefault(logged.event.execution_id, []).append(logged)
     executions = [
-        ListedExecution(one, await log.workflow_of(one), events[one.execution_id])
-        for one in log.executions().values()
+        ListedExecution(state, await log.workflow_of(state), events[state.execution_id])
+        for state in log.executions().values()
     ]
-    if wanted.since is not None:
-        executions = executions[await _first_since(log, executions, wanted.since) :]
+    if execution_filter.since is not None:
+        executions = executions[await _first_since(log, executions, execution_filter.since) :]
     return [
-        one
-        for one in reversed(executions)
-        if wanted.workflow in (None, one.workflow.workflow_id, one.workflow.definition.name)
-        and wanted.status in (None, one.execution.status)
-        and (wanted.operator is None or await _was_asked(log, one, wanted.operator))
+        entry
+        for entry in reversed(executions)
+        if execution_filter.workflow in (None, entry.workflow.workflow_id, entry.workflow.definition.name)
+        and execution_filter.status in (None, entry.execution.status)
+        and (execution_filter.operator is None or await _was_asked(log, entry, execution_filter.operator))
     ]
 
 
@@ -100,11 +102,11 @@ async def _first_since(log: EventLog, executions: Sequence[ListedExecution], sin
     return first
 
 
-async def _was_asked(log: EventLog, one: ListedExecution, who: Address) -> bool:
-    for started in (logged.event for logged in one.events):
+async def _was_asked(log: EventLog, entry: ListedExecution, operator: Address) -> bool:
+    for started in (logged.event for logged in entry.events):
         if isinstance(started, PhaseStarted):
             table = await log.chain.operator_table(started.operator_set, started.reference_timestamp)
-            if table.index_of(who) is not None:
+            if table.index_of(operator) is not None:
                 return True
     return False
 
@@ -117,12 +119,18 @@ def page_of(
     Without a `position`, the page has the latest executions, and older ones count as read. With a `position`, it has
     the executions that changed since then, oldest change first, and any remainder follows on the next page.
     """
-    shown, left = list(found[:limit]), list[ListedExecution]()
+    shown, remaining = list(found[:limit]), list[ListedExecution]()
     if position is not None:
-        changed = [one for one in found if one.changed_in >= position.block and one.key not in position.keys]
-        changed.sort(key=lambda one: one.changed_in)
-        shown, left = changed[:limit], changed[limit:]
-    first = min((log.settled, *(one.changed_in for one in left)))
-    waiting = {one.execution.execution_id for one in left}
-    read = (one for one in found if one.changed_in >= first and one.execution.execution_id not in waiting)
-    return shown, ReadPosition(first, keys=frozenset(one.key for one in read))
+        changed = [
+            entry for entry in found if entry.changed_in >= position.block and entry.key not in position.keys
+        ]
+        changed.sort(key=lambda entry: entry.changed_in)
+        shown, remaining = changed[:limit], changed[limit:]
+    first = min((log.settled, *(entry.changed_in for entry in remaining)))
+    remaining_ids = {entry.execution.execution_id for entry in remaining}
+    consumed = (
+        entry
+        for entry in found
+        if entry.changed_in >= first and entry.execution.execution_id not in remaining_ids
+    )
+    return shown, ReadPosition(first, keys=frozenset(entry.key for entry in consumed))

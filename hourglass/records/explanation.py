@@ -45,27 +45,33 @@ async def explain_execution(
     """
     execution = log.execution(execution_id)
     workflow = await log.workflow_of(execution)
-    mine = log.for_executions({execution_id})
+    execution_log = log.for_executions({execution_id})
     if (phase, attempt) == (None, None) and execution.status is ExecutionStatus.CANCELLED:
         return Explanation("The execution was cancelled by its initiator.", Reason.EXECUTION_CANCELLED)
-    index = _blamed_phase(execution, [one.event for one in mine.events]) if phase is None else phase
+    index = (
+        _blamed_phase(execution, [logged.event for logged in execution_log.events])
+        if phase is None
+        else phase
+    )
     definition = workflow.definition
     try:
         if attempt is None:
-            return await _explain_phase(mine, sources, definition, execution, index)
-        attempts = await attempts_at(mine, execution_id, index)
+            return await _explain_phase(execution_log, sources, definition, execution, index)
+        attempts = await attempts_at(execution_log, execution_id, index)
     except ChainError as error:
         state = execution.phase(index)
         if error.reason in UNANSWERED or state.started is None:
             raise
         # The phase's status can be read from the chain even without its operator table.
-        status = status_at(state, mine.now)
-        told = f"Phase {index} ({definition.phases[index].name}): {status.name.lower().replace('_', ' ')}."
+        status = status_at(state, execution_log.now)
+        status_sentence = (
+            f"Phase {index} ({definition.phases[index].name}): {status.name.lower().replace('_', ' ')}."
+        )
         cause = Reason.QUORUM_NOT_REACHED if status is PhaseStatus.TIMED_OUT else None
-        return Explanation(f"{told} The missing operators are unknown: {error.detail}", cause)
-    for one in attempts:
-        if one.slot.attempt == attempt:
-            return await explain_attempt(sources, one, is_latest=one is attempts[-1])
+        return Explanation(f"{status_sentence} The missing operators are unknown: {error.detail}", cause)
+    for candidate in attempts:
+        if candidate.slot.attempt == attempt:
+            return await explain_attempt(sources, candidate, is_latest=candidate is attempts[-1])
     raise ConfigError(Reason.UNKNOWN_NAME, f"Phase {index} has had no attempt {attempt}.")
 
 
@@ -86,26 +92,29 @@ async def _explain_phase(
     if execution.phase(index).status not in (PhaseStatus.PENDING, PhaseStatus.FAILED):
         attempts = await attempts_at(log, execution.execution_id, index)
         if attempts:  # A skipped phase may have no attempts.
-            found = await explain_attempt(sources, attempts[-1])
-            before = [await sources.verdict(one, is_latest=False) for one in attempts[:-1]]
-            return replace(found, sentence=found.sentence + _other_causes(before, found.cause))
-    not_started = _why_not_started([one.event for one in log.events], definition, execution, index)
+            explanation = await explain_attempt(sources, attempts[-1])
+            earlier_verdicts = [await sources.verdict(attempt, is_latest=False) for attempt in attempts[:-1]]
+            return replace(
+                explanation,
+                sentence=explanation.sentence + _other_causes(earlier_verdicts, explanation.cause),
+            )
+    not_started = _why_not_started([logged.event for logged in log.events], definition, execution, index)
     if isinstance(not_started, Explanation):
         return not_started
     sentence, waits_for = not_started
-    known = by_phase(await sources.snapshots(execution.execution_id)).get(index)
-    if known is not None and (stands := progress(known)):
-        return Explanation(f"Phase {index} ({definition.phases[index].name}) is {stands}.", None)
-    found = await _explain_phase(log, sources, definition, execution, waits_for)
-    return replace(found, sentence=f"{sentence} {found.sentence}")
+    snapshot = by_phase(await sources.snapshots(execution.execution_id)).get(index)
+    if snapshot is not None and (progress_text := progress(snapshot)):
+        return Explanation(f"Phase {index} ({definition.phases[index].name}) is {progress_text}.", None)
+    explanation = await _explain_phase(log, sources, definition, execution, waits_for)
+    return replace(explanation, sentence=f"{sentence} {explanation.sentence}")
 
 
 def _other_causes(earlier: Sequence[Verdict], cause: Reason | None) -> str:
     """Return a sentence about earlier attempts whose known cause differs from `cause`, or an empty string."""
     others = [
-        f"attempt {one.attempt.slot.attempt}: {summary(one.code)}"
-        for one in earlier
-        if one.cause not in (None, Reason.FORGOTTEN, cause)
+        f"attempt {verdict.attempt.slot.attempt}: {summary(verdict.code)}"
+        for verdict in earlier
+        if verdict.cause not in (None, Reason.FORGOTTEN, cause)
     ]
     return f" It had failed before for another reason ({'; '.join(others)})." if others else ""
 
@@ -147,7 +156,9 @@ def _why_not_started(
                 return Explanation(f"{name} could not start: {cause.summary}", cause)
             case _:
                 pass
-    waits_for = next((one for one in phase.dependencies if not execution.is_resolved(one)), None)
+    waits_for = next(
+        (dependency for dependency in phase.dependencies if not execution.is_resolved(dependency)), None
+    )
     if waits_for is None:
         sentence = f"{name} was not needed: it is the fallback for a phase that has not failed."
         return Explanation(sentence, Reason.PHASE_NOT_OPEN)
@@ -157,9 +168,9 @@ def _why_not_started(
     return f"{name} has not started: it waits for phase {waits_for}{itself}.", waits_for
 
 
-def _ruled_out(what: str, phase: PhaseDefinition) -> Explanation:
+def _ruled_out(subject: str, phase: PhaseDefinition) -> Explanation:
     condition = describe(decode(phase.trigger_condition, phase.dependencies))
     sentence = (
-        f"{what}: the results of its dependencies rule out that {condition[:1].lower()}{condition[1:]}."
+        f"{subject}: the results of its dependencies rule out that {condition[:1].lower()}{condition[1:]}."
     )
     return Explanation(sentence, Reason.CONDITION_RULED_OUT)

@@ -54,8 +54,8 @@ def log_files(network_file: Path, named: Sequence[Path]) -> list[Path]:
 
 def read_logs(files: Iterable[Path], about: Iterable[ExecutionId] | None = None) -> list[LogLine]:
     """Return the parsable lines of each file in order. `about` filters by execution, as in `LogReader`."""
-    which = None if about is None else frozenset(about)
-    return [line for path in files for line in LogReader(path, which).lines()]
+    execution_ids = None if about is None else frozenset(about)
+    return [line for path in files for line in LogReader(path, execution_ids).lines()]
 
 
 @dataclass(slots=True)
@@ -79,22 +79,22 @@ class LogReader:
         with self.path.open("rb") as file:
             file.seek(self._position)
             for text in file:
-                tells = self._tells(text)
-                is_left_out = self._is_connected and not tells
+                is_relevant = self._tells(text)
+                is_left_out = self._is_connected and not is_relevant
                 line = None if is_left_out else parse_line(text.decode("utf-8", errors="replace"), node)
                 if line is None and not text.endswith(b"\n"):
                     break  # The node is still writing this line.
                 self._position += len(text)
                 if line is not None:
                     self._lines.append(line)
-                    self._is_connected = not tells
+                    self._is_connected = not is_relevant
         return self._lines
 
     def _tells(self, text: bytes) -> bool:
         if self.about is None:
             return True
-        named = EXECUTION.search(text)
-        if named is not None and bytes.fromhex(named[1].decode()) in self.about:
+        match = EXECUTION.search(text)
+        if match is not None and bytes.fromhex(match[1].decode()) in self.about:
             return True
         return CUT_OFF_LINE.search(text) is not None
 
@@ -102,25 +102,25 @@ class LogReader:
 def parse_line(text: str, node: str) -> LogLine | None:
     """Parse a line of a node's JSON log. Return None if the text is not such a line."""
     try:
-        said = json.loads(text)
-        at = datetime.fromisoformat(said["timestamp"]).timestamp()
+        record = json.loads(text)
+        at = datetime.fromisoformat(record["timestamp"]).timestamp()
     except (ValueError, KeyError, TypeError, AttributeError):
         return None
     try:
-        execution_id = ExecutionId(bytes.fromhex(said["execution"].removeprefix("0x")))
+        execution_id = ExecutionId(bytes.fromhex(record["execution"].removeprefix("0x")))
     except (ValueError, KeyError, TypeError, AttributeError):
         execution_id = None
-    phase = said.get("phase")
+    phase = record.get("phase")
     return LogLine(
         node,
         at,
-        str(said.get("event", "")),
-        str(said.get("reason") or ""),
-        str(said.get("detail") or ""),
-        str(said.get("error") or ""),
+        str(record.get("event", "")),
+        str(record.get("reason") or ""),
+        str(record.get("detail") or ""),
+        str(record.get("error") or ""),
         execution_id,
         PhaseIndex(phase) if isinstance(phase, int) else None,
-        said.get("attempt"),
+        record.get("attempt"),
     )
 
 
@@ -132,21 +132,21 @@ def answers_in_logs(lines: Sequence[LogLine], attempt: PhaseAttempt, names: Mapp
     """
     operators = {name: Address.parse(address) for address, name in names.items()}
     until = float("inf") if attempt.is_open else float(attempt.deadline)
-    mine = [one for one in lines if one.node in operators]
+    operator_lines = [entry for entry in lines if entry.node in operators]
     problems: dict[Address, Problem] = {}
     # Check only each node's last line: a node that has reconnected logs something else after the failure.
-    for line in {one.node: one for one in mine if one.at <= until}.values():
+    for line in {entry.node: entry for entry in operator_lines if entry.at <= until}.values():
         if line.reason in CUT_OFF and line.at >= attempt.started_at:
             problems[operators[line.node]] = Problem(
                 line.reason, Source.LOG, line.detail or line.error, line.at
             )
     if attempt.schedule is not None:
         return with_problems(problems)
-    about = (attempt.slot.execution_id, attempt.slot.phase_index)
-    for line in mine:
-        if (line.execution_id, line.phase) != about or not line.reason or line.at < attempt.started_at:
+    phase_key = (attempt.slot.execution_id, attempt.slot.phase_index)
+    for line in operator_lines:
+        if (line.execution_id, line.phase) != phase_key or not line.reason or line.at < attempt.started_at:
             continue
-        who = operators[line.node]
-        if who not in problems or says_more(reason_by_code(line.reason), problems[who].reason):
-            problems[who] = Problem(line.reason, Source.LOG, at=line.at)
+        operator = operators[line.node]
+        if operator not in problems or says_more(reason_by_code(line.reason), problems[operator].reason):
+            problems[operator] = Problem(line.reason, Source.LOG, at=line.at)
     return with_problems(problems)

@@ -62,7 +62,7 @@ def bare(message: Message) -> Message | None:
 
 def merged(*records: Record) -> dict[Message, int]:
     """Merge records, keeping each message's earliest time. The order of the records does not matter."""
-    return earliest(one for record in records for one in record.items())
+    return earliest(item for record in records for item in record.items())
 
 
 def earliest(messages: Iterable[tuple[Message, int]]) -> dict[Message, int]:
@@ -105,7 +105,10 @@ def by_attempt(record: Record) -> dict[ObservationSlot, dict[Message, int]]:
 
 def encode_record(record: Record) -> bytes:
     """Serialize a record as sorted JSON lines."""
-    lines = sorted((str(subject_of(one)), at, b64encode(encode(one)).decode()) for one, at in record.items())
+    lines = sorted(
+        (str(subject_of(bus_message)), at, b64encode(encode(bus_message)).decode())
+        for bus_message, at in record.items()
+    )
     return b"".join(
         json.dumps({"at": at, "subject": subject, "message": message}).encode() + b"\n"
         for subject, at, message in lines
@@ -125,14 +128,14 @@ def decode_record(data: bytes) -> dict[Message, int]:
 
 
 def _read(line: bytes) -> tuple[Message, int]:
-    said = json.loads(line)
-    if not isinstance(said, dict) or said.keys() != FIELDS:
+    fields = json.loads(line)
+    if not isinstance(fields, dict) or fields.keys() != FIELDS:
         raise ValueError(f"expected the fields {', '.join(sorted(FIELDS))}")
-    if type(said["at"]) is not int or said["at"] < 0:
+    if type(fields["at"]) is not int or fields["at"] < 0:
         raise ValueError("`at` is not a number of milliseconds")
-    message = decode(b64decode(said["message"], validate=True))
-    check_subject(message, said["subject"])
-    kept = bare(message)
-    if kept is None:
+    message = decode(b64decode(fields["message"], validate=True))
+    check_subject(message, fields["subject"])
+    stripped = bare(message)
+    if stripped is None:
         raise ValueError("this message type is not valid in a participation record")
-    return kept, said["at"]
+    return stripped, fields["at"]

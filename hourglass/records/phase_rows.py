@@ -25,16 +25,16 @@ def phase_rows(
     names: Mapping[str, str] | None = None,
 ) -> list[dict[str, Any]]:
     """Return one row per phase, including the full result. `events` must be the events of this execution."""
-    known = by_phase(snapshots)
-    mine: dict[int, list[LoggedEvent]] = {}
-    for one in events:
-        if (index := getattr(one.event, "phase_index", None)) is not None:
-            mine.setdefault(index, []).append(one)
+    snapshot_by_phase = by_phase(snapshots)
+    events_by_phase: dict[int, list[LoggedEvent]] = {}
+    for logged in events:
+        if (index := getattr(logged.event, "phase_index", None)) is not None:
+            events_by_phase.setdefault(index, []).append(logged)
     rows = []
     for index, phase in enumerate(definition.phases):
-        row = _row(index, phase, execution, mine.get(index, ()), now)
+        row = _row(index, phase, execution, events_by_phase.get(index, ()), now)
         is_undecided = PhaseStatus[row["status"]] in UNDECIDED
-        rows.append(row | _by_aggregator(known.get(index), names or {}, is_undecided))
+        rows.append(row | _by_aggregator(snapshot_by_phase.get(index), names or {}, is_undecided))
     return rows
 
 
@@ -46,9 +46,9 @@ def _row(
     now: ChainTime,
 ) -> dict[str, Any]:
     state = execution.phase(PhaseIndex(index))
-    status, done = status_at(state, now), state.completed
-    left = state.started.deadline - now if state.started is not None and status in OPEN else ""
-    signed_bps = None if done is None else done.signed_weight * FULL // done.total_weight
+    status, completed = status_at(state, now), state.completed
+    seconds_left = state.started.deadline - now if state.started is not None and status in OPEN else ""
+    signed_bps = None if completed is None else completed.signed_weight * FULL // completed.total_weight
     return {
         "phase": index,
         "name": phase.name,
@@ -57,16 +57,17 @@ def _row(
         "needed bps": phase.consensus_threshold,
         "status": status.name,
         "progress": "",
-        "attempt": max((getattr(one.event, "attempt", 0) for one in events), default=0) or "",
-        "seconds left": left,
-        "result": "0x" + done.result.hex() if done is not None and done.result else "",
+        "attempt": max((getattr(logged.event, "attempt", 0) for logged in events), default=0) or "",
+        "seconds left": seconds_left,
+        "result": "0x" + completed.result.hex() if completed is not None and completed.result else "",
         "ticks": "",
         "stake signed": "" if signed_bps is None else f"{signed_bps * 100 / FULL:.1f} %",
         "signed bps": signed_bps,
         "signed by": [],
         "not counted": "",
         "transactions": [
-            {"what": type(one.event).__name__, "transaction": "0x" + one.tx_hash.hex()} for one in events
+            {"what": type(logged.event).__name__, "transaction": "0x" + logged.tx_hash.hex()}
+            for logged in events
         ],
     }
 
@@ -96,19 +97,20 @@ def task_row(task: TaskView, snapshots: Iterable[Snapshot], names: Mapping[str, 
 def _by_aggregator(phase: Snapshot | None, names: Mapping[str, str], is_undecided: bool) -> dict[str, Any]:
     if phase is None:
         return {}
-    known = counted(phase)
-    signers = next(iter(known.results.values()), ())
+    tally = counted(phase)
+    signers = next(iter(tally.results.values()), ())
     # Avoid dividing by zero if the operator set has no stake.
-    stake, total = known.stake(signers)[0], known.totals[0] or 1
-    named = {who: names.get(str(who), str(who)) for who in known.weights}
+    stake, total = tally.stake(signers)[0], tally.totals[0] or 1
+    labels = {operator: names.get(str(operator), str(operator)) for operator in tally.weights}
     return {
         "progress": progress(phase) if is_undecided else "",
         "ticks": _ticks(phase["ticks"]),
         "stake signed": f"{stake * 100 / total:.1f} % of {phase['threshold_bps'] * 100 / FULL:.2f} %",
         "signed bps": stake * FULL // total,
-        "signed by": [named[who] for who in signers],
+        "signed by": [labels[operator] for operator in signers],
         "not counted": "\n".join(
-            f"{named[who]}: {_with_summary(one.code)}" for who, one in known.answers.problems.items()
+            f"{labels[operator]}: {_with_summary(problem.code)}"
+            for operator, problem in tally.answers.problems.items()
         ),
     }
 
@@ -116,7 +118,7 @@ def _by_aggregator(phase: Snapshot | None, names: Mapping[str, str], is_undecide
 def _ticks(ticks: Mapping[str, Any] | None) -> str:
     if ticks is None:
         return ""
-    missed = sum(one["missed"] for one in ticks["known"])
+    missed = sum(tick["missed"] for tick in ticks["known"])
     lost = f", {missed} missed" if missed else ""
     # Aggregators of earlier releases do not report the number of certified ticks.
     certified = ticks.get("certified", len(ticks["known"]) - missed)

@@ -41,8 +41,8 @@ class ReadPosition:
         if form != FORM:
             return None
         try:
-            block, at, told = rest.split(":")
-            raw = urlsafe_b64decode(told)
+            block, at, encoded_keys = rest.split(":")
+            raw = urlsafe_b64decode(encoded_keys)
             if len(raw) % KEY_BYTES:
                 raise ValueError("its end is missing")
             keys = frozenset(raw[start : start + KEY_BYTES] for start in range(0, len(raw), KEY_BYTES))
@@ -52,9 +52,9 @@ class ReadPosition:
             raise ConfigError(Reason.INVALID_CONFIG, detail) from error
 
 
-def key_of(what: object) -> bytes:
+def key_of(value: object) -> bytes:
     """Return a short hash of `repr(value)`. Programs store cursors, so the `repr` of hashed values must stay stable."""
-    return sha256(repr(what).encode()).digest()[:KEY_BYTES]
+    return sha256(repr(value).encode()).digest()[:KEY_BYTES]
 
 
 def with_cursor(rows: Sequence[dict[str, Any]], position: ReadPosition) -> list[dict[str, Any]]:

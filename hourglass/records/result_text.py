@@ -100,7 +100,7 @@ def _single(data: bytes) -> Reading:
     with suppress(ValueError):
         return _listed(data, "list of numbers", map(str, INTS.decode(data)))
     with suppress(ValueError):
-        return _listed(data, "list of bytes", ("0x" + one.hex() for one in BYTES_LIST.decode(data)))
+        return _listed(data, "list of bytes", ("0x" + item.hex() for item in BYTES_LIST.decode(data)))
     return Reading(data, "bytes", "0x" + data.hex() if data else "nothing")
 
 
@@ -121,15 +121,15 @@ def hexadecimal(data: bytes) -> str:
     return f"0x{data[:MAX_BYTES].hex()}… ({len(data)} bytes)"
 
 
-def cut(text: str, most: int) -> str:
+def cut(text: str, max_chars: int) -> str:
     """Truncate text to `max_chars` characters, appending an ellipsis if it was shortened."""
-    return text if len(text) <= most else text[:most] + "…"
+    return text if len(text) <= max_chars else text[:max_chars] + "…"
 
 
-def alike(one: AnyStr, other: AnyStr) -> int:
+def alike(first: AnyStr, second: AnyStr) -> int:
     """Return the length of the common prefix. Uses binary search, because results may be long."""
-    same, most = 0, min(len(one), len(other))
-    while same < most:
-        middle = (same + most + 1) // 2
-        same, most = (middle, most) if one[:middle] == other[:middle] else (same, middle - 1)
-    return same
+    low, high = 0, min(len(first), len(second))
+    while low < high:
+        middle = (low + high + 1) // 2
+        low, high = (middle, high) if first[:middle] == second[:middle] else (low, middle - 1)
+    return low

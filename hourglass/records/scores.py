@@ -112,43 +112,45 @@ class Score:
     @property
     def is_measured(self) -> bool:
         """True if all latencies were measured on the bus, and none is only an upper bound."""
-        return all(one.is_measured for one in self.latencies)
+        return all(latency.is_measured for latency in self.latencies)
 
     def latency_ms(self, percent: int) -> int | None:
         """Return a latency percentile by the nearest-rank method, or None if there are no latencies."""
-        return percentile([one.ms for one in self.latencies], percent)
+        return percentile([latency.ms for latency in self.latencies], percent)
 
     @property
     def tier(self) -> Tier:
         """The operator's SLA tier, based on the stake-weighted share, or on the unweighted share if it never had stake."""
-        of_timeouts = [one.ms * FULL // max(one.timeout_ms, 1) for one in self.latencies]
+        relative_latencies_bps = [
+            latency.ms * FULL // max(latency.timeout_ms, 1) for latency in self.latencies
+        ]
         in_time, total = self.stake_in_time, self.stake_counted
         if total == 0:
             in_time, total = self.standings[Standing.IN_TIME], self.counted
-        return tier_of(self.counted, in_time, total, percentile(of_timeouts, MOST))
+        return tier_of(self.counted, in_time, total, percentile(relative_latencies_bps, MOST))
 
 
 def scores_of(participations: Iterable[Participation]) -> list[Score]:
     """Return one score per operator and operator set, sorted by set and then by operator."""
     grouped: dict[tuple[OperatorSetId, Address], list[Participation]] = defaultdict(list)
-    for one in participations:
-        grouped[one.operator_set, one.operator].append(one)
+    for participation in participations:
+        grouped[participation.operator_set, participation.operator].append(participation)
     return [_score(*key, grouped[key]) for key in sorted(grouped)]
 
 
-def _score(operator_set: OperatorSetId, operator: Address, mine: Sequence[Participation]) -> Score:
-    standings = Counter(one.standing for one in mine)
-    reasons = Counter(one.reason for one in mine if one.reason)
+def _score(operator_set: OperatorSetId, operator: Address, participations: Sequence[Participation]) -> Score:
+    standings = Counter(entry.standing for entry in participations)
+    reasons = Counter(entry.reason for entry in participations if entry.reason)
     return Score(
         operator,
         operator_set,
         {standing: standings[standing] for standing in Standing},
-        sum(one.stake for one in mine if one.standing is Standing.IN_TIME),
-        sum(one.stake for one in mine if one.standing.counts),
-        tuple(sorted(reasons.items(), key=lambda one: (-one[1], one[0]))),
-        tuple(sorted(one.latency for one in mine if one.latency)),
-        sum(one.ticks for one in mine),
-        sum(one.ticks_certified for one in mine),
+        sum(entry.stake for entry in participations if entry.standing is Standing.IN_TIME),
+        sum(entry.stake for entry in participations if entry.standing.counts),
+        tuple(sorted(reasons.items(), key=lambda entry: (-entry[1], entry[0]))),
+        tuple(sorted(entry.latency for entry in participations if entry.latency)),
+        sum(entry.ticks for entry in participations),
+        sum(entry.ticks_certified for entry in participations),
     )
 
 

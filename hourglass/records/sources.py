@@ -52,8 +52,8 @@ class Sources:
 
     async def snapshots(self, execution_id: ExecutionId) -> list[dict[str, Any]]:
         """Fetch all aggregators' snapshots of the execution's phase attempts."""
-        asked = [asyncio.to_thread(ask_phases, url, execution_id, self.token) for url in self.aggregators]
-        return [phase for known in await asyncio.gather(*asked) for phase in known or ()]
+        queries = [asyncio.to_thread(ask_phases, url, execution_id, self.token) for url in self.aggregators]
+        return [phase for phases in await asyncio.gather(*queries) for phase in phases or ()]
 
     async def verdict(self, attempt: PhaseAttempt, is_latest: bool = True) -> Verdict:
         """Explain an attempt's state or outcome using all sources.
@@ -62,24 +62,28 @@ class Sources:
         attempt number.
         """
         snapshots = await self.snapshots(attempt.slot.execution_id)
-        known = [answers_of(snapshots, attempt)]
+        parts = [answers_of(snapshots, attempt)]
         if is_latest:
-            known.append(answers_in_logs(self.logs, attempt, self.names))
+            parts.append(answers_in_logs(self.logs, attempt, self.names))
         on_bus = await self._on_bus(attempt)
-        known.append(await self._heard(attempt, known[0], on_bus))
+        parts.append(await self._heard(attempt, parts[0], on_bus))
         if attempt.is_open:
-            known.append(await self._aggregators_now(attempt))
+            parts.append(await self._aggregators_now(attempt))
         if self._keys_have_ended(attempt):
             problem = Problem(Reason.BN254_ENDED.code, Source.CHAIN, at=self.bn254_end)
-            if not any(one.code == problem.code for part in known for one in part.aggregator_problems):
-                known.append(Answers(aggregator_problems=(problem,), is_complete=False))
-        verdict = explain(attempt, joined(known))
+            if not any(
+                reported.code == problem.code for part in parts for reported in part.aggregator_problems
+            ):
+                parts.append(Answers(aggregator_problems=(problem,), is_complete=False))
+        verdict = explain(attempt, joined(parts))
         if attempt.schedule is None or attempt.waiting:
             return verdict
         ticks = []
         for tick in ticks_of(attempt, snapshots):
-            said = answers_of(snapshots, tick)
-            ticks.append(explain(tick, joined((said, await self._heard(tick, said, on_bus)))))
+            from_aggregators = answers_of(snapshots, tick)
+            ticks.append(
+                explain(tick, joined((from_aggregators, await self._heard(tick, from_aggregators, on_bus))))
+            )
         return with_ticks(verdict, ticks)
 
     def _keys_have_ended(self, attempt: PhaseAttempt) -> bool:
@@ -91,8 +95,8 @@ class Sources:
 
     async def _aggregators_now(self, attempt: PhaseAttempt) -> Answers:
         """Fetch the problems that currently block the aggregators, such as failing readiness checks."""
-        asked = [asyncio.to_thread(_problems_of, url, self.token, attempt) for url in self.aggregators]
-        problems = [one for each in await asyncio.gather(*asked) for one in each]
+        queries = [asyncio.to_thread(_problems_of, url, self.token, attempt) for url in self.aggregators]
+        problems = [problem for reported in await asyncio.gather(*queries) for problem in reported]
         return Answers(aggregator_problems=tuple(problems), is_complete=False)
 
     # ── The bus ───────────────────────────────────────────────────────────────────────────────────────
@@ -112,36 +116,43 @@ class Sources:
             return None
 
     async def _heard(
-        self, attempt: PhaseAttempt, known: Answers, on_bus: "tuple[BusMessages, AgentPositions] | None"
+        self,
+        attempt: PhaseAttempt,
+        from_aggregators: Answers,
+        on_bus: "tuple[BusMessages, AgentPositions] | None",
     ) -> Answers:
         """Return the responses and problems that the bus shows for an attempt or tick, including why operators were
         silent.
         """
         if on_bus is None:
             return NOTHING_KNOWN
-        whole, positions = on_bus
-        messages, is_tick = whole.about(attempt), bool(attempt.slot.tick)
+        all_messages, positions = on_bus
+        messages, is_tick = all_messages.about(attempt), bool(attempt.slot.tick)
         asked_at = messages.asked_at
         if asked_at is None:
             # While ticks are running there is no request for the whole phase, so a request for any tick counts.
-            is_asked = known.by_operator or (known.is_complete and not is_tick)
-            is_asked = is_asked or (whole.asked_at is not None and not is_tick)
-            if is_asked or not messages.is_complete:
+            was_requested = from_aggregators.by_operator or (from_aggregators.is_complete and not is_tick)
+            was_requested = was_requested or (all_messages.asked_at is not None and not is_tick)
+            if was_requested or not messages.is_complete:
                 return NOTHING_KNOWN
             problem = Problem(Reason.NOT_ASKED.code, Source.BUS, "the bus has no request for it")
             return Answers(aggregator_problems=(problem,), is_complete=False)
-        said = messages.answers(secrets.token_bytes)
+        from_bus = messages.answers(secrets.token_bytes)
         if not messages.is_complete or self.bus is None:
-            return said
-        answered = {who for who, one in joined((known, said)).by_operator.items() if one != Answer()}
-        silent = [one.address for one in attempt.table.operators if one.address not in answered]
+            return from_bus
+        answered = {
+            operator
+            for operator, answer in joined((from_aggregators, from_bus)).by_operator.items()
+            if answer != Answer()
+        }
+        silent = [member.address for member in attempt.table.operators if member.address not in answered]
         try:
-            problems = {who: await positions.problem_of(who, asked_at) for who in silent}
+            problems = {operator: await positions.problem_of(operator, asked_at) for operator in silent}
         except BusError as error:
             # Bus configurations from earlier releases let observers read messages, but not consumer positions.
             self._give_up_bus(error)
-            return said
-        return joined((said, with_problems(problems)))
+            return from_bus
+        return joined((from_bus, with_problems(problems)))
 
     def _give_up_bus(self, error: BusError) -> None:
         """Report a bus failure and stop using the bus. Permission errors are expected for most users, and are ignored."""
@@ -152,7 +163,9 @@ class Sources:
 
 def _problems_of(url: str, token: str, attempt: PhaseAttempt) -> list[Problem]:
     checks = ask_readiness(url, token).values()
-    problems = [Problem(one["reason"], Source.AGGREGATOR, one["says"]) for one in checks if not one["passes"]]
+    problems = [
+        Problem(check["reason"], Source.AGGREGATOR, check["says"]) for check in checks if not check["passes"]
+    ]
     read_to = (ask_status(url, token) or {}).get("chain_time")
     if read_to is not None and read_to < attempt.started_at and attempt.as_of - read_to > MAX_BEHIND_S:
         detail = f"an aggregator has read the chain up to {attempt.as_of - read_to} s ago"

@@ -153,25 +153,25 @@ class JudgedAttempt:
     """The relevant messages, which are sufficient to classify the attempt again."""
 
 
-def judge_all(attempts: Iterable[PhaseAttempt], said: Record, entropy: Entropy) -> list[JudgedAttempt]:
+def judge_all(attempts: Iterable[PhaseAttempt], messages: Record, entropy: Entropy) -> list[JudgedAttempt]:
     """Classify participation in each attempt. The attempts must be in the order in which they ended.
 
     Once an operator has signed a phase speculatively, it is known to be capable of that, and its later silence in
     speculative attempts at that phase counts against it.
     """
-    about = by_attempt(said)
-    able: dict[tuple[OperatorSetId, PhaseDefinition], set[Address]] = defaultdict(set)
+    messages_by_attempt = by_attempt(messages)
+    speculative_signers: dict[tuple[OperatorSetId, PhaseDefinition], set[Address]] = defaultdict(set)
     judged = []
-    for one in attempts:
-        can = able[one.table.operator_set, one.phase]
-        judged.append(judge(one, about.get(one.slot, {}), entropy, can))
-        if one.is_certified_ahead:
-            can |= {part.operator for part in judged[-1].participations if part.standing in SIGNED}
+    for attempt in attempts:
+        capable = speculative_signers[attempt.table.operator_set, attempt.phase]
+        judged.append(judge(attempt, messages_by_attempt.get(attempt.slot, {}), entropy, capable))
+        if attempt.is_certified_ahead:
+            capable |= {part.operator for part in judged[-1].participations if part.standing in SIGNED}
     return judged
 
 
 def judge(
-    attempt: PhaseAttempt, said: Record, entropy: Entropy, able: Collection[Address] = ()
+    attempt: PhaseAttempt, messages: Record, entropy: Entropy, able: Collection[Address] = ()
 ) -> JudgedAttempt:
     """Classify each table member's participation by comparing the bus messages with the chain.
 
@@ -182,57 +182,71 @@ def judge(
             result.
         speculative_signers: The operators known to sign this phase speculatively.
     """
-    said = to_last_question(attempt, said)
+    messages = to_last_question(attempt, messages)
     ticks = {} if attempt.series is None else attempt.series.values
-    relevant = {one: at for one, at in said.items() if _can_matter(one, attempt, ticks)}
+    relevant = {message: at for message, at in messages.items() if _can_matter(message, attempt, ticks)}
     proven = proven_attestations(attempt, relevant, entropy)
     # Observations matter only if there is no result or it was signed speculatively. Otherwise the signatures decide.
-    observes = attempt.certified is None or attempt.is_certified_ahead
-    observed = first_observations(attempt, said) if observes else {}
-    in_vain = _said_in_vain(attempt, (*proven, *observed.values()))
-    refusals = _last_refusals(attempt, said)
-    question = _first_question(attempt, said)
-    counting = {one: digest for one, digest in proven.items() if not one.slot.tick and one not in in_vain}
-    signed = signed_results(counting, said)
+    needs_observations = attempt.certified is None or attempt.is_certified_ahead
+    observed = first_observations(attempt, messages) if needs_observations else {}
+    discarded = _said_in_vain(attempt, (*proven, *observed.values()))
+    refusals = _last_refusals(attempt, messages)
+    request = _first_question(attempt, messages)
+    counted = {
+        attestation: digest
+        for attestation, digest in proven.items()
+        if not attestation.slot.tick and attestation not in discarded
+    }
+    signed = signed_results(counted, messages)
     signers: dict[Tick, set[Address]] = {}
-    for one in proven:
-        if one.slot.tick:
-            signers.setdefault(one.slot.tick, set()).add(one.operator)
+    for attestation in proven:
+        if attestation.slot.tick:
+            signers.setdefault(attestation.slot.tick, set()).add(attestation.operator)
     answers = {
-        who: Answer(
-            observed[who].observation.value if who in observed else None,
-            said[observed[who]] / SECOND_MS if who in observed else None,
-            signed.get(who, ()),
-            _problem(refusals[who], said) if who in refusals else None,
+        operator: Answer(
+            observed[operator].observation.value if operator in observed else None,
+            messages[observed[operator]] / SECOND_MS if operator in observed else None,
+            signed.get(operator, ()),
+            _problem(refusals[operator], messages) if operator in refusals else None,
         )
-        for who in {**signed, **observed, **refusals}
+        for operator in {**signed, **observed, **refusals}
     }
     judging = _Judging(
         attempt,
         attempt.certified_digest,
         answers,
-        [who for who, one in answers.items() if one.is_given],
-        None if question is None else said[question] / SECOND_MS,
+        [operator for operator, answer in answers.items() if answer.is_given],
+        None if request is None else messages[request] / SECOND_MS,
         signers,
-        frozenset(able) - {one.operator for one in in_vain},
+        frozenset(able) - {response.operator for response in discarded},
     )
-    kept = [*proven, *observed.values(), *refusals.values(), *([] if question is None else [question])]
-    members = [one.address for one in attempt.table.operators]
-    return JudgedAttempt(tuple(map(judging.participation, members)), {one: said[one] for one in kept})
+    relevant_messages = [
+        *proven,
+        *observed.values(),
+        *refusals.values(),
+        *([] if request is None else [request]),
+    ]
+    members = [member.address for member in attempt.table.operators]
+    return JudgedAttempt(
+        tuple(map(judging.participation, members)),
+        {message: messages[message] for message in relevant_messages},
+    )
 
 
-def _can_matter(one: Message, attempt: PhaseAttempt, ticks: Mapping[Tick, bytes]) -> bool:
+def _can_matter(message: Message, attempt: PhaseAttempt, ticks: Mapping[Tick, bytes]) -> bool:
     """Return True for an attestation that can affect the classification.
 
     These are attestations from the certified round (or any round if there is no result), and tick attestations whose
     value is in the series.
     """
-    if not isinstance(one, Attestation):
+    if not isinstance(message, Attestation):
         return False
-    if one.slot.tick:
-        value = ticks.get(one.slot.tick)
-        return value is not None and one.result in (TickValue(stop, value).encode() for stop in (False, True))
-    return attempt.certified is None or one.slot.round == attempt.certified.round
+    if message.slot.tick:
+        value = ticks.get(message.slot.tick)
+        return value is not None and message.result in (
+            TickValue(stop, value).encode() for stop in (False, True)
+        )
+    return attempt.certified is None or message.slot.round == attempt.certified.round
 
 
 def _said_in_vain(
@@ -244,21 +258,25 @@ def _said_in_vain(
     """
     if not attempt.is_certified_ahead:
         return set()
-    return {one for one in answers if one.inputs_hash != attempt.inputs.hash}
+    return {response for response in answers if response.inputs_hash != attempt.inputs.hash}
 
 
-def _last_refusals(attempt: PhaseAttempt, said: Record) -> dict[Address, Refusal]:
+def _last_refusals(attempt: PhaseAttempt, messages: Record) -> dict[Address, Refusal]:
     """Return each table member's latest refusal."""
-    refusals = [one for one in said if isinstance(one, Refusal)]
-    refusals.sort(key=lambda one: (said[one], one.reason_code))
-    return {one.operator: one for one in refusals if attempt.table.index_of(one.operator) is not None}
+    refusals = [message for message in messages if isinstance(message, Refusal)]
+    refusals.sort(key=lambda message: (messages[message], message.reason_code))
+    return {
+        message.operator: message
+        for message in refusals
+        if attempt.table.index_of(message.operator) is not None
+    }
 
 
-def _problem(refusal: Refusal, said: Record) -> Problem:
-    return Problem(refusal.reason_code, Source.BUS, at=said[refusal] / SECOND_MS)
+def _problem(refusal: Refusal, messages: Record) -> Problem:
+    return Problem(refusal.reason_code, Source.BUS, at=messages[refusal] / SECOND_MS)
 
 
-def _first_question(attempt: PhaseAttempt, said: Record) -> Message | None:
+def _first_question(attempt: PhaseAttempt, messages: Record) -> Message | None:
     """Return the message that the result's signers responded to, or None if there is no result.
 
     This is the first request, or the certified round's first proposal for phases with rounds. Its signature is not
@@ -268,11 +286,13 @@ def _first_question(attempt: PhaseAttempt, said: Record) -> Message | None:
     if certified is None:
         return None
     if attempt.plan.rounds:
-        proposals = (one for one in said if isinstance(one, Proposal | SeriesProposal))
-        questions: list[Message] = [one for one in proposals if one.slot.round == certified.round]
+        proposals = (message for message in messages if isinstance(message, Proposal | SeriesProposal))
+        candidates: list[Message] = [
+            message for message in proposals if message.slot.round == certified.round
+        ]
     else:
-        questions = [one for one in said if isinstance(one, PhaseRequest)]
-    return min(questions, key=lambda one: (said[one], encode(one)), default=None)
+        candidates = [message for message in messages if isinstance(message, PhaseRequest)]
+    return min(candidates, key=lambda message: (messages[message], encode(message)), default=None)
 
 
 @dataclass(frozen=True, slots=True)
@@ -291,23 +311,23 @@ class _Judging:
     able: Collection[Address]
     """The operators that could have signed the phase speculatively."""
 
-    def participation(self, who: Address) -> Participation:
+    def participation(self, operator: Address) -> Participation:
         """Classify one table member's participation."""
-        answer = self.answers.get(who, Answer())
-        standing = self._standing(who, answer)
+        answer = self.answers.get(operator, Answer())
+        standing = self._standing(operator, answer)
         return Participation(
             self.attempt.slot,
             self.attempt.table.operator_set,
-            who,
-            self.attempt.stake([who]),
+            operator,
+            self.attempt.stake([operator]),
             standing,
             answer.problem.code if standing is Standing.REFUSED and answer.problem is not None else "",
             self._latency(standing, answer),
-            sum(who in signers for signers in self.tick_signers.values()),
+            sum(operator in signers for signers in self.tick_signers.values()),
             len(self.tick_signers),
         )
 
-    def _standing(self, who: Address, answer: Answer) -> Standing:
+    def _standing(self, operator: Address, answer: Answer) -> Standing:
         certified, signed = self.attempt.certified, answer.signed
         if certified is None:
             if answer.is_conflicting:
@@ -316,13 +336,13 @@ class _Judging:
             if times:
                 return Standing.UNDECIDED if _is_by(min(times), self.attempt.deadline) else Standing.LATE
             return self._without_answer(answer)
-        if any(one.digest != self.certified for one in signed):
+        if any(result.digest != self.certified for result in signed):
             return Standing.WRONG
-        if certified.signers is not None and who in certified.signers:
+        if certified.signers is not None and operator in certified.signers:
             return Standing.IN_TIME
         if signed:
             return Standing.IN_TIME if _is_by(min(map(_time, signed)), certified.at) else Standing.LATE
-        if self.attempt.is_certified_ahead and who not in self.able:
+        if self.attempt.is_certified_ahead and operator not in self.able:
             return Standing.AHEAD
         return self._without_answer(answer)
 
@@ -362,9 +382,9 @@ class _Judging:
         return Latency((certified.at + 1 - attempt.started_at) * SECOND_MS, timeout_ms, False)
 
 
-def _time(one: SignedResult) -> float:
-    assert one.at is not None, "every bus message has a timestamp"
-    return one.at
+def _time(result: SignedResult) -> float:
+    assert result.at is not None, "every bus message has a timestamp"
+    return result.at
 
 
 def _is_by(at: float, second: ChainTime) -> bool:

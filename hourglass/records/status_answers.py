@@ -20,16 +20,20 @@ FIRST_SIGNATURE, LAST_SIGNATURE = "first attestation", "last attestation"
 def snapshots_of(snapshots: Iterable[Snapshot], attempt: PhaseAttempt) -> list[Snapshot]:
     """Return the snapshots that describe this attempt."""
     slot = attempt.slot
-    which = ("0x" + slot.execution_id.hex(), slot.phase_index, slot.attempt)
-    return [one for one in snapshots if (one["execution"], one["phase"], one["attempt"]) == which]
+    key = ("0x" + slot.execution_id.hex(), slot.phase_index, slot.attempt)
+    return [
+        snapshot
+        for snapshot in snapshots
+        if (snapshot["execution"], snapshot["phase"], snapshot["attempt"]) == key
+    ]
 
 
 def by_phase(snapshots: Iterable[Snapshot]) -> dict[int, Snapshot]:
     """Pick the most informative snapshot per phase: the latest attempt, preferring certified snapshots, then the last
     given.
     """
-    ordered = sorted(snapshots, key=lambda one: (one["attempt"], one.get("unmined", False)))
-    return {one["phase"]: one for one in ordered}
+    ordered = sorted(snapshots, key=lambda snapshot: (snapshot["attempt"], snapshot.get("unmined", False)))
+    return {snapshot["phase"]: snapshot for snapshot in ordered}
 
 
 def progress(snapshot: Snapshot) -> str:
@@ -37,23 +41,27 @@ def progress(snapshot: Snapshot) -> str:
     # Aggregators of earlier releases do not report these fields.
     if snapshot.get("unmined"):
         return "certified, not mined yet"
-    is_worked = snapshot.get("ahead") and snapshot["decided"] is None
-    return "worked ahead of its start" if is_worked else ""
+    is_speculative = snapshot.get("ahead") and snapshot["decided"] is None
+    return "worked ahead of its start" if is_speculative else ""
 
 
 def answers_of(snapshots: Iterable[Snapshot], attempt: PhaseAttempt) -> Answers:
     """Merge all aggregators' responses for the attempt, or for the tick that it represents."""
-    about = _about_tick if attempt.slot.tick else _about_phase
-    return joined(_without_silence(about(one, attempt)) for one in snapshots_of(snapshots, attempt))
+    parse = _about_tick if attempt.slot.tick else _about_phase
+    return joined(_without_silence(parse(snapshot, attempt)) for snapshot in snapshots_of(snapshots, attempt))
 
 
 def _without_silence(answers: Answers) -> Answers:
     """Drop the NO_ANSWER entries, because another source may have a response that this aggregator missed."""
-    heard = {
-        who: replace(one, problem=None) if one.problem and one.problem.reason is Reason.NO_ANSWER else one
-        for who, one in answers.by_operator.items()
+    cleaned = {
+        operator: replace(answer, problem=None)
+        if answer.problem and answer.problem.reason is Reason.NO_ANSWER
+        else answer
+        for operator, answer in answers.by_operator.items()
     }
-    return replace(answers, by_operator={who: one for who, one in heard.items() if one != Answer()})
+    return replace(
+        answers, by_operator={operator: answer for operator, answer in cleaned.items() if answer != Answer()}
+    )
 
 
 def answers_in(snapshot: Snapshot) -> Answers:
@@ -61,18 +69,18 @@ def answers_in(snapshot: Snapshot) -> Answers:
 
     The result includes every table member, even those that have not responded.
     """
-    results = {one["digest"]: _result_in(one) for one in snapshot["digests"]}
+    results = {entry["digest"]: _result_in(entry) for entry in snapshot["digests"]}
     journey = snapshot.get("journey") or {}
     return Answers(
         {
-            Address.parse(one["operator"]): Answer(
-                raw(one["observed"]) if one["observed"] else None,
-                signed=tuple(results[digest] for digest in one["signed"]),
-                problem=Problem(one["reason"], Source.AGGREGATOR, one.get("detail", ""), one.get("at"))
-                if one["reason"]
+            Address.parse(entry["operator"]): Answer(
+                raw(entry["observed"]) if entry["observed"] else None,
+                signed=tuple(results[digest] for digest in entry["signed"]),
+                problem=Problem(entry["reason"], Source.AGGREGATOR, entry.get("detail", ""), entry.get("at"))
+                if entry["reason"]
                 else None,
             )
-            for one in snapshot["operators"]
+            for entry in snapshot["operators"]
         },
         _aggregator_problems(snapshot),
         from_aggregator=True,
@@ -94,8 +102,8 @@ def _about_phase(snapshot: Snapshot, _: PhaseAttempt) -> Answers:
     if not snapshot.get("tick"):
         return answers
     observers = {
-        who: Answer(b"" if one.signed else None, problem=one.problem)
-        for who, one in answers.by_operator.items()
+        operator: Answer(b"" if answer.signed else None, problem=answer.problem)
+        for operator, answer in answers.by_operator.items()
     }
     return replace(answers, by_operator=observers)
 
@@ -116,36 +124,49 @@ class CountedAnswers:
     is_decided: bool
     """True if the first result has reached its quorum."""
 
-    def stake(self, whom: Iterable[Address]) -> tuple[int, ...]:
+    def stake(self, operators: Iterable[Address]) -> tuple[int, ...]:
         """Return the operators' combined stake, per stake weight type."""
         return tuple(
-            map(sum, zip((0,) * len(self.totals), *(self.weights[who] for who in whom), strict=True))
+            map(
+                sum,
+                zip(
+                    (0,) * len(self.totals), *(self.weights[operator] for operator in operators), strict=True
+                ),
+            )
         )
 
-    def share(self, whom: Iterable[Address]) -> float:
+    def share(self, operators: Iterable[Address]) -> float:
         """Return the operators' share of the total stake, from 0 to 1."""
-        return self.part(self.stake(whom))
+        return self.part(self.stake(operators))
 
     def part(self, stake: tuple[int, ...]) -> float:
         """Return the smallest share (0 to 1) across the stake weight types, which is the one that limits the quorum."""
-        whole = zip(stake, self.totals, strict=True)
-        return min((some / total for some, total in whole if total), default=0.0)
+        pairs = zip(stake, self.totals, strict=True)
+        return min((weight / total for weight, total in pairs if total), default=0.0)
 
 
 def counted(snapshot: Snapshot) -> CountedAnswers:
     """Parse a snapshot into responses and stake weights."""
-    weights = {Address.parse(one["operator"]): _integers(one["weights"]) for one in snapshot["operators"]}
+    weights = {
+        Address.parse(entry["operator"]): _integers(entry["weights"]) for entry in snapshot["operators"]
+    }
     answers, decided = answers_in(snapshot), snapshot["decided"]
-    known = CountedAnswers(answers, weights, _integers(snapshot["total_weights"]), {}, decided is not None)
-    signers: dict[SignedResult, list[Address]] = {_result_in(one): [] for one in snapshot["digests"]}
-    for who, answer in answers.by_operator.items():
-        for one in answer.signed:
-            signers[one].append(who)
+    tally = CountedAnswers(answers, weights, _integers(snapshot["total_weights"]), {}, decided is not None)
+    signers: dict[SignedResult, list[Address]] = {_result_in(entry): [] for entry in snapshot["digests"]}
+    for operator, answer in answers.by_operator.items():
+        for signed_result in answer.signed:
+            signers[signed_result].append(operator)
 
     def order(result: SignedResult) -> tuple[bool, float]:
-        return "0x" + result.digest.hex() == decided, known.share(signers[result])
+        return "0x" + result.digest.hex() == decided, tally.share(signers[result])
 
-    return replace(known, results={one: signers[one] for one in sorted(signers, key=order, reverse=True)})
+    return replace(
+        tally,
+        results={
+            signed_result: signers[signed_result]
+            for signed_result in sorted(signers, key=order, reverse=True)
+        },
+    )
 
 
 def _integers(numbers: Iterable[str]) -> tuple[int, ...]:
@@ -163,12 +184,14 @@ def ticks_of(attempt: PhaseAttempt, snapshots: Iterable[Snapshot]) -> list[Phase
         ended = {True: PhaseStatus.COMPLETED, False: PhaseStatus.TIMED_OUT}
         ticks = map(Tick, range(1, series.ticks + 1))
         return [attempt.at_tick(tick, ended[tick in series.values]) for tick in ticks]
-    known = [one for each in snapshots_of(snapshots, attempt) for one in each["ticks"]["known"]]
-    statuses = {one["tick"]: PhaseStatus.TIMED_OUT for one in known}
-    statuses |= {one["tick"]: PhaseStatus.COMPLETED for one in known if not one["missed"]}
+    reports = [
+        report for snapshot in snapshots_of(snapshots, attempt) for report in snapshot["ticks"]["known"]
+    ]
+    statuses = {report["tick"]: PhaseStatus.TIMED_OUT for report in reports}
+    statuses |= {report["tick"]: PhaseStatus.COMPLETED for report in reports if not report["missed"]}
     # Between blocks, aggregators may know of later ticks than the chain's clock implies.
     latest = max([schedule.tick_at(attempt.as_of), *statuses])
-    last = min((one["tick"] for one in known if one.get("stop")), default=latest)
+    last = min((report["tick"] for report in reports if report.get("stop")), default=latest)
     for tick in range(max(1, last - MAX_TICKS), last + 1):
         if attempt.is_open and attempt.as_of < schedule.closes(tick):
             statuses.setdefault(tick, PhaseStatus.ACTIVE)
@@ -177,42 +200,48 @@ def ticks_of(attempt: PhaseAttempt, snapshots: Iterable[Snapshot]) -> list[Phase
 
 def _about_tick(snapshot: Snapshot, tick: PhaseAttempt) -> Answers:
     number = tick.slot.tick
-    known = next((one for one in snapshot["ticks"]["known"] if one["tick"] == number), None)
-    if known is None:
+    report = next((entry for entry in snapshot["ticks"]["known"] if entry["tick"] == number), None)
+    if report is None:
         return answers_in(snapshot) if snapshot["tick"] == number else NOTHING_KNOWN
-    if known.get("answers") is None:  # The aggregator did not process this tick.
+    if report.get("answers") is None:  # The aggregator did not process this tick.
         return NOTHING_KNOWN
-    observers = addresses(known["answers"]["observers"])
-    reasons = {Address.parse(who): code for who, code in known["answers"]["reasons"].items()}
+    observers = addresses(report["answers"]["observers"])
+    reasons = {Address.parse(operator): code for operator, code in report["answers"]["reasons"].items()}
     signers: dict[SignedResult, list[Address]] = {}
-    for one in known["answers"]["signed"]:
-        signers[_signed(tick, one["round"], raw(one["result"]))] = addresses(one["signers"])
-    if not known["missed"]:
+    for entry in report["answers"]["signed"]:
+        signers[_signed(tick, entry["round"], raw(entry["result"]))] = addresses(entry["signers"])
+    if not report["missed"]:
         # Aggregators of earlier releases report only the value, not the signed bytes.
-        result = known.get("signed")
-        encoded = TickValue(known["stop"], raw(known["value"])).encode() if result is None else raw(result)
-        value = _signed(tick, known["round"], encoded)
+        result = report.get("signed")
+        encoded = TickValue(report["stop"], raw(report["value"])).encode() if result is None else raw(result)
+        value = _signed(tick, report["round"], encoded)
         # Count operators that signed too late for the certificate as signers too.
-        late = [who for who, code in reasons.items() if code == Reason.LATE.code]
-        signers[value] = [*signers.get(value, ()), *addresses(known["signers"]), *late]
-        reasons = {who: code for who, code in reasons.items() if who not in late}
+        late = [operator for operator, code in reasons.items() if code == Reason.LATE.code]
+        signers[value] = [*signers.get(value, ()), *addresses(report["signers"]), *late]
+        reasons = {operator: code for operator, code in reasons.items() if operator not in late}
     details = _refusals(snapshot, number)
-    answered = dict.fromkeys([*observers, *(who for whom in signers.values() for who in whom), *reasons])
+    answered = dict.fromkeys(
+        [*observers, *(operator for operators in signers.values() for operator in operators), *reasons]
+    )
     return Answers(
         {
-            who: Answer(
-                b"" if who in observers else None,
-                signed=tuple(one for one, whom in signers.items() if who in whom),
-                problem=details.get((who, reasons[who]), Problem(reasons[who], Source.AGGREGATOR))
-                if who in reasons
+            operator: Answer(
+                b"" if operator in observers else None,
+                signed=tuple(
+                    signed_result for signed_result, operators in signers.items() if operator in operators
+                ),
+                problem=details.get(
+                    (operator, reasons[operator]), Problem(reasons[operator], Source.AGGREGATOR)
+                )
+                if operator in reasons
                 else None,
             )
-            for who in answered
+            for operator in answered
         },
         tuple(
-            one
-            for one in _aggregator_problems(snapshot)
-            if tick.started_at <= (one.at or 0.0) <= tick.deadline
+            problem
+            for problem in _aggregator_problems(snapshot)
+            if tick.started_at <= (problem.at or 0.0) <= tick.deadline
         ),
         from_aggregator=True,
     )
@@ -225,24 +254,24 @@ def _signed(tick: PhaseAttempt, round: int, result: bytes) -> SignedResult:
 def _refusals(snapshot: Snapshot, tick: Tick) -> dict[tuple[Address, str], Problem]:
     """Return the details of the tick's refusals, keyed by operator and reason code."""
     return {
-        (Address.parse(one["operator"]), one["about"]): Problem(
-            one["about"], Source.AGGREGATOR, one["detail"], snapshot["opened_at"] + one["at_s"]
+        (Address.parse(entry["operator"]), entry["about"]): Problem(
+            entry["about"], Source.AGGREGATOR, entry["detail"], snapshot["opened_at"] + entry["at_s"]
         )
-        for one in snapshot.get("answers", ())
-        if one["said"] == "refused" and one["tick"] == tick
+        for entry in snapshot.get("answers", ())
+        if entry["said"] == "refused" and entry["tick"] == tick
     }
 
 
 def _aggregator_problems(snapshot: Snapshot) -> tuple[Problem, ...]:
     return tuple(
-        Problem(one["reason"], Source.AGGREGATOR, one["detail"], one["at"])
-        for one in snapshot.get("troubles", ())
+        Problem(entry["reason"], Source.AGGREGATOR, entry["detail"], entry["at"])
+        for entry in snapshot.get("troubles", ())
     )
 
 
-def addresses(whom: Iterable[str]) -> list[Address]:
+def addresses(operators: Iterable[str]) -> list[Address]:
     """Parse the operator addresses in a status API response."""
-    return [Address.parse(who) for who in whom]
+    return [Address.parse(operator) for operator in operators]
 
 
 def raw(hexadecimal: str) -> bytes:

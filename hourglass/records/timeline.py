@@ -43,7 +43,9 @@ from messages.types import (
 from messages.wire import Message
 
 STARTS = PhaseStarted.__name__
-ENDS = frozenset(one.__name__ for one in (PhaseCompleted, PhaseFailed, PhaseTimedOut, PhaseSkipped))
+ENDS = frozenset(
+    event_type.__name__ for event_type in (PhaseCompleted, PhaseFailed, PhaseTimedOut, PhaseSkipped)
+)
 """Names of the events that end an attempt."""
 NOT_COUNTED = "NotCounted"
 """The entry type for a response that an aggregator reports as missing or invalid."""
@@ -94,13 +96,13 @@ class TimelineEntry:
     def line(self) -> str:
         """Format the entry as text. Execution-level entries show the full ID for copying, and phase entries a prefix."""
         execution = "" if self.execution_id is None else "0x" + self.execution_id.hex()
-        where = [execution] if self.phase is None else [execution[:10], f"phase {self.phase}"]
+        location = [execution] if self.phase is None else [execution[:10], f"phase {self.phase}"]
         if self.attempt:
-            where.append(f"attempt {self.attempt}")
-        told = " ".join([self.what, self.who]).rstrip() + (f": {self.detail}" if self.detail else "")
+            location.append(f"attempt {self.attempt}")
+        text = " ".join([self.what, self.who]).rstrip() + (f": {self.detail}" if self.detail else "")
         # Indent continuation lines, so that text from operators or contracts cannot pose as a separate entry.
-        told = f"\n{'':36}".join(told.splitlines())
-        return f"{self.time:25}{self.source.value:11}{' '.join(where)}  {told}"
+        text = f"\n{'':36}".join(text.splitlines())
+        return f"{self.time:25}{self.source.value:11}{' '.join(location)}  {text}"
 
     def row(self) -> dict[str, Any]:
         """Return the entry as a JSON-compatible dict."""
@@ -125,18 +127,20 @@ class TimelineEntry:
 def entry_of_event(logged: LoggedEvent, timestamp: int, names: Mapping[str, str]) -> TimelineEntry:
     """Convert a contract event to a timeline entry, using the event's own name and field names."""
     event: Any = logged.event
-    who = ""
+    account = ""
     details, data = [], []
-    for one in fields(event):
-        value = getattr(event, one.name)
-        if one.name in IN_COLUMNS:
+    for event_field in fields(event):
+        value = getattr(event, event_field.name)
+        if event_field.name in IN_COLUMNS:
             continue
-        data.append((one.name, _whole(one.name, value)))
+        data.append((event_field.name, _whole(event_field.name, value)))
         if isinstance(value, Address):
-            who = names.get(str(value), str(value))
+            account = names.get(str(value), str(value))
         elif value is not False and value != b"":
-            is_round = one.name == "round"
-            details.append(round_name(value) if is_round else f"{one.name.replace('_', ' ')} {_plain(value)}")
+            is_round = event_field.name == "round"
+            details.append(
+                round_name(value) if is_round else f"{event_field.name.replace('_', ' ')} {_plain(value)}"
+            )
     return TimelineEntry(
         float(timestamp),
         Source.CHAIN,
@@ -144,7 +148,7 @@ def entry_of_event(logged: LoggedEvent, timestamp: int, names: Mapping[str, str]
         getattr(event, "phase_index", None),
         getattr(event, "attempt", None),
         type(event).__name__,
-        who,
+        account,
         ", ".join(details),
         logged.block,
         "0x" + logged.tx_hash.hex(),
@@ -175,30 +179,34 @@ def entries_of_snapshots(
     """Convert aggregator snapshots to timeline entries for each operator's responses in each attempt."""
     entries = []
     for phase in snapshots:
-        about = (execution_id, PhaseIndex(phase["phase"]), phase["attempt"])
-        for who, answer in answers_in(phase).by_operator.items():
-            said = [
-                ("Attested", f"digest {hexadecimal(one.digest)}", ("digest", "0x" + one.digest.hex()))
-                for one in answer.signed
+        attempt_key = (execution_id, PhaseIndex(phase["phase"]), phase["attempt"])
+        for operator, answer in answers_in(phase).by_operator.items():
+            items = [
+                (
+                    "Attested",
+                    f"digest {hexadecimal(signed_result.digest)}",
+                    ("digest", "0x" + signed_result.digest.hex()),
+                )
+                for signed_result in answer.signed
             ]
             if answer.observed is not None:
-                seen = answer.observed
-                said.insert(0, ("Observed", hexadecimal(seen), ("value", "0x" + seen.hex())))
+                observed = answer.observed
+                items.insert(0, ("Observed", hexadecimal(observed), ("value", "0x" + observed.hex())))
             if answer.problem is not None:
                 code, reason = answer.problem.code, answer.problem.reason
                 detail = f": {reason.summary} → {reason.advice}" if reason else ""
-                said.append((NOT_COUNTED, code + detail, ("reason", code)))
+                items.append((NOT_COUNTED, code + detail, ("reason", code)))
             entries += [
                 TimelineEntry(
                     None,
                     Source.AGGREGATOR,
-                    *about,
-                    what,
-                    names.get(str(who), str(who)),
+                    *attempt_key,
+                    kind,
+                    names.get(str(operator), str(operator)),
                     detail,
-                    data=(whole,),
+                    data=(full_value,),
                 )
-                for what, detail, whole in said
+                for kind, detail, full_value in items
             ]
     return entries
 
@@ -206,39 +214,43 @@ def entries_of_snapshots(
 def entry_of_line(line: LogLine) -> TimelineEntry:
     """Convert a node's log line to a timeline entry."""
     detail = ": ".join(part for part in (line.reason, line.detail) if part)
-    about = (line.execution_id, line.phase, line.attempt)
-    return TimelineEntry(line.at, Source.LOG, *about, line.event, line.node, detail, reason=line.reason)
+    attempt_key = (line.execution_id, line.phase, line.attempt)
+    return TimelineEntry(line.at, Source.LOG, *attempt_key, line.event, line.node, detail, reason=line.reason)
 
 
 def entry_of_message(message: Message, at: float, names: Mapping[str, str]) -> TimelineEntry:
     """Convert a bus message to a timeline entry."""
     slot, tick = slot_of(message), tick_of(message.slot)
-    ahead = is_ahead(message)
-    when = AHEAD_OF_START if ahead else ""
-    who: Address | None = None
+    speculative = is_ahead(message)
+    timing = AHEAD_OF_START if speculative else ""
+    sender: Address | None = None
     data: tuple[tuple[str, Any], ...] = ()
     match message:
         case PhaseRequest():
-            who, what, detail = message.aggregator, "Asked", ""
+            sender, kind, detail = message.aggregator, "Asked", ""
         case Proposal():
-            who, what, when = message.aggregator, "Proposed", when or round_name(message.slot.round)
+            sender, kind, timing = message.aggregator, "Proposed", timing or round_name(message.slot.round)
             detail = f"of {len(message.observations)} observations"
         case SeriesProposal():
-            who, what, when = message.aggregator, "Proposed", when or round_name(message.slot.round)
+            sender, kind, timing = message.aggregator, "Proposed", timing or round_name(message.slot.round)
             detail = f"a series of {message.ticks} ticks"
         case TickCertificate():
-            what, detail = "TickCertified", f"tick {message.certified.tick}"
+            kind, detail = "TickCertified", f"tick {message.certified.tick}"
         case Observation():
-            who, what, seen = message.operator, "Observed", message.observation.value
-            detail, data = read(seen, of_tick=bool(tick)).brief, (("value", "0x" + seen.hex()),)
+            sender, kind, observed = message.operator, "Observed", message.observation.value
+            detail, data = read(observed, of_tick=bool(tick)).brief, (("value", "0x" + observed.hex()),)
         case Attestation():
-            who, what = message.operator, "Attested"
+            sender, kind = message.operator, "Attested"
             detail = read(message.result, of_tick=bool(tick)).brief
             data = (("result", "0x" + message.result.hex()),)
         case Refusal():
             reason = reason_by_code(message.reason_code)
-            why = message.detail or (reason.summary if reason else "")
-            who, what, detail = message.operator, "Refused", f"{message.reason_code}: {why}".rstrip(": ")
+            explanation = message.detail or (reason.summary if reason else "")
+            sender, kind, detail = (
+                message.operator,
+                "Refused",
+                f"{message.reason_code}: {explanation}".rstrip(": "),
+            )
             data = ("reason", message.reason_code), ("why", message.detail)
     return TimelineEntry(
         at,
@@ -246,10 +258,10 @@ def entry_of_message(message: Message, at: float, names: Mapping[str, str]) -> T
         slot.execution_id,
         slot.phase_index,
         slot.attempt,
-        what,
-        "" if who is None else names.get(str(who), str(who)),
-        ", ".join(part for part in (f"tick {tick}" if tick else "", when, detail) if part),
-        data=((("tick", tick),) if tick else ()) + (IS_AHEAD if ahead else ()) + data,
+        kind,
+        "" if sender is None else names.get(str(sender), str(sender)),
+        ", ".join(part for part in (f"tick {tick}" if tick else "", timing, detail) if part),
+        data=((("tick", tick),) if tick else ()) + (IS_AHEAD if speculative else ()) + data,
     )
 
 
@@ -259,8 +271,8 @@ def entry_of_message(message: Message, at: float, names: Mapping[str, str]) -> T
 def once(entries: Iterable[TimelineEntry]) -> list[TimelineEntry]:
     """Drop repeated entries. A failing operator gets the request again every two seconds, and fails the same way."""
     first: dict[TimelineEntry, TimelineEntry] = {}
-    for one in sorted(entries, key=lambda one: one.at or 0.0):
-        first.setdefault(replace(one, at=None), one)
+    for entry in sorted(entries, key=lambda entry: entry.at or 0.0):
+        first.setdefault(replace(entry, at=None), entry)
     return list(first.values())
 
 
@@ -269,26 +281,26 @@ def merged(
 ) -> list[TimelineEntry]:
     """Merge the entries: chain events in chain order, and timestamped entries by time as far as causality allows."""
     timeline: list[TimelineEntry] = []
-    queue = sorted(dated, key=lambda one: one.at or 0.0, reverse=True)
-    worked_ahead = {one.about for one in queue if one.data[:1] == IS_AHEAD}
-    to_start = {one.about for one in events if one.what == STARTS} - worked_ahead
-    waiting: dict[AttemptKey, list[TimelineEntry]] = {}
-    for one in answers:
-        waiting.setdefault(one.about, []).append(one)
+    queue = sorted(dated, key=lambda entry: entry.at or 0.0, reverse=True)
+    speculative_attempts = {entry.about for entry in queue if entry.data[:1] == IS_AHEAD}
+    unstarted = {entry.about for entry in events if entry.what == STARTS} - speculative_attempts
+    undated: dict[AttemptKey, list[TimelineEntry]] = {}
+    for entry in answers:
+        undated.setdefault(entry.about, []).append(entry)
     for event in events:
-        while queue and not _is_caused_later(queue[-1], to_start) and _is_before(queue[-1], event):
+        while queue and not _is_caused_later(queue[-1], unstarted) and _is_before(queue[-1], event):
             timeline.append(queue.pop())
         if event.what in ENDS:
-            timeline += waiting.pop(event.about, ())
+            timeline += undated.pop(event.about, ())
         if event.what == STARTS:
-            to_start.discard(event.about)
+            unstarted.discard(event.about)
         timeline.append(event)
-    return [*timeline, *reversed(queue), *(one for rest in waiting.values() for one in rest)]
+    return [*timeline, *reversed(queue), *(entry for rest in undated.values() for entry in rest)]
 
 
-def _is_caused_later(entry: TimelineEntry, to_start: Container[AttemptKey]) -> bool:
+def _is_caused_later(entry: TimelineEntry, unstarted: Container[AttemptKey]) -> bool:
     """Return True if the entry's attempt has not started yet. A log line without an attempt number counts as attempt 1."""
-    return (entry.execution_id, entry.phase, 1 if entry.attempt is None else entry.attempt) in to_start
+    return (entry.execution_id, entry.phase, 1 if entry.attempt is None else entry.attempt) in unstarted
 
 
 def _is_before(entry: TimelineEntry, event: TimelineEntry) -> bool:
@@ -311,8 +323,12 @@ def concerns(
 
     Execution-level entries match every phase, and chain events match every operator.
     """
-    is_theirs = operator is None or entry.source is Source.CHAIN or entry.who == operator
-    return entry.execution_id in executions and (phase is None or entry.phase in (None, phase)) and is_theirs
+    matches_operator = operator is None or entry.source is Source.CHAIN or entry.who == operator
+    return (
+        entry.execution_id in executions
+        and (phase is None or entry.phase in (None, phase))
+        and matches_operator
+    )
 
 
 CLOCKS_S = 60.0
@@ -337,36 +353,42 @@ class _Placed:
     @property
     def key(self) -> bytes:
         """The entry's cursor key. It excludes values that a reorg may change and text that may differ between releases."""
-        one = self.entry
-        about = None if one.execution_id is None else bytes(one.execution_id)
-        detail = "" if one.what == NOT_COUNTED else one.detail
-        place = one.source.value, about, one.phase, one.attempt
-        return key_of((*place, one.what, one.who, one.reason, detail, one.data))
+        entry = self.entry
+        execution = None if entry.execution_id is None else bytes(entry.execution_id)
+        detail = "" if entry.what == NOT_COUNTED else entry.detail
+        location = entry.source.value, execution, entry.phase, entry.attempt
+        return key_of((*location, entry.what, entry.who, entry.reason, detail, entry.data))
 
 
 def unread(timeline: Sequence[TimelineEntry], position: ReadPosition) -> list[TimelineEntry]:
     """Return the entries that the cursor has not read yet, in timeline order."""
     placed = _placed(timeline)
-    return [one.entry for one in placed if not one.is_before(position) and one.key not in position.keys]
+    return [item.entry for item in placed if not item.is_before(position) and item.key not in position.keys]
 
 
 def not_before(timeline: Sequence[TimelineEntry], moment: float) -> list[TimelineEntry]:
     """Return the entries at or after `moment`, plus all aggregator reports on open attempts."""
-    return [one.entry for one in _placed(timeline) if one.at is None or one.at >= moment]
+    return [item.entry for item in _placed(timeline) if item.at is None or item.at >= moment]
 
 
 def all_read(
     timeline: Sequence[TimelineEntry], head: BlockNumber, depth: int = SETTLED_DEPTH
 ) -> ReadPosition:
     """Return the cursor that marks the whole timeline as read at block `head`. Reorgs must be shallower than `depth`."""
-    said = [one.at for one in timeline if one.at is not None and one.source is not Source.CHAIN]
-    settled = ReadPosition(max(0, head - depth), max(0, int(max(said, default=0.0) - CLOCKS_S)))
-    keys = frozenset(one.key for one in _placed(timeline) if not one.is_before(settled))
+    off_chain_times = [
+        entry.at for entry in timeline if entry.at is not None and entry.source is not Source.CHAIN
+    ]
+    settled = ReadPosition(max(0, head - depth), max(0, int(max(off_chain_times, default=0.0) - CLOCKS_S)))
+    keys = frozenset(item.key for item in _placed(timeline) if not item.is_before(settled))
     return replace(settled, keys=keys)
 
 
 def _placed(timeline: Sequence[TimelineEntry]) -> list[_Placed]:
-    ends = {one.about: one for one in timeline if one.what in ENDS and one.block is not None}
+    ends = {
+        candidate.about: candidate
+        for candidate in timeline
+        if candidate.what in ENDS and candidate.block is not None
+    }
     placed = []
     for entry in timeline:
         at = ends.get(entry.about) if entry.source is Source.AGGREGATOR else entry

@@ -31,26 +31,30 @@ async def read_timeline(
     """
     names = sources.names
     events = [
-        entry_of_event(one, await log.time_of(one.block), names)
-        for one in log.for_executions(executions).events
+        entry_of_event(logged_event, await log.time_of(logged_event.block), names)
+        for logged_event in log.for_executions(executions).events
     ]
-    heard = [entry for one in executions for entry in await _on_bus(sources, one)] if with_bus else []
-    refused = {(one.about, one.who) for one in heard if one.what == "Refused"}
+    bus_entries = (
+        [entry for execution_id in executions for entry in await _on_bus(sources, execution_id)]
+        if with_bus
+        else []
+    )
+    refused = {(bus_entry.about, bus_entry.who) for bus_entry in bus_entries if bus_entry.what == "Refused"}
     answers = [
-        one
-        for one in await _remembered(sources, executions)
-        if not heard or (one.what == NOT_COUNTED and (one.about, one.who) not in refused)
+        report
+        for report in await _remembered(sources, executions)
+        if not bus_entries or (report.what == NOT_COUNTED and (report.about, report.who) not in refused)
     ]
-    logged = [entry_of_line(one) for one in sources.logs if one.execution_id is not None]
-    return merged(events, answers, once([*heard, *logged]))
+    logged = [entry_of_line(line) for line in sources.logs if line.execution_id is not None]
+    return merged(events, answers, once([*bus_entries, *logged]))
 
 
 async def _on_bus(sources: Sources, execution_id: ExecutionId) -> list[TimelineEntry]:
     if sources.bus is None:
         return []
     try:
-        said = about_execution(sources.bus, execution_id)
-        return [entry_of_message(message, at, sources.names) async for message, at in said]
+        messages = about_execution(sources.bus, execution_id)
+        return [entry_of_message(message, at, sources.names) async for message, at in messages]
     except BusError:
         return []
 
@@ -60,8 +64,8 @@ async def _remembered(sources: Sources, executions: Iterable[ExecutionId]) -> li
     entries: dict[TimelineEntry, None] = {}
     urls = sources.aggregators
     for execution_id in executions:
-        asked = [asyncio.to_thread(ask_phases, url, execution_id, sources.token) for url in urls]
-        answers = dict(zip(urls, await asyncio.gather(*asked), strict=True))
+        queries = [asyncio.to_thread(ask_phases, url, execution_id, sources.token) for url in urls]
+        answers = dict(zip(urls, await asyncio.gather(*queries), strict=True))
         # Stop querying an unreachable aggregator, because there may be thousands of executions.
         urls = [url for url, phases in answers.items() if phases is not None]
         for phases in filter(None, answers.values()):

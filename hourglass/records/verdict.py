@@ -97,32 +97,40 @@ class Verdict:
     @property
     def is_aggregators_fault(self) -> bool:
         """True if the cause is an aggregator's problem. Always False for a completed attempt."""
-        is_theirs = any(one.code == self.code for one in self.aggregator_problems)
-        return is_theirs and self.attempt.status is not PhaseStatus.COMPLETED
+        is_aggregator_problem = any(problem.code == self.code for problem in self.aggregator_problems)
+        return is_aggregator_problem and self.attempt.status is not PhaseStatus.COMPLETED
 
     @property
     def misses_by_code(self) -> dict[str, list[Miss]]:
         """The misses grouped by reason code, in their original order."""
         groups: dict[str, list[Miss]] = {}
-        for one in self.misses:
-            groups.setdefault(one.problem.code, []).append(one)
+        for miss in self.misses:
+            groups.setdefault(miss.problem.code, []).append(miss)
         return groups
 
 
 def explain(attempt: PhaseAttempt, answers: Answers) -> Verdict:
     """Derive the verdict on an attempt from the operators' responses."""
     signers, problems = answers.signers, answers.problems
-    leading = max(signers, key=lambda one: (attempt.stake(signers[one]), one.result), default=None)
+    leading = max(signers, key=lambda result: (attempt.stake(signers[result]), result.result), default=None)
     if leading is None:
-        have = answers.observers - problems.keys()
+        counted_operators = answers.observers - problems.keys()
     else:
-        forgers = {who for who, one in problems.items() if one.code == Reason.INVALID_SIGNATURE.code}
-        have = signers[leading] - forgers
-    signed = attempt.members(have)
+        forgers = {
+            operator
+            for operator, problem in problems.items()
+            if problem.code == Reason.INVALID_SIGNATURE.code
+        }
+        counted_operators = signers[leading] - forgers
+    signed = attempt.members(counted_operators)
     asked_late = _asked_too_late(attempt, answers)
     # If the trigger was not activated or no request was sent before the deadline, silence does not count as a miss.
-    misses = () if attempt.waiting or asked_late is not None else _misses(attempt, answers, leading, have)
-    reported = tuple(one for one in answers.aggregator_problems if one.code not in HARMLESS)
+    misses = (
+        ()
+        if attempt.waiting or asked_late is not None
+        else _misses(attempt, answers, leading, counted_operators)
+    )
+    reported = tuple(problem for problem in answers.aggregator_problems if problem.code not in HARMLESS)
     if asked_late is None:
         code = _cause(attempt, answers, leading, signed, misses, reported)
     else:
@@ -158,59 +166,67 @@ def _asked_too_late(attempt: PhaseAttempt, answers: Answers) -> Problem | None:
 
 
 def _misses(
-    attempt: PhaseAttempt, answers: Answers, leading: SignedResult | None, have: Collection[Address]
+    attempt: PhaseAttempt,
+    answers: Answers,
+    leading: SignedResult | None,
+    counted_operators: Collection[Address],
 ) -> tuple[Miss, ...]:
-    members = [one.address for one in attempt.table.operators]
+    members = [member.address for member in attempt.table.operators]
     found = [
-        Miss(who, problem)
-        for who in members
-        if (problem := _problem(attempt, answers, leading, who, who in have)) is not None
+        Miss(operator, problem)
+        for operator in members
+        if (problem := _problem(attempt, answers, leading, operator, operator in counted_operators))
+        is not None
     ]
     # Anyone can respond. For non-members, report only that they are not in the table.
     found += [
-        Miss(who, one)
-        for who, one in answers.problems.items()
-        if attempt.table.index_of(who) is None and one.code == Reason.NOT_A_MEMBER.code
+        Miss(operator, reported)
+        for operator, reported in answers.problems.items()
+        if attempt.table.index_of(operator) is None and reported.code == Reason.NOT_A_MEMBER.code
     ]
-    return tuple(sorted(found, key=lambda one: -attempt.stake([one.operator])))
+    return tuple(sorted(found, key=lambda miss: -attempt.stake([miss.operator])))
 
 
 def _problem(
-    attempt: PhaseAttempt, answers: Answers, leading: SignedResult | None, who: Address, has_counted: bool
+    attempt: PhaseAttempt,
+    answers: Answers,
+    leading: SignedResult | None,
+    operator: Address,
+    has_counted: bool,
 ) -> Problem | None:
     """Return why this member's stake did not count, or None if it counted or nothing is known."""
-    answer = answers.by_operator.get(who, Answer())
-    said, signed = answer.problem, answer.signed
+    answer = answers.by_operator.get(operator, Answer())
+    reported, signed = answer.problem, answer.signed
     if answer.is_conflicting:
-        results = tuple(sorted(one.result for one in signed))
+        results = tuple(sorted(result.result for result in signed))
         return Problem(Reason.CONFLICTING.code, Source.SIGNATURE, results=results)
-    if has_counted or (said is not None and said.code == Reason.CONFLICTING.code):
-        return said if said is not None and said.code in SIGNED_TOO_MUCH else None
+    if has_counted or (reported is not None and reported.code == Reason.CONFLICTING.code):
+        return reported if reported is not None and reported.code in SIGNED_TOO_MUCH else None
     if attempt.status is PhaseStatus.COMPLETED and _has_said_the_same(signed, leading):
         return None
     other = signed[0] if signed else None
     is_rival = other is not None and leading is not None and other.round == leading.round
-    if other is not None and is_rival and (said is None or said.code not in ABOUT_SIGNATURE):
+    if other is not None and is_rival and (reported is None or reported.code not in ABOUT_SIGNATURE):
         return Problem(Reason.DISAGREED.code, Source.SIGNATURE, results=(other.result,))
-    if said is None:
+    if reported is None:
         if other is not None:
             detail = f"It signed only in {round_name(other.round)}."
             return Problem(Reason.NO_ANSWER.code, Source.SIGNATURE, detail)
         return Problem(Reason.NO_ANSWER.code, Source.AGGREGATOR) if answers.is_complete else None
-    if said.code in ENDPOINT_IS_BEHIND:
-        return replace(said, code=Reason.ENDPOINT_LAGS.code)
-    if attempt.slot.tick and said.code == Reason.TICK_MISSED.code:
+    if reported.code in ENDPOINT_IS_BEHIND:
+        return replace(reported, code=Reason.ENDPOINT_LAGS.code)
+    if attempt.slot.tick and reported.code == Reason.TICK_MISSED.code:
         return replace(
-            said, code=Reason.NO_ANSWER.code, detail="it received the request after the tick had ended"
+            reported, code=Reason.NO_ANSWER.code, detail="it received the request after the tick had ended"
         )
-    was_over = said.code in CAME_TOO_LATE and (said.at or 0.0) >= attempt.ended_at
+    was_over = reported.code in CAME_TOO_LATE and (reported.at or 0.0) >= attempt.ended_at
     if was_over and answer.observed is None:
         return replace(
-            said, code=Reason.NO_ANSWER.code, detail="it received the request after the phase had ended"
+            reported, code=Reason.NO_ANSWER.code, detail="it received the request after the phase had ended"
         )
-    if other is not None and said.code == Reason.OUTVOTED.code:
-        return replace(said, results=(other.result,))
-    return said
+    if other is not None and reported.code == Reason.OUTVOTED.code:
+        return replace(reported, results=(other.result,))
+    return reported
 
 
 def _has_said_the_same(signed: Sequence[SignedResult], leading: SignedResult | None) -> bool:
@@ -218,9 +234,9 @@ def _has_said_the_same(signed: Sequence[SignedResult], leading: SignedResult | N
     vice versa.
     """
     return leading is not None and any(
-        one.result == leading.result
-        and (one.round >= FIRST_ROUND_AHEAD) != (leading.round >= FIRST_ROUND_AHEAD)
-        for one in signed
+        result.result == leading.result
+        and (result.round >= FIRST_ROUND_AHEAD) != (leading.round >= FIRST_ROUND_AHEAD)
+        for result in signed
     )
 
 
@@ -241,37 +257,43 @@ def _cause(
         # Observations still have to be proposed over the bus.
         needs_bus = leading is None and not attempt.plan.ticks
         # Once a quorum has signed, bus problems no longer matter.
-        of_sending = [one.code for one in reported if needs_bus or one.code not in OF_THE_BUS]
-        if of_sending:
-            return of_sending[-1]
+        submission_problems = [
+            problem.code for problem in reported if needs_bus or problem.code not in OF_THE_BUS
+        ]
+        if submission_problems:
+            return submission_problems[-1]
         if attempt.is_open:
             return ""
         if leading is None:
             return Reason.NOT_PROPOSED.code
         return (Reason.TICK_MISSED if attempt.slot.tick else Reason.NOT_MINED).code
     # A problem without a timestamp is current.
-    blamed = [one.code for one in reported if not signed or (one.at is None and one.code in OF_THE_BUS)]
-    if blamed:
+    aggregator_codes = [
+        problem.code
+        for problem in reported
+        if not signed or (problem.at is None and problem.code in OF_THE_BUS)
+    ]
+    if aggregator_codes:
         # An operator's own log may report the same problem, for example if the bus is down for everyone.
-        silent = (Reason.NO_ANSWER.code, blamed[-1])
-        if all(one.problem.code in silent for one in misses):
-            return blamed[-1]
+        silent = (Reason.NO_ANSWER.code, aggregator_codes[-1])
+        if all(miss.problem.code in silent for miss in misses):
+            return aggregator_codes[-1]
     if not answers.is_complete:
         return Reason.FORGOTTEN.code
     stake: Counter[str] = Counter()
-    for one in misses:
-        if one.operator not in signed:
-            stake[one.problem.code] += attempt.stake([one.operator])
+    for miss in misses:
+        if miss.operator not in signed:
+            stake[miss.problem.code] += attempt.stake([miss.operator])
     return stake.most_common(1)[0][0] if stake else ""
 
 
 def _column(attempt: PhaseAttempt, signed: Sequence[Address]) -> int:
     """Return the stake weight type that is relatively furthest from the threshold, or the first if none falls short."""
-    have, totals = attempt.table.weight_of(signed), attempt.table.total_weights
+    weights, totals = attempt.table.weight_of(signed), attempt.table.total_weights
 
     def lacking(column: int) -> float:
         total = totals[column]
-        return missing_stake(have[column], total, attempt.threshold) / total if total else 0.0
+        return missing_stake(weights[column], total, attempt.threshold) / total if total else 0.0
 
     return max(range(len(totals)), key=lacking)
 
@@ -286,16 +308,16 @@ def with_ticks(verdict: Verdict, ticks: Sequence[Verdict]) -> Verdict:
     if attempt.status is PhaseStatus.TIMED_OUT:
         is_cut_short = verdict.leading is None and ticks and ticks[-1].attempt.status is PhaseStatus.TIMED_OUT
         return replace(ticks[-1] if is_cut_short else verdict, attempt=attempt, ticks=tuple(ticks))
-    whole = replace(verdict, ticks=tuple(ticks))
+    combined = replace(verdict, ticks=tuple(ticks))
     is_being_signed = verdict.leading is not None or attempt.as_of >= schedule.over_at
     if not ticks or (attempt.is_open and is_being_signed):
-        return whole
+        return combined
     if attempt.is_open:
-        whole = replace(whole, misses=())
+        combined = replace(combined, misses=())
         if verdict.is_aggregators_fault:
-            return whole
-    missed = [one for one in ticks if one.attempt.status is PhaseStatus.TIMED_OUT]
-    lasting = [one for one in ticks if one.attempt.is_open]
-    codes = Counter(one.code for one in missed or lasting if one.code)
+            return combined
+    missed = [tick for tick in ticks if tick.attempt.status is PhaseStatus.TIMED_OUT]
+    open_ticks = [tick for tick in ticks if tick.attempt.is_open]
+    codes = Counter(tick.code for tick in missed or open_ticks if tick.code)
     code = codes.most_common(1)[0][0] if codes else ""
-    return replace(whole, code=code, cause=reason_by_code(code))
+    return replace(combined, code=code, cause=reason_by_code(code))

@@ -65,9 +65,9 @@ class VerdictText:
         """Return the summary sentence, which states what happened and why."""
         return f"{self._subject()} {self._predicate()}."
 
-    def name(self, who: Address) -> str:
+    def name(self, operator: Address) -> str:
         """Return the operator's name from the network file, or its address if it has none."""
-        return self.names.get(str(who), str(who))
+        return self.names.get(str(operator), str(operator))
 
     def _subject(self) -> str:
         attempt = self.verdict.attempt
@@ -129,7 +129,7 @@ class VerdictText:
                 return f", which is enough: a {next_} is on its way"
             return ", which is enough, but no reachable aggregator is working on it"
         latest = reversed(verdict.aggregator_problems)
-        problem = next((one for one in latest if one.code == verdict.code), None)
+        problem = next((reported for reported in latest if reported.code == verdict.code), None)
         enough = ", which is enough" if verdict.attempt.has_quorum(verdict.signed) else ""
         return f"{enough}: {summary(verdict.code)}{self._in_brackets(problem)}"
 
@@ -138,32 +138,34 @@ class VerdictText:
         groups = self.verdict.misses_by_code
         if self.verdict.code not in groups and self.verdict.is_aggregators_fault:
             return self._because_of_aggregators()
-        told = [self._group(those) for those in list(groups.values())[:MAX_REASONS]]
-        rest = [one.operator for those in list(groups.values())[MAX_REASONS:] for one in those]
+        clauses = [self._group(group) for group in list(groups.values())[:MAX_REASONS]]
+        rest = [miss.operator for group in list(groups.values())[MAX_REASONS:] for miss in group]
         if rest:
-            told.append(f"{len(rest)} more ({self._stake(rest)}) for other reasons")
-        return f": {', '.join(told)}" if told else ""
+            clauses.append(f"{len(rest)} more ({self._stake(rest)}) for other reasons")
+        return f": {', '.join(clauses)}" if clauses else ""
 
-    def _group(self, those: Sequence[Miss]) -> str:
+    def _group(self, group: Sequence[Miss]) -> str:
         """Describe a group of operators that have the same problem."""
-        whom, problem = [one.operator for one in those], those[0].problem
-        called = [self.name(who) for who in whom[:MAX_NAMES]]
-        if len(whom) > MAX_NAMES:
-            called.append(f"{len(whom) - MAX_NAMES} more")
-        named = called[0] if len(called) == 1 else f"{', '.join(called[:-1])} and {called[-1]}"
-        subject = f"{named} ({self._stake(whom)})"
-        done = {**DONE, **SO_FAR} if self.verdict.attempt.is_open else DONE
-        did = done.get(problem.code, ("did not sign", "did not sign"))[len(those) > 1]
+        operators, problem = [miss.operator for miss in group], group[0].problem
+        labels = [self.name(operator) for operator in operators[:MAX_NAMES]]
+        if len(operators) > MAX_NAMES:
+            labels.append(f"{len(operators) - MAX_NAMES} more")
+        label_list = labels[0] if len(labels) == 1 else f"{', '.join(labels[:-1])} and {labels[-1]}"
+        subject = f"{label_list} ({self._stake(operators)})"
+        phrases = {**DONE, **SO_FAR} if self.verdict.attempt.is_open else DONE
+        verb_phrase = phrases.get(problem.code, ("did not sign", "did not sign"))[len(group) > 1]
         if problem.results and problem.code != Reason.CONFLICTING.code:
-            values = self._values([result for one in those for result in one.problem.results])
+            values = self._values([result for miss in group for result in miss.problem.results])
             leading = self.verdict.leading
             others = self._value(b"" if leading is None else leading.result)
-            return f"{subject} {did} ({values}, the others {others})"
-        why = "" if problem.code in DONE else f": {summary(problem.code)}"
-        return f"{subject} {did}{why}{self._in_brackets(problem) if len(those) == 1 else ''}"
+            return f"{subject} {verb_phrase} ({values}, the others {others})"
+        reason_suffix = "" if problem.code in DONE else f": {summary(problem.code)}"
+        return (
+            f"{subject} {verb_phrase}{reason_suffix}{self._in_brackets(problem) if len(group) == 1 else ''}"
+        )
 
-    def _stake(self, whom: Sequence[Address]) -> str:
-        return percent(self.verdict.attempt.stake(whom, self.verdict.column), self.verdict.stake_total)
+    def _stake(self, operators: Sequence[Address]) -> str:
+        return percent(self.verdict.attempt.stake(operators, self.verdict.column), self.verdict.stake_total)
 
     def _in_brackets(self, problem: Problem | None) -> str:
         if problem is None:
@@ -191,43 +193,45 @@ class VerdictText:
     def _about_ticks(self) -> list[str]:
         """Describe how many ticks reached quorum and what went wrong. Ticks with the same problem share a sentence."""
         ticks = self.verdict.ticks
-        over = [one for one in ticks if not one.attempt.is_open]
-        certified = [one for one in over if one.attempt.status is PhaseStatus.COMPLETED]
+        ended = [tick for tick in ticks if not tick.attempt.is_open]
+        certified = [tick for tick in ended if tick.attempt.status is PhaseStatus.COMPLETED]
         schedule = self.verdict.attempt.schedule
-        which = "the latest " if schedule is not None and schedule.keeps_latest else ""
-        told = [f"{len(certified)} of {which}{len(over)} ticks reached their quorum."] if over else []
-        alike: dict[object, list[Verdict]] = {}
-        for one in sorted(ticks, key=lambda one: (one in certified, one.attempt.slot.tick)):
-            if one not in certified or one.misses:
-                misses = tuple((miss.operator, miss.problem.code) for miss in one.misses)
-                alike.setdefault((one.attempt.status, one.code, misses), []).append(one)
-        groups = list(alike.values())
-        for those in groups[:MAX_TICK_SENTENCES]:
-            told.append(VerdictText(those[-1], self.names).sentence())
-            if len(those) > 1:
-                told.append(f"The same is true of {ticks_named(those[:-1])}.")
-        rest = [one for those in groups[MAX_TICK_SENTENCES:] for one in those]
-        return [*told, f"Something else was wrong with {ticks_named(rest)}."] if rest else told
+        qualifier = "the latest " if schedule is not None and schedule.keeps_latest else ""
+        sentences = (
+            [f"{len(certified)} of {qualifier}{len(ended)} ticks reached their quorum."] if ended else []
+        )
+        by_problem: dict[object, list[Verdict]] = {}
+        for tick in sorted(ticks, key=lambda tick: (tick in certified, tick.attempt.slot.tick)):
+            if tick not in certified or tick.misses:
+                misses = tuple((miss.operator, miss.problem.code) for miss in tick.misses)
+                by_problem.setdefault((tick.attempt.status, tick.code, misses), []).append(tick)
+        groups = list(by_problem.values())
+        for group in groups[:MAX_TICK_SENTENCES]:
+            sentences.append(VerdictText(group[-1], self.names).sentence())
+            if len(group) > 1:
+                sentences.append(f"The same is true of {ticks_named(group[:-1])}.")
+        rest = [tick for group in groups[MAX_TICK_SENTENCES:] for tick in group]
+        return [*sentences, f"Something else was wrong with {ticks_named(rest)}."] if rest else sentences
 
     # ── Proofs ────────────────────────────────────────────────────────────────────────────────────────
 
     def proofs(self) -> list[dict[str, str]]:
         """Return the detail rows, each with its source and time: operators first, then aggregators, then ticks."""
         verdict = self.verdict
-        proofs = [self.proof(one) for one in verdict.misses]
+        proofs = [self.proof(operator_miss) for operator_miss in verdict.misses]
         for problem in verdict.aggregator_problems:
-            who = "the contract" if problem.source is Source.CHAIN else "an aggregator"
-            proofs.append({"who": who, "stake": ""} | self._row(problem))
+            reporter = "the contract" if problem.source is Source.CHAIN else "an aggregator"
+            proofs.append({"who": reporter, "stake": ""} | self._row(problem))
         if not verdict.attempt.plan.ticks or verdict.attempt.slot.tick:
             return proofs
         missed: dict[tuple[Address, str], list[tuple[Verdict, Miss]]] = {}
         for tick in verdict.ticks:
             for miss in tick.misses:
                 missed.setdefault((miss.operator, miss.problem.code), []).append((tick, miss))
-        return [one | {"ticks": ""} for one in proofs] + [
-            VerdictText(those[-1][0], self.names).proof(those[-1][1])
-            | {"ticks": ticks_named([tick for tick, _ in those])}
-            for those in missed.values()
+        return [row | {"ticks": ""} for row in proofs] + [
+            VerdictText(group[-1][0], self.names).proof(group[-1][1])
+            | {"ticks": ticks_named([tick for tick, _ in group])}
+            for group in missed.values()
         ]
 
     def proof(self, miss: Miss) -> dict[str, str]:
@@ -245,12 +249,12 @@ class VerdictText:
 def ticks_named(ticks: Sequence[Verdict]) -> str:
     """Format tick numbers in order, collapsing consecutive numbers into ranges."""
     spans: list[list[int]] = []
-    for number in sorted(one.attempt.slot.tick for one in ticks):
+    for number in sorted(tick.attempt.slot.tick for tick in ticks):
         if spans and number == spans[-1][-1] + 1:
             spans[-1].append(number)
         else:
             spans.append([number])
-    shown = [f"{one[0]} to {one[-1]}" if len(one) > 2 else " and ".join(map(str, one)) for one in spans]
+    shown = [f"{run[0]} to {run[-1]}" if len(run) > 2 else " and ".join(map(str, run)) for run in spans]
     return f"tick{'s' if len(ticks) > 1 else ''} {', '.join(shown)}"
 
 
@@ -276,5 +280,5 @@ def clock(at: float | None) -> str:
 def span(seconds: int) -> str:
     """Format a duration in the most suitable unit."""
     left = max(0, seconds)
-    size, unit = next((size, unit) for least, size, unit in SPANS if left >= least)
+    size, unit = next((size, unit) for minimum, size, unit in SPANS if left >= minimum)
     return f"{round(left / size, 1):g} {unit}"
