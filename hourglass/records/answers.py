@@ -194,7 +194,7 @@ def _says_more(candidate: Problem | None, current: Problem | None) -> bool:
 
 
 def _without_late_request(answer: Answer) -> Answer:
-    """Drop a TICK_MISSED problem if the operator had already responded and only refused a late repeat of the request."""
+    """Drop a TICK_MISSED problem if the operator had responded and only refused a late repeat of the request."""
     if answer.is_given and answer.problem is not None and answer.problem.reason is Reason.TICK_MISSED:
         return replace(answer, problem=None)
     return answer

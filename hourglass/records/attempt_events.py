@@ -85,7 +85,7 @@ class AttemptEvents(Generic[E]):
 
 
 def attempts_in(events: Iterable[E]) -> list[AttemptEvents[E]]:
-    """Return the ended attempts in the order they ended, followed by the open attempts. Raises IllegalTransitionError."""
+    """Return the ended attempts in order of their end, then the open attempts. Raises IllegalTransitionError."""
     executions: dict[ExecutionId, ExecutionState] = {}
     running: dict[ExecutionId, dict[PhaseIndex, AttemptEvents[E]]] = {}
     ended: list[AttemptEvents[E]] = []

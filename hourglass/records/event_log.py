@@ -117,7 +117,7 @@ class EventLog:
         first: BlockNumber,
         head: Block,
     ) -> None:
-        """Read events from block `first`. After the first read, read only new blocks and those that a reorg may affect."""
+        """Read events from block `first`. On later calls, read only new blocks and those that a reorg may affect."""
         if self._read_to is not None:
             first = BlockNumber(max(0, min(self._read_to, head.number) - MAY_BE_REPLACED))
         self.forget(first)
@@ -253,7 +253,7 @@ class EventLog:
         ]
 
     def has_registration(self, workflow_id: WorkflowId) -> bool:
-        """Return True if the log contains this workflow version's registration, which precedes all of its executions."""
+        """Return True if the log has this workflow version's registration, which precedes all of its executions."""
         events = (logged.event for logged in self.events)
         return any(
             isinstance(event, WorkflowRegistered) and event.workflow_id == workflow_id for event in events

@@ -142,7 +142,7 @@ def _why_not_started(
     execution: ExecutionState,
     index: PhaseIndex,
 ) -> Explanation | tuple[str, PhaseIndex]:
-    """Explain a phase that has no attempt. If it is waiting for a dependency, return a sentence and that phase's index."""
+    """Explain a phase that has no attempt. If it waits for a dependency, return a sentence and that phase's index."""
     phase = definition.phases[index]
     name = f"Phase {index} ({phase.name})"
     for event in reversed(events):

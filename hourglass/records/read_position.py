@@ -36,7 +36,7 @@ class ReadPosition:
 
     @classmethod
     def parse(cls, text: str) -> Self | None:
-        """Parse a cursor, or return None if the text is not one. Raises ConfigError(INVALID_CONFIG) if it is corrupt."""
+        """Parse a cursor, or return None for other text. Raises ConfigError(INVALID_CONFIG) for a corrupt cursor."""
         form, _, rest = text.partition(":")
         if form != FORM:
             return None

@@ -120,7 +120,7 @@ class Score:
 
     @property
     def tier(self) -> Tier:
-        """The operator's SLA tier, based on the stake-weighted share, or on the unweighted share if it never had stake."""
+        """The operator's SLA tier, from its stake-weighted share, or the unweighted share if it never had stake."""
         relative_latencies_bps = [
             latency.ms * FULL // max(latency.timeout_ms, 1) for latency in self.latencies
         ]

@@ -155,7 +155,7 @@ class Sources:
         return joined((from_bus, with_problems(problems)))
 
     def _give_up_bus(self, error: BusError) -> None:
-        """Report a bus failure and stop using the bus. Permission errors are expected for most users, and are ignored."""
+        """Report a bus failure and stop using the bus. Permission errors are common, and are ignored."""
         if error.reason is not Reason.BUS_DENIED:
             self.on_bus_failure(error)
             self.bus = None

@@ -177,7 +177,7 @@ def _integers(numbers: Iterable[str]) -> tuple[int, ...]:
 
 
 def ticks_of(attempt: PhaseAttempt, snapshots: Iterable[Snapshot]) -> list[PhaseAttempt]:
-    """Return every tick whose state is known, from the on-chain result if there is one, or else from the aggregators."""
+    """Return every tick whose state is known, from the on-chain result or else from the aggregators."""
     schedule, series = attempt.schedule, attempt.series
     assert schedule is not None, "the phase has ticks"
     if series is not None:

@@ -94,7 +94,7 @@ class TimelineEntry:
         return text.replace("+00:00", "Z")
 
     def line(self) -> str:
-        """Format the entry as text. Execution-level entries show the full ID for copying, and phase entries a prefix."""
+        """Format the entry as text. Execution-level entries show the full ID, and phase entries show a prefix."""
         execution = "" if self.execution_id is None else "0x" + self.execution_id.hex()
         location = [execution] if self.phase is None else [execution[:10], f"phase {self.phase}"]
         if self.attempt:
@@ -299,7 +299,7 @@ def merged(
 
 
 def _is_caused_later(entry: TimelineEntry, unstarted: Container[AttemptKey]) -> bool:
-    """Return True if the entry's attempt has not started yet. A log line without an attempt number counts as attempt 1."""
+    """Return True if the entry's attempt has not started. A log line with no attempt number counts as attempt 1."""
     return (entry.execution_id, entry.phase, 1 if entry.attempt is None else entry.attempt) in unstarted
 
 
@@ -352,7 +352,7 @@ class _Placed:
 
     @property
     def key(self) -> bytes:
-        """The entry's cursor key. It excludes values that a reorg may change and text that may differ between releases."""
+        """The entry's cursor key, which excludes values that a reorg or a new release may change."""
         entry = self.entry
         execution = None if entry.execution_id is None else bytes(entry.execution_id)
         detail = "" if entry.what == NOT_COUNTED else entry.detail
@@ -374,7 +374,7 @@ def not_before(timeline: Sequence[TimelineEntry], moment: float) -> list[Timelin
 def all_read(
     timeline: Sequence[TimelineEntry], head: BlockNumber, depth: int = SETTLED_DEPTH
 ) -> ReadPosition:
-    """Return the cursor that marks the whole timeline as read at block `head`. Reorgs must be shallower than `depth`."""
+    """Return the cursor that marks the timeline as read up to block `head`. `depth` must exceed any reorg."""
     off_chain_times = [
         entry.at for entry in timeline if entry.at is not None and entry.source is not Source.CHAIN
     ]

@@ -154,7 +154,7 @@ def explain(attempt: PhaseAttempt, answers: Answers) -> Verdict:
 
 
 def _asked_too_late(attempt: PhaseAttempt, answers: Answers) -> Problem | None:
-    """Return a NOT_ASKED problem if the first request came after the deadline. This overrides any operator's problem."""
+    """Return a NOT_ASKED problem if the first request came after the deadline. It overrides all other causes."""
     asked_at = answers.asked_at
     if asked_at is None or attempt.status is PhaseStatus.COMPLETED or attempt.is_condition_unmet:
         return None

@@ -31,7 +31,7 @@ HEX = re.compile(r"0[xX](?:[0-9a-fA-F]{2})*|(?:[0-9a-fA-F]{2})+")
 
 
 def encode_value(signature: str, text: str) -> bytes:
-    """Parse `text` as the ABI type `signature`, and encode it. Raises ConfigError(INVALID_CONFIG) if either is invalid."""
+    """Parse and encode `text` as the ABI type `signature`. Raises ConfigError(INVALID_CONFIG) for invalid input."""
     try:
         kind = type_of(signature)
     except ValueError as error:

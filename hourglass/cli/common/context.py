@@ -85,7 +85,7 @@ class Context:
         return await registered_workflow(await self.chain(), text, lambda: self.address(creator))
 
     def other_chain(self, chain_id: int) -> "OtherChainConfig":
-        """Return a destination chain's settings from the network file. Raises ConfigError if the chain is not listed."""
+        """Return a destination chain's settings from the network file. Raises ConfigError if it is not listed."""
         config = next((chain for chain in self.network.chains if chain.chain_id == chain_id), None)
         if config is None:
             raise invalid_config(f"{self.file} has no chain {chain_id} in `chains`.")
@@ -136,7 +136,7 @@ async def find_workflow(chain: "Chain", network: "NetworkConfig", text: str) -> 
 
 
 async def find_versions(chain: "Chain", network: "NetworkConfig", text: str) -> "frozenset[WorkflowId]":
-    """Return the given workflow ID, or the IDs of all versions of a named workflow. Raises ConfigError(UNKNOWN_NAME)."""
+    """Return the given workflow ID, or the IDs of all versions of a workflow name. Raises ConfigError."""
     from hourglass.certificate.digests import workflow_id
 
     latest = await find_workflow(chain, network, text)

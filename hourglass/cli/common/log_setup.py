@@ -96,7 +96,7 @@ def _harmless(_: object, __: str, event: "EventDict") -> "EventDict":
 
 
 class _Lines:
-    """A logger that writes whole lines and ignores write errors, so that a full disk or closed pipe cannot stop a node."""
+    """Writes whole log lines and ignores write errors, so that a full disk or closed pipe cannot stop a node."""
 
     def __init__(self, stream: TextIO) -> None:
         self._stream = stream

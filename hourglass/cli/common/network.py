@@ -78,7 +78,7 @@ def is_trusted_network(path: Path) -> bool:
 
 
 def token_of(network: "NetworkConfig") -> str:
-    """Read the aggregators' access token, or return an empty string if none is set. Raises ConfigError(KEY_UNUSABLE)."""
+    """Read the aggregators' access token, which is empty if none is set. Raises ConfigError(KEY_UNUSABLE)."""
     from hourglass.secrets.files import read_open
 
     return "" if network.token_file is None else read_open(network.token_file)

@@ -52,7 +52,7 @@ def given_to_node(path: Path | None, model: type[BaseModel], environment: Mappin
 
 
 def given_by_file(path: Path) -> GivenSettings:
-    """Read unvalidated settings from a file. Raises ConfigError(INVALID_CONFIG) if it is unreadable or not valid YAML."""
+    """Read unvalidated settings from a file. Raises ConfigError(INVALID_CONFIG) for unreadable or invalid YAML."""
     try:
         text = decoded(path.read_bytes())
     except OSError as error:

@@ -61,7 +61,7 @@ class Unfit:
 
 
 def overrides(environment: Mapping[str, str], model: type[BaseModel]) -> tuple[list[Override], list[Unfit]]:
-    """Return the overrides in the environment, sections before their children, and the variables that have no effect."""
+    """Return the environment's overrides, sections before their children, and the variables that have no effect."""
     valid, ignored = [], []
     for variable, text in environment.items():
         if not variable.startswith(PREFIX):
@@ -121,7 +121,7 @@ def _read(variable: str, text: str, model: type[BaseModel]) -> Override | Unfit 
 
 
 def _followed(model: type[BaseModel], words: list[str]) -> tuple[SettingPath, Any]:
-    """Resolve the parts of a variable name to a setting path and its annotation, which is None for an unknown setting."""
+    """Resolve the parts of a variable name to a setting path and its annotation (None for an unknown setting)."""
     annotation: Any = model
     path: SettingPath = ()
     for number, word in enumerate(words):

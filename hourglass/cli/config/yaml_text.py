@@ -104,7 +104,7 @@ class YamlText:
 
 
 class _Loader(yaml.SafeLoader):
-    """A YAML loader that rejects duplicate keys and oversized documents. PyYAML would silently keep the last duplicate."""
+    """A YAML loader that rejects oversized documents, and duplicate keys, which PyYAML would silently overwrite."""
 
     depth = 0
 

@@ -222,7 +222,7 @@ def _explained(state: DeliveryState, report: dict[str, Any]) -> DeliveryState:
 
 
 def ask_of_deliveries(network: NetworkConfig, execution_id: ExecutionId) -> list[dict[str, Any]]:
-    """Return the delivery reports of the first aggregator that reports a failure, or else the first non-empty reports."""
+    """Return the delivery reports of the first aggregator with a failure, or else the first non-empty reports."""
     token = token_of(network)
     fallback: list[dict[str, Any]] = []
     for url in network.aggregators:

@@ -28,7 +28,7 @@ MOVED = "Start the aggregator with the new account."
 async def change_account(
     context: Context, former: SigningAccount, new: Address, yes: bool, output: Format
 ) -> None:
-    """Run the next step of the rotation: allowlist the new account, or else move the funds and remove the old account."""
+    """Run the next rotation step: allowlist the new account, or else move the funds and remove the old account."""
     if new == former.address:
         raise unusable_key(
             f"Both files contain the key of {new}: create a new key with `hourglass keys new`."
@@ -54,7 +54,7 @@ async def change_account(
 
 
 async def _set_list(admin: Payer, aggregators: Sequence[Address]) -> dict[str, Any]:
-    """Set the state machine's aggregator list. If the account is not an admin, return the call for the admin to send."""
+    """Set the state machine's aggregator list. If the account is not an admin, return the call for an admin."""
     chain = admin.chain
     call = chain.machine.call("setAggregators", [str(address) for address in aggregators])
     (is_admin,) = await chain.view(chain.machine, chain.state_machine, "hasRole", ADMIN, str(admin.address))

@@ -58,7 +58,7 @@ def prepare_node(path: Path | None, model: type[Model]) -> Model:
 
 
 def remember_secrets(settings: BaseModel) -> None:
-    """Register the secrets in the settings for redaction. Secrets in most files are registered when the file is read."""
+    """Register the secrets in the settings for redaction. Most secret files are registered when they are read."""
     for path, value in values_in(settings):
         match path, value:
             case (*_, "environment"), dict():
