@@ -165,7 +165,7 @@ class PhaseAttempt:
     def members(self, operators: Iterable[Address]) -> tuple[Address, ...]:
         """Return those of the given operators that are in the operator table, in table order."""
         addresses = frozenset(operators)
-        return tuple(one.address for one in self.table.operators if one.address in addresses)
+        return tuple(member.address for member in self.table.operators if member.address in addresses)
 
     def stake(self, operators: Iterable[Address], column: int = 0) -> StakeWeight:
         """Return the operators' combined stake. `column` selects the stake weight type, of which a table may have

@@ -142,8 +142,8 @@ async def find_versions(chain: "Chain", network: "NetworkConfig", text: str) -> 
     latest = await find_workflow(chain, network, text)
     if text.startswith("0x"):
         return frozenset((latest.workflow_id,))
-    whose = (chain.chain_id, chain.state_machine, latest.creator, text)
-    return frozenset(workflow_id(*whose, version) for version in range(1, latest.version + 1))
+    id_fields = (chain.chain_id, chain.state_machine, latest.creator, text)
+    return frozenset(workflow_id(*id_fields, version) for version in range(1, latest.version + 1))
 
 
 # ── Commands ──────────────────────────────────────────────────────────────────────────────────────────

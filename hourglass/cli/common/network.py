@@ -119,10 +119,13 @@ def _check_secrets(path: Path, given: "GivenSettings", settings: "NetworkConfig"
     from hourglass.cli.config.secret_references import secret_references
 
     own_folder = _local_network(path) or path.parent
-    for one in secret_references(settings):
-        is_inside = one.file is not None and one.file.resolve().is_relative_to(own_folder)
+    for reference in secret_references(settings):
+        is_inside = reference.file is not None and reference.file.resolve().is_relative_to(own_folder)
         if not is_inside and not is_trusted(path):
-            raise untrusted(f"{given.nearest(one.setting)}: `{spelled(one.setting)}` names {one.what}.", path)
+            raise untrusted(
+                f"{given.nearest(reference.setting)}: `{spelled(reference.setting)}` names {reference.what}.",
+                path,
+            )
 
 
 def _local_network(pointer: Path) -> Path | None:

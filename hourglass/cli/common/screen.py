@@ -50,4 +50,4 @@ def screen(live: bool) -> Iterator[Callable[[RenderableType], None]]:
     from rich.live import Live
 
     with Live(console=out, auto_refresh=False, vertical_overflow="visible") as display:
-        yield lambda what: display.update(what, refresh=True)
+        yield lambda renderable: display.update(renderable, refresh=True)

@@ -31,9 +31,11 @@ WANTED: dict[str, str] = {
 def error_texts(error: ValidationError, given: GivenSettings, model: type[BaseModel]) -> list[str]:
     """Return one message per invalid setting, up to `MAX_REPORTED_ERRORS`."""
     errors = error.errors(include_url=False)
-    told = [_sentence(one, given, model) for one in errors[:MAX_NAMED]]
+    messages = [_sentence(detail, given, model) for detail in errors[:MAX_NAMED]]
     return (
-        told if len(errors) <= MAX_NAMED else [*told, f"{len(errors) - MAX_NAMED} more settings are wrong."]
+        messages
+        if len(errors) <= MAX_NAMED
+        else [*messages, f"{len(errors) - MAX_NAMED} more settings are wrong."]
     )
 
 

@@ -29,9 +29,9 @@ def words_of(model: type[BaseModel]) -> dict[str, str]:
         # PaceConfig mirrors the fields of Pace, where they are documented.
         return attribute_words(Pace)
     descriptions: dict[str, str] = {}
-    for one in reversed(model.__mro__):
-        if issubclass(one, StrictModel):
-            descriptions |= attribute_words(one)
+    for base in reversed(model.__mro__):
+        if issubclass(base, StrictModel):
+            descriptions |= attribute_words(base)
     return descriptions
 
 

@@ -28,7 +28,7 @@ def tree_of(title: str, rows: Sequence[Mapping[str, Any]]) -> Tree:
     pending = list(rows)
     while pending:
         # Phases may be defined in any order. The graph is acyclic, so at least one phase is always ready.
-        ready = next(row for row in pending if all(one in nodes for one in row["after"]))
+        ready = next(row for row in pending if all(dependency in nodes for dependency in row["after"]))
         pending.remove(ready)
         above = nodes[max(ready["after"])] if ready["after"] else tree
         node = nodes[ready["phase"]] = above.add(_headline(ready))

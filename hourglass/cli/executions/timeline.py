@@ -81,10 +81,10 @@ async def print_timeline(
                 head = await _read_workflow(log, workflow, query)
             else:
                 head = await log.read_execution(execution_id)
-                mine = log.execution(execution_id).workflow_id
-                if workflow is not None and mine != workflow.workflow_id:
+                actual_id = log.execution(execution_id).workflow_id
+                if workflow is not None and actual_id != workflow.workflow_id:
                     raise unknown_name(
-                        f"0x{execution_id.hex()} is an execution of workflow 0x{mine.hex()}, not of {query.workflow}."
+                        f"0x{execution_id.hex()} is an execution of workflow 0x{actual_id.hex()}, not of {query.workflow}."
                     )
                 workflow = await log.workflow_of(log.execution(execution_id))
             phase = None if query.phase is None else phase_of(workflow.definition, query.phase)
