@@ -27,7 +27,7 @@ def page() -> str:
     summary, _, terms = cleandoc(Tier.__doc__ or "").partition("\n\n")
     lines += ["## SLA tiers\n", one_line(summary) + "\n"]
     lines += table(
-        ("tier", "answered in time, by stake", "95th percentile of latency", "phases that count"),
+        ("tier", "on-time share, by stake", "95th percentile of latency", "counted phases"),
         (
             (
                 tier.title,

@@ -233,7 +233,7 @@ class EndedAttempts:
         """Read the attempts concurrently, skipping those whose operator table cannot be read."""
         semaphore = asyncio.Semaphore(AT_ONCE)
 
-        async def one(
+        async def read_one(
             operator_set: OperatorSetId, read: Callable[[], Awaitable[PhaseAttempt | None]]
         ) -> PhaseAttempt | None:
             try:
@@ -246,7 +246,7 @@ class EndedAttempts:
                 return None
 
         async with asyncio.TaskGroup() as group:
-            tasks = [group.create_task(one(*arguments)) for arguments in reads]
+            tasks = [group.create_task(read_one(*arguments)) for arguments in reads]
         return [found for task in tasks if (found := task.result()) is not None]
 
 

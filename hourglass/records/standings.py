@@ -180,7 +180,7 @@ def judge(
         messages: The bus messages, which may be invalid or irrelevant.
         entropy: Randomness for batch verification, which signers must not be able to predict. It does not affect the
             result.
-        speculative_signers: The operators known to sign this phase speculatively.
+        able: The operators known to sign this phase speculatively.
     """
     messages = to_last_question(attempt, messages)
     ticks = {} if attempt.series is None else attempt.series.values

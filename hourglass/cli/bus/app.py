@@ -217,7 +217,7 @@ def _next_steps(folder: Path, topology: Topology, changes: BusChanges) -> str:
     if len(topology.servers) > 1:
         lines += [
             (
-                f"Restart one server at a time: run nats-server --signal ldm={server_dir}/nats.pid, and start the server "
+                f"Restart one server at a time: run nats-server --signal ldm={server_dir}/nats.pid, and start it "
                 "again after it exits."
             ),
             (

@@ -146,7 +146,7 @@ def mined_calls_text() -> str:
     lines = "\n".join(f"  {text}" for _, text in mined_calls)
     is_safe = all(function in ONCE for function, _ in mined_calls)
     advice = (
-        "Run the command again: it goes on from there."
+        "Run the command again to resume from this point."
         if is_safe
         else "Running the command again would repeat these transactions."
     )

@@ -220,7 +220,11 @@ def _for_people(verdict: Verdict, names: Mapping[str, str]) -> dict[str, Any]:
     reported = ""
     if not attempt.is_task:
         at = attempt.reported_at
-        reported = "; nobody has told the contract" if at is None else f"; timeout reported at {clock(at)}"
+        reported = (
+            "; the timeout has not been reported on-chain"
+            if at is None
+            else f"; timeout reported at {clock(at)}"
+        )
     slot = attempt.slot
     return {
         "execution": "0x" + slot.execution_id.hex(),

@@ -99,5 +99,5 @@ def _page(network: NetworkConfig, execution: str) -> bytes:
             failures.append(f"{url} {REFUSALS.get(error.status, f'answers {error.status}')}")
         except OSError as error:
             failures.append(f"{url} is unreachable: {error}")
-    reasons = "; ".join(failures) or "the network's file lists no `aggregators`"
+    reasons = "; ".join(failures) or "the network file lists no `aggregators`"
     raise unknown_name(f"No aggregator returned a page for execution 0x{execution}: {reasons}.")
