@@ -129,7 +129,7 @@ def commands() -> str:
     common = [row for row, times in used.items() if times >= SHARED_BY]
     lines = [
         NOTE + "# Commands\n",
-        "Exit codes: 0 fine, 1 the workflow failed, 2 usage, 3 unreachable, 4 timeout.\n",
+        "Exit codes: 0 success, 1 workflow failed, 2 usage error, 3 service unreachable, 4 timeout.\n",
         COMPLETION,
         "Many commands have these options:\n",
         *table(("option", "meaning"), common),

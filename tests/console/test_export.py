@@ -36,4 +36,4 @@ async def test_what_no_aggregator_knows_is_refused_with_what_each_says(shown: Sc
     url = shown.url.removesuffix("/console/")
     said = refusal(await _export(tmp_path, ["http://127.0.0.1:1", url], "0x" + "00" * 32))
     assert "http://127.0.0.1:1 does not answer" in said
-    assert f"{url} does not know it" in said
+    assert f"{url} does not know this execution" in said

@@ -166,7 +166,7 @@ async def test_a_consumer_that_reverts_holds_nothing_up_and_is_served_once_it_is
     assert why["cause"] == "consumer_failed"
     assert f"not delivered yet to {guard}: AccessControlUnauthorizedAccount(" in why["sentence"]
     (row,) = await scene.ask("status", "0x" + execution.hex())
-    assert "tried again in" in row["delivery"]
+    assert "next retry in" in row["delivery"]
     await scene.executed()
 
     # Between the certificate and the delivery both are gone, and one comes back.

@@ -146,7 +146,7 @@ async def test_the_silent_the_late_and_the_wrong_are_told_apart_by_the_bus_and_b
     alone, beside = await run(play)
     absent = dict.fromkeys(culprits, "absent")
     assert told(alone) == by_name | absent
-    assert "it is not known whether they were late, wrong or silent" in " ".join(beside.split())
+    assert "unless a record shows whether they were late, wrong or silent" in " ".join(beside.split())
     assert not next(row for row in alone if row["name"] == "operator-1")["latency_is_measured"]
 
     settings = yaml.safe_load(play.network.network_file.read_text("utf-8"))
@@ -155,7 +155,7 @@ async def test_the_silent_the_late_and_the_wrong_are_told_apart_by_the_bus_and_b
     busless.write_text(yaml.safe_dump(settings), "utf-8")
     same, beside = await run(play, network=busless)
     assert same == alone
-    assert "names no `bus`" in beside
+    assert "has no `bus` setting" in beside
 
 
 @pytest.mark.parametrize("curve", [CurveType.BN254, CurveType.ECDSA])

@@ -157,7 +157,7 @@ async def test_an_expired_task_is_explained_too_and_what_cannot_be_answered_is_a
             str(network.network_file),
             cwd=network.folder,
         )
-        assert "a plain task" in shown.stdout
+        assert "a TaskMailbox task" in shown.stdout
         assert "told the contract" not in shown.stdout
         await check_refusals(play)
 
@@ -174,7 +174,7 @@ async def check_refusals(play: LocalNetworkDriver) -> None:
     assert "no workflow 'nothing'" in await refused("logs", "--workflow-id", "nothing")
     assert "there is no such file" in await refused("logs", "--workflow-id", "x", "--log", "nowhere.jsonl")
     assert "Name only one execution" in await refused("status", "0x1", "--execution-id", "0x2")
-    assert "Filters are for the list" in await refused("status", "0x1", "--state", "failed")
+    assert "Filters apply only to the list" in await refused("status", "0x1", "--state", "failed")
     assert await ask(play, "debug", "--timeout-analysis") == await ask(play, "debug") == []
 
 

@@ -100,9 +100,7 @@ async def test_what_is_certified_or_worked_ahead_of_its_start_is_shown_as_such(
                 network.ledger.mine(BLOCK_S)
                 await asyncio.sleep(0.5)
         assert [one["progress"] for one in await rows_of(network, execution)] == [""] * 3
-        assert (
-            "operator-5 (8.0 %) signs nothing ahead of its start" in (await stage.why(execution, 1)).sentence
-        )
+        assert "operator-5 (8.0 %) does not sign speculatively" in (await stage.why(execution, 1)).sentence
 
 
 async def test_phase_that_was_speculated_on_again_is_replayed_in_its_round() -> None:

@@ -220,11 +220,7 @@ def _for_people(verdict: Verdict, names: Mapping[str, str]) -> dict[str, Any]:
     reported = ""
     if not attempt.is_task:
         at = attempt.reported_at
-        reported = (
-            "; the timeout has not been reported on-chain"
-            if at is None
-            else f"; timeout reported at {clock(at)}"
-        )
+        reported = "; timeout not reported on-chain" if at is None else f"; timeout reported at {clock(at)}"
     slot = attempt.slot
     return {
         "execution": "0x" + slot.execution_id.hex(),

@@ -40,7 +40,7 @@ async def test_the_new_account_is_listed_first_and_gets_all_once_the_former_one_
             await change_account(Context(stack, network), STRANGER, new, True, Format.json)
         return json.loads(capsys.readouterr().out)
 
-    with pytest.raises(ConfigError, match="make a new one"):
+    with pytest.raises(ConfigError, match="create a new key"):
         await change(STRANGER.address)
     before = await chain.balance(STRANGER.address)
     assert "stop the aggregator" in (await change())["next"]

@@ -165,7 +165,7 @@ def test_a_network_s_file_gets_no_secret_and_is_named(
         ("chain: !!python/object/apply:os.system ['touch ../ran']", "is not valid YAML"),
         (
             "a0: &a0 [x, x]\n" + "".join(f"a{n}: &a{n} [*a{n - 1}, *a{n - 1}]\n" for n in range(1, 64)),
-            "stands for",
+            "expands to",
         ),
         ("base: &base {token_file: ../secret}\n<<: *base", "unknown setting `base`"),
         (f"{json.dumps(TRICK)}: 1", "unknown setting"),

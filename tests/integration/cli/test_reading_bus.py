@@ -47,13 +47,13 @@ async def test_a_bus_that_fails_midway_costs_the_command_no_more_than_one_that_i
             return await everything(bus)
 
         assert await read_from_bus(network(server.url), cut_off, WITHOUT) is None
-        assert "The bus was not heard out" in (midway := capsys.readouterr().err)
+        assert "Could not finish reading from the bus" in (midway := capsys.readouterr().err)
         assert WITHOUT in midway
         assert await read_from_bus(network(server.url), everything, WITHOUT) is None
-        assert "The bus was not asked" in (away := capsys.readouterr().err)
+        assert "Could not connect to the bus" in (away := capsys.readouterr().err)
         assert WITHOUT in away
 
 
 async def test_a_network_without_a_bus_is_told_so(capsys: pytest.CaptureFixture[str]) -> None:
     assert await read_from_bus(network(None), everything, WITHOUT) is None
-    assert "names no `bus`" in capsys.readouterr().err
+    assert "has no `bus` setting" in capsys.readouterr().err

@@ -54,7 +54,7 @@ async def test_a_failed_execution_raises_with_the_sentence_of_why(
     with pytest.raises(ExecutionError) as failed:
         await execution.result(update)
     assert failed.value.reason is Reason.FORGOTTEN
-    assert failed.value.detail.startswith("Phase 0 (agree) timed out; why is unknown")
+    assert failed.value.detail.startswith("Phase 0 (agree) timed out; the cause is unknown")
     assert failed.value.detail == await execution.why()
     assert (await execution.ended()).name == "FAILED"
 

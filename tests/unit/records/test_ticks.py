@@ -86,7 +86,7 @@ def test_a_completed_series_says_which_ticks_it_lacks_and_for_whose_sake() -> No
     assert verdict.cause is Reason.HANDLER_FAILED
     assert missing(verdict) == {2: {0: "handler_failed"}, 3: {4: "no_answer"}}
     assert (
-        "3 of 4 ticks have their quorum. Tick 2 timed out at 60.0 % of the 66.67 % it needed: operator-1 (40.0 %) did "
+        "3 of 4 ticks reached their quorum. Tick 2 timed out at 60.0 % of the 66.67 % it needed: operator-1 (40.0 %) did "
         "not sign: the handler raised an exception. Tick 3 completed with 92.0 % of the stake"
     ) in VerdictText(verdict, NAMES).whole()
     assert {one["who"]: one["ticks"] for one in VerdictText(verdict, NAMES).proofs() if one["ticks"]} == {
@@ -142,7 +142,7 @@ def test_while_ticks_are_worked_nobody_is_missing_from_a_series_that_nobody_has_
     verdict = verdict_of(RUNNING, told)
     assert verdict.misses == ()
     assert verdict.cause is Reason.NO_ANSWER, "the tick that is being worked has no answer yet"
-    assert "2 of 2 ticks have their quorum. Tick 3 is open" in VerdictText(verdict, NAMES).whole()
+    assert "2 of 2 ticks reached their quorum. Tick 3 is open" in VerdictText(verdict, NAMES).whole()
 
 
 def test_who_finds_a_tick_over_has_been_away_unless_somebody_knows_better() -> None:

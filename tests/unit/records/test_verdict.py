@@ -105,14 +105,14 @@ def test_who_signs_the_result_ahead_of_the_start_or_after_it_has_said_the_same()
     by_operator |= {OPERATORS[3]: Answer(signed=(ahead,)), OPERATORS[4]: Answer(signed=(other,))}
     verdict = explain(attempt(status=PhaseStatus.COMPLETED), replace(heard, by_operator=by_operator))
     assert problems(verdict) == {OPERATORS[4]: "no_answer"}
-    assert verdict.misses[0].problem.detail == "It signed in the round ahead of its start only."
+    assert verdict.misses[0].problem.detail == "It signed only in the round ahead of its start."
 
 
 def test_who_can_t_sign_ahead_of_the_start_is_not_blamed() -> None:
     verdict = explain(
         attempt(status=PhaseStatus.COMPLETED), answers({A: [0, 1, 2, 3]}, {4: Reason.NOT_AHEAD})
     )
-    assert sentence(verdict).endswith("needed: operator-5 (8.0 %) signs nothing ahead of its start.")
+    assert sentence(verdict).endswith("needed: operator-5 (8.0 %) does not sign speculatively.")
 
 
 def test_the_reason_that_cost_the_most_stake_is_the_cause() -> None:
@@ -133,7 +133,7 @@ def test_enough_stake_without_a_transaction_is_the_aggregators_matter() -> None:
     assert "a certificate is on its way" in sentence(still_open)
     by_the_bus = replace(answers({A: [0, 1, 2]}), from_aggregator=False)
     unsent = explain(attempt(status=PhaseStatus.ACTIVE, as_of=STARTED_AT), by_the_bus)
-    assert "no aggregator answers that would submit it" in sentence(unsent)
+    assert "no reachable aggregator is working on it" in sentence(unsent)
 
 
 def test_whoever_is_cut_off_like_the_aggregators_leaves_the_cause_with_them() -> None:
@@ -172,7 +172,7 @@ def test_a_signed_tick_is_no_signed_series() -> None:
     heard = answers_of([snapshot(**everybody) | {"tick": 3}], attempt())
     running = explain(attempt(status=PhaseStatus.ACTIVE, as_of=STARTED_AT, phase=TICKS), heard)
     assert running.cause is None
-    assert sentence(running) == "Phase 0 (agree) is open, and worked tick by tick, with 10 min left."
+    assert sentence(running) == "Phase 0 (agree) is open and running tick by tick, with 10 min left."
     assert explain(attempt(phase=TICKS), heard).cause is Reason.NOT_PROPOSED
 
 
@@ -190,7 +190,7 @@ def test_an_operator_that_was_away_until_the_phase_was_over_never_answered(
     back = Problem(Reason.PHASE_NOT_OPEN.code, Source.BUS, f"The phase is {status.name}.", ended_at + 40.0)
     verdict = explain(ended, joined((heard, with_problems({OPERATORS[0]: back}))))
     assert verdict.misses_by_code.keys() == {Reason.NO_ANSWER.code}
-    assert "took the request when the phase was over" in verdict.misses[0].problem.detail
+    assert "received the request after the phase had ended" in verdict.misses[0].problem.detail
     assert verdict.cause is (None if status is PhaseStatus.COMPLETED else Reason.NO_ANSWER)
     # It waited for blocks to stand on the phase's start, and says so.
     early = replace(back, detail="12 must stand on it.", at=STARTED_AT + 1.0)
@@ -222,7 +222,7 @@ def test_an_aggregator_says_when_it_asked() -> None:
 def test_a_completed_phase_needs_no_cause_even_if_nobody_remembers_it() -> None:
     over = explain(attempt(status=PhaseStatus.COMPLETED), NOTHING_KNOWN)
     assert over.cause is None
-    assert sentence(over) == "Phase 0 (agree) completed; nobody who answers remembers who signed it."
+    assert sentence(over) == "Phase 0 (agree) completed; no available source knows which operators signed it."
 
 
 def test_a_gate_that_stayed_shut_is_no_operators_fault() -> None:
@@ -231,7 +231,7 @@ def test_a_gate_that_stayed_shut_is_no_operators_fault() -> None:
     assert "within 10 min" in sentence(verdict)
     shut = explain(attempt(waiting=True, status=PhaseStatus.CONDITIONAL_WAITING), answers({}))
     assert not shut.misses, "nobody was asked"
-    assert "waits for a source to show that its condition holds" in sentence(shut)
+    assert "waits for a trigger source to show that its condition holds" in sentence(shut)
     assert shut.cause is not None
     assert "hourglass workflow trigger" in shut.advice
     assert verdict.advice == "Give the phase a longer timeout if its condition may hold later."
@@ -242,7 +242,7 @@ def test_where_nobody_remembers_nothing_is_said_of_anybody_else() -> None:
     verdict = explain(attempt(), joined((NOTHING_KNOWN, own_log)))
     assert verdict.cause is Reason.FORGOTTEN
     assert [one.operator for one in verdict.misses] == [OPERATORS[4]], "its own log says so"
-    assert "why is unknown" in sentence(verdict)
+    assert "the cause is unknown" in sentence(verdict)
 
 
 def test_a_signature_stands_above_any_word_and_an_earlier_witness_above_a_later_one() -> None:

@@ -111,7 +111,7 @@ def test_types_may_have_solidity_s_short_names() -> None:
         ("bytes4", "0x12", "has 1 bytes instead of 4"),
         ("bytes", "0x123", "two digits per byte"),
         ("address", ADDRESS.replace("C5", "c5"), "checksum"),
-        ("string", '"open', "missing at its end"),
+        ("string", '"open', 'the closing quote " is missing'),
         ("bool", "yes", "expected true or false"),
         ("address", "0x12", "0x12"),
         ("bytes", "xy", "not hexadecimal"),

@@ -36,7 +36,7 @@ def test_a_command_that_fails_says_what_stands_and_whether_it_may_be_run_again(
     sending.mined_calls.append(("create", "create(prices) of 0x1"))
     assert sending.mined_calls_text().splitlines()[1:] == [
         "  create(prices) of 0x1",
-        "→ Run the command again: it goes on from there.",
+        "→ Run the command again to resume from this point.",
     ]
     sending.mined_calls.append(("executeWorkflow", "executeWorkflow() of 0x2"))
-    assert "To run the command again repeats it." in sending.mined_calls_text()
+    assert "Running the command again would repeat these transactions." in sending.mined_calls_text()

@@ -187,7 +187,7 @@ def test_a_block_within_itself_or_a_billion_of_them_end_no_node(tmp_path: Path) 
     assert said == "line 5, column 14: `aggregators[0]` should be text."
     laughs = "".join(f"- &a{n} [{', '.join([f'*a{n - 1}'] * 10)}]\n" for n in range(1, 30))
     said = refusal(tmp_path, CHAIN + "aggregators:\n- &a0 []\n" + laughs)
-    assert "stands for more than 100,000 values" in said
+    assert "expands to more than 100,000 values" in said
 
 
 # ── Every setting of every node ───────────────────────────────────────────────────────────────────────
@@ -252,5 +252,5 @@ def test_a_text_of_nothing_but_blocks_in_blocks_is_refused_before_it_costs_anyth
 def test_a_few_lines_that_stand_for_billions_are_refused_at_once(first: str, next_: str) -> None:
     lines = [f"a0: &a0 {first}"]
     lines += [f"a{n}: &a{n} {next_.format(', '.join([f'*a{n - 1}'] * 9))}" for n in range(1, 12)]
-    with pytest.raises(ConfigError, match="stands for more than 100,000 values"):
+    with pytest.raises(ConfigError, match="expands to more than 100,000 values"):
         given_by_text("\n".join(lines), Path("agent.yaml"))
