@@ -158,7 +158,7 @@ async def test_an_expired_task_is_explained_too_and_what_cannot_be_answered_is_a
             cwd=network.folder,
         )
         assert "a TaskMailbox task" in shown.stdout
-        assert "told the contract" not in shown.stdout
+        assert "reported on-chain" not in shown.stdout
         await check_refusals(play)
 
 

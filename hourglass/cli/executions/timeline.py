@@ -84,7 +84,8 @@ async def print_timeline(
                 actual_id = log.execution(execution_id).workflow_id
                 if workflow is not None and actual_id != workflow.workflow_id:
                     raise unknown_name(
-                        f"0x{execution_id.hex()} is an execution of workflow 0x{actual_id.hex()}, not of {query.workflow}."
+                        f"0x{execution_id.hex()} is an execution of workflow 0x{actual_id.hex()}, "
+                        f"not of {query.workflow}."
                     )
                 workflow = await log.workflow_of(log.execution(execution_id))
             phase = None if query.phase is None else phase_of(workflow.definition, query.phase)

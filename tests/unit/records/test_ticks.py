@@ -86,8 +86,8 @@ def test_a_completed_series_says_which_ticks_it_lacks_and_for_whose_sake() -> No
     assert verdict.cause is Reason.HANDLER_FAILED
     assert missing(verdict) == {2: {0: "handler_failed"}, 3: {4: "no_answer"}}
     assert (
-        "3 of 4 ticks reached their quorum. Tick 2 timed out at 60.0 % of the 66.67 % it needed: operator-1 (40.0 %) did "
-        "not sign: the handler raised an exception. Tick 3 completed with 92.0 % of the stake"
+        "3 of 4 ticks reached their quorum. Tick 2 timed out at 60.0 % of the 66.67 % it needed: operator-1 (40.0 %) "
+        "did not sign: the handler raised an exception. Tick 3 completed with 92.0 % of the stake"
     ) in VerdictText(verdict, NAMES).whole()
     assert {one["who"]: one["ticks"] for one in VerdictText(verdict, NAMES).proofs() if one["ticks"]} == {
         "operator-1": "tick 2",

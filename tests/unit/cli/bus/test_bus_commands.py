@@ -195,7 +195,7 @@ def test_a_site_may_remember_an_operator_that_has_left(tmp_path: Path) -> None:
         (("--server", "a=x", "--server", "a=y"), "have the name a"),
         (("--behind", f"{AGENT}=site"), "no --leaf has this name"),
         (("--leaf", "site=x", "--behind", "observer-console=site"), "an observer would miss messages"),
-        (("--leaf", "site=x", "--behind", "agent-mistyped=site"), f"there are {AGENT}"),
+        (("--leaf", "site=x", "--behind", "agent-mistyped=site"), f"expected one of {AGENT}"),
     ],
 )
 def test_what_cannot_be_is_said(tmp_path: Path, options: tuple[str, ...], said: str) -> None:
