@@ -1,7 +1,7 @@
-"""Multi-phase workflows for EigenLayer AVSs, with a BLS quorum of stake behind every phase.
+"""Multi-phase workflows for EigenLayer AVSs, in which a BLS stake quorum signs the result of every phase.
 
-This is what AVS developers import. It pulls in neither the chain client nor the bus client, so a workflow
-file loads in milliseconds anywhere.
+This is the package that AVS developers import. It loads neither the chain client nor the message bus client, so a
+workflow file imports in milliseconds.
 """
 
 from importlib import import_module
@@ -11,11 +11,11 @@ if TYPE_CHECKING:
     from hourglass.exports import *  # noqa: F403
 
 __version__ = "0.6.0"
-"""The release: the package, `hourglass --version` and the metrics take it from here."""
+"""The release version, also reported by the package metadata, `hourglass --version` and the metrics."""
 
 
 def __getattr__(name: str) -> Any:
-    """Loads what `exports` has when it is first wanted: commands start in half the time."""
+    """Import the public names from `exports` on first access, which halves the CLI's startup time."""
     if name == "__all__" or not name.startswith("_"):
         exports = import_module("hourglass.exports")
         if name == "__all__" or name in exports.__all__:

@@ -1,4 +1,4 @@
-"""What AVS developers import from `hourglass`."""
+"""The public names of the `hourglass` package, which `hourglass/__init__.py` imports lazily."""
 
 from hourglass.project.contract_addresses import contract_address
 from hourglass.workflow.approval_encoding import contract_approval

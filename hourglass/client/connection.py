@@ -1,4 +1,4 @@
-"""What a client and its executions share: the chain to read, the chain to write to, and who pays."""
+"""The chain connection and transaction sender shared by a `Client` and its `Execution` handles."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -15,9 +15,9 @@ from hourglass.records.sources import Sources
 
 T = TypeVar("T")
 RETRY_CEILING_S = 5.0
-"""An endpoint that is down is asked this often at least."""
+"""Maximum backoff between retries while the RPC endpoint is down, unless the poll interval is longer."""
 PASSES = UNANSWERED | {Reason.ENDPOINT_REFUSED}
-"""What endpoints get over by themselves: an outage, a node that lags behind the others."""
+"""Transient errors that are retried, such as an endpoint outage or a lagging node."""
 
 LATEST = "latest"
 
@@ -26,33 +26,35 @@ log = Logger()
 
 @dataclass(frozen=True, slots=True)
 class Connection:
-    """One state machine, and how to reach it."""
+    """A connection to one `WorkflowStateMachine` contract."""
 
     chain: EvmChain
-    """The chain as of the newest block, on which transactions are built."""
+    """Reads at the head block. Used to build transactions."""
     sender: TransactionSender | None
-    """None: this client only reads."""
+    """Signs and sends transactions. None for a read-only client."""
     poll_interval_s: float
     confirmations: int = 0
     sources: Sources = field(default_factory=Sources)
-    """Asked only why a phase stalls or has failed."""
+    """Aggregator status APIs, queried for failure explanations, stream values and cross-chain reports."""
 
     @property
     def confirmed(self) -> EvmChain:
-        """The chain as of the newest block with enough confirmations, from which results are read."""
+        """A view of the chain at the latest block with enough confirmations. Results are read from this view."""
         if not self.confirmations:
             return self.chain
         return replace(self.chain, rpc=Confirmed(self.chain.rpc, self.confirmations))
 
     @property
     def paying(self) -> TransactionSender:
-        """Raises ConfigError(KEY_UNUSABLE) without an account."""
+        """The transaction sender. Raises ConfigError(KEY_UNUSABLE) if the client has no account."""
         if self.sender is None:
-            raise ConfigError(Reason.KEY_UNUSABLE, "This client only reads: give it an account.")
+            raise ConfigError(
+                Reason.KEY_UNUSABLE, "This client is read-only: pass an `account` to send transactions."
+            )
         return self.sender
 
     async def until(self, read: Callable[[], Awaitable[T | None]]) -> T:
-        """Ask until there is an answer. Goes on while the endpoint is down."""
+        """Poll `read` until it returns a value other than None, retrying transient RPC errors with backoff."""
         pause = self.poll_interval_s
         while True:
             try:
@@ -72,7 +74,7 @@ class Connection:
 
 @dataclass(frozen=True, slots=True)
 class Confirmed:
-    """An endpoint whose latest block is `confirmations` blocks behind the real one. For reading only."""
+    """A read-only RPC wrapper that resolves "latest" to `confirmations` blocks before the head block."""
 
     rpc: Requests
     confirmations: int
@@ -83,7 +85,7 @@ class Confirmed:
         return self.rpc.url
 
     async def request(self, method: str, *parameters: Any) -> Any:
-        """The endpoint's answer about the block that counts as the latest."""
+        """Forward the request, replacing the "latest" block tag with the latest confirmed block number."""
         if LATEST in parameters:
             newest = int(await self.rpc.request("eth_blockNumber"), 16)
             behind = hex(max(0, newest - self.confirmations))

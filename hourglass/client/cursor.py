@@ -1,7 +1,7 @@
-"""The place up to which a program has read a phase's results, such that none comes twice. Pure.
+"""A resumable position in a phase's results, used to deduplicate them.
 
-A block number alone would not do: a reorg may move a result to another block. So the place is a block that no reorg
-reaches any more, and which results after it were told.
+A block number is not enough, because a reorg can move a result to another block. A cursor therefore stores a block that
+is too deep to be reorged, plus the results already yielded from that block on.
 """
 
 from base64 import urlsafe_b64decode, urlsafe_b64encode
@@ -15,31 +15,32 @@ from hourglass.workflow.identifiers import SETTLED_DEPTH, BlockNumber, Execution
 
 VERSION = "1"
 EXECUTION_BYTES, RESULT_BYTES = 16, 8
-"""How much of an execution's id and of its result's hash tells them apart."""
+"""Lengths of the execution ID prefix and result hash prefix that identify a result in a cursor."""
 
 
 @dataclass(frozen=True, slots=True)
 class KnownResult:
-    """An execution's result that the program has seen."""
+    """A result that has already been yielded to the caller."""
 
     result: bytes
-    """The beginning of its hash."""
+    """A prefix of the result's hash."""
     block: BlockNumber | None
-    """None: a reorg took it back, and it may come again in any later block."""
+    """The block that contains the result. None if unknown or reorged out: the result may reappear in any later block.
+    """
 
 
 @dataclass(slots=True)
 class Cursor:
-    """Follows what was told. `first`: every result before this block was."""
+    """Tracks which results have been yielded. All results before block `first` count as yielded."""
 
     first: BlockNumber
     settled_depth: int = field(default=SETTLED_DEPTH, compare=False)
-    """The depth that no reorg reaches, by the chain's block time."""
+    """The depth in blocks that is considered safe from reorgs, derived from the chain's block time."""
     _told: dict[bytes, KnownResult] = field(default_factory=dict)
-    """The results that were told, by the beginning of their execution's id."""
+    """The yielded results, keyed by execution ID prefix."""
 
     def add(self, execution_id: ExecutionId, result: bytes, block: BlockNumber) -> bool:
-        """Note a result that stands in this block. Is it new?"""
+        """Record a result mined in `block`. Return True if it has not been yielded before."""
         if block < self.first:
             return False
         key, seen = execution_id[:EXECUTION_BYTES], KnownResult(keccak(result)[:RESULT_BYTES], block)
@@ -49,19 +50,19 @@ class Cursor:
         return before is None or before.result != seen.result
 
     def replaces(self, execution_id: ExecutionId, result: bytes) -> bool:
-        """Was another result of this execution told, which a reorg has taken back? Ask before `add`."""
+        """Return True if a different result of this execution was yielded before a reorg. Call this before `add`."""
         before = self._told.get(execution_id[:EXECUTION_BYTES])
         return before is not None and before.result != keccak(result)[:RESULT_BYTES]
 
     def advance(self, block: BlockNumber) -> None:
-        """Everything before this block was read. Forget what no reorg reaches any more."""
+        """Record that all blocks before `block` were read, and drop entries that are too deep to be reorged."""
         self.first = max(self.first, BlockNumber(block - self.settled_depth))
         self._told = {
             key: told for key, told in self._told.items() if told.block is None or told.block >= self.first
         }
 
     def rewind(self, first_removed: BlockNumber) -> None:
-        """A reorg replaced all blocks from this one on."""
+        """Handle a reorg that replaced every block from `first_removed` on."""
         for key, told in self._told.items():
             if told.block is not None and told.block >= first_removed:
                 self._told[key] = KnownResult(told.result, None)
@@ -72,13 +73,13 @@ class Cursor:
 
     @classmethod
     def parse(cls, text: str) -> Self:
-        """The reverse of `str`. Raises ConfigError(INVALID_CONFIG)."""
+        """Parse the string form of a cursor. Raises ConfigError(INVALID_CONFIG) if it is malformed."""
         size = EXECUTION_BYTES + RESULT_BYTES
         try:
             version, first, told = text.split(":")
             raw = urlsafe_b64decode(told)
             if version != VERSION or len(raw) % size or int(first) < 0:
-                raise ValueError("it is of another form")
+                raise ValueError("unsupported version or format")
             cursor = cls(BlockNumber(int(first)))
         except ValueError as error:
             raise ConfigError(Reason.INVALID_CONFIG, f"{text[:80]!r} is not a cursor: {error}.") from error

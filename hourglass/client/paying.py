@@ -1,4 +1,4 @@
-"""Who pays for a program's transactions, and how fees are paid: as ether with the call, or in the vault's token."""
+"""Resolves the client's signing account and pays fees, in ether or in the fee vault's token."""
 
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, cast
@@ -17,11 +17,11 @@ if TYPE_CHECKING:
     from hourglass.chain.endpoints.web3_provider import Web3Requests
 
 Tell = Callable[[str], None]
-"""Hears of a fee before it is paid."""
+"""A callback that receives the formatted fee before it is paid."""
 
 
 def ignore_fee(fee: str) -> None:
-    """Ignores the fee, for callers that need not hear of it."""
+    """Do nothing. This is the default fee callback."""
 
 
 async def pay(
@@ -33,10 +33,10 @@ async def pay(
     tell: Tell,
     taken_by: Address | None = None,
 ) -> tuple[int, str]:
-    """The ether to send along, in wei, and the price as it is shown.
+    """Prepare a fee payment. Return the wei to send with the call, and the formatted price.
 
-    Where the price is in a token, the vault is allowed to take it first, or the account that takes it for the vault.
-    Raises ConfigError(FEE_NOT_MET) if it is above the limit, before anything is sent.
+    If the price is in a token, this first sends an ERC-20 approval for the vault, or for `taken_by` if another contract
+    collects the fee. Raises ConfigError(FEE_NOT_MET), before sending anything, if the price exceeds `max_fee`.
     """
     currency = await currency_of(chain, price.token)
     shown = currency.shown(price.amount)
@@ -53,7 +53,10 @@ async def pay(
 
 
 def account_from(given: Any, requests: "Web3Requests") -> SigningAccount | None:
-    """The account to sign with; None if nobody is named. Raises ConfigError(KEY_UNUSABLE), never showing a key."""
+    """Convert the client's `account` argument to a signing account, or return None if there is no account.
+
+    Raises ConfigError(KEY_UNUSABLE) for an invalid value. The message never includes the key.
+    """
     if given is None:
         given = requests.w3.eth.default_account or None
     if given is None:
@@ -73,5 +76,5 @@ def account_from(given: Any, requests: "Web3Requests") -> SigningAccount | None:
         pass
     raise ConfigError(
         Reason.KEY_UNUSABLE,
-        "Name an account by its key (32 bytes), by an account object, or by an address that web3.py signs for.",
+        "`account` must be a private key (32 bytes), an account object, or an address that web3.py signs for.",
     )

@@ -1,4 +1,4 @@
-"""What brings a result to another chain by hand: an aggregator has operators sign it."""
+"""Requests a signed cross-chain report from an aggregator, for relaying a result manually."""
 
 from collections.abc import Sequence
 from typing import NamedTuple
@@ -10,7 +10,7 @@ from hourglass.reasons import Reason
 
 
 class SignedReport(NamedTuple):
-    """The arguments of `RemoteDeliveries.deliver` on the other chain. Anybody may call it, and pays for it."""
+    """The arguments of `RemoteDeliveries.deliver` on the destination chain. Any account may call it and pay the gas."""
 
     report: bytes
     certificate: bytes
@@ -19,12 +19,12 @@ class SignedReport(NamedTuple):
 def signed_report(
     aggregators: Sequence[str], token: str, chain_id: int, arguments: DeliveryArguments
 ) -> SignedReport:
-    """The report from the first aggregator that has it. Raises ConfigError(CALL_REFUSED) if none does."""
+    """Return the report from the first aggregator that provides it. Raises ConfigError(CALL_REFUSED) if all fail."""
     errors = []
     for url in aggregators:
         found = ask_report(url, chain_id, arguments, token)
         if not isinstance(found, str):
             return SignedReport(*found)
         errors.append(f"{url}: {found}")
-    detail = "; ".join(errors) or "None is named in `aggregators`."
-    raise ConfigError(Reason.CALL_REFUSED, f"No aggregator had operators sign the result. {detail}")
+    detail = "; ".join(errors) or "The `aggregators` list is empty."
+    raise ConfigError(Reason.CALL_REFUSED, f"No aggregator returned a signed report. {detail}")

@@ -1,6 +1,6 @@
-"""The pure domain: definitions, the five phase types, and the state machine that mirrors the contract.
+"""The workflow domain model: definitions, phase types, and a mirror of the contract's state machine.
 
-This package holds definitions, values, reducers, triggers, turns, and the state that follows from the contract's
-events. It does no IO, uses no clock and no randomness, and knows nothing about curves, messages or chains. Every other
-package may import it.
+This package contains definitions, value codecs, reducers, trigger conditions, leader rotation, and the execution state
+derived from contract events. It performs no I/O, uses no clock or randomness, and does not depend on the cryptography,
+messaging or chain packages. Any other package may import it.
 """

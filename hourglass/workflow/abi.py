@@ -1,12 +1,14 @@
-"""Solidity's ABI: parses types, and encodes and decodes their values. Pure.
+"""A Solidity ABI codec: parses type strings, and encodes and decodes values.
 
-    uint8 … int256, bool         int, bool
-    address                      Address; text is also encoded, if its checksum is valid
-    bytes, bytes1 … bytes32      bytes; "0x…" is also encoded
-    string, (…), T[], T[3]       str, tuple, tuple; lists are also encoded
+Types map to Python as follows:
 
-Each type is compiled once, into two functions that know its shape, since nodes decode answers and events for every
-phase. eth-abi is ten times slower, and takes longer to import than a handler has to answer.
+- `uint8` to `int256`: int. `bool`: bool. `string`: str.
+- `address`: Address. The encoder also accepts a string with a valid checksum.
+- `bytes`, `bytes1` to `bytes32`: bytes. The encoder also accepts a "0x" string.
+- Tuples and arrays: tuple. The encoder also accepts a list.
+
+Each type is compiled once into a specialized encoder and decoder, because nodes decode return data and events for every
+phase. eth-abi is ten times slower and takes too long to import in a handler process.
 """
 
 import re
@@ -21,80 +23,83 @@ from hourglass.workflow.identifiers import ADDRESS_BYTES, Address, address_in
 
 WORD = 32
 MAX_BYTES = 2**21
-"""The most bytes that a smaller answer may become. Its parts may share bytes, so a few kilobytes could expand to
-hundreds of megabytes."""
+"""Limit on how far a small encoding may expand when decoded. Offsets can point to the same bytes repeatedly, so a few
+kilobytes could otherwise expand to hundreds of megabytes.
+"""
 UINT64 = "24xQ"
 NUMBERS = {8: "31xB", 16: "30xH", 32: "28xI", 64: UINT64}
-"""Unsigned numbers that `struct` reads, by their bits."""
+"""`struct` format strings for the unsigned integer types that it can unpack directly, by bit width."""
 NAMED = re.compile(r"(u?int)(\d*)|(bytes)(\d+)|bytes|string|bool|address")
 BRACKETS = re.compile(r"\[(\d*)\]")
 NOTES = re.compile(r"(?:\s+(indexed|calldata|memory|payable)\b)?(?:\s+(?!indexed\b)[A-Za-z_$][\w$]*)?\s*")
-"""What may follow a type: the data location and the argument's name."""
+"""Matches the optional modifier (`indexed`, data location, `payable`) and parameter name after a type."""
 
 
 def unchanged(found: Any) -> Any:
-    """Decodes a type whose values `struct` reads as they are."""
+    """Return the value unchanged. This is the decoder for types that `struct` unpacks directly."""
     return found
 
 
 @dataclass(frozen=True, slots=True)
 class AbiType:
-    """One type."""
+    """A compiled ABI type with its encoder and decoder."""
 
     name: str
-    """The full name for signatures: `uint256`, not `uint`."""
+    """The canonical name used in signatures: `uint256`, not `uint`."""
     encode: Callable[[Any], bytes] = field(repr=False, compare=False)
-    """Raises ValueError, which names a value of another type."""
+    """Encodes a value. Raises ValueError if the value does not match the type."""
     decode: Callable[..., Any] = field(repr=False, compare=False)
-    """Converts what `layout` reads. A dynamic type's takes the data and the byte at which the value begins. Raises
-    ValueError."""
+    """Converts the value unpacked with `layout`. For a dynamic type, takes the data and the value's byte offset
+    instead. Raises ValueError for invalid data.
+    """
     layout: str = f"{WORD}s"
-    """How `struct` reads the value's place: "24xQ" for a uint64."""
+    """The `struct` format of the value's head, such as "24xQ" for a uint64."""
     unused: int = 0
-    """The bits of its place that must be 0: the padding, which `struct` skips."""
+    """A mask of the padding bits in the value's head, which must be zero and which `struct` skips."""
     size: int = WORD
-    """The bytes that it takes in its place."""
+    """The size of the value's head in bytes."""
     is_dynamic: bool = False
-    """Whether the value is stored elsewhere, and its place only has the offset."""
+    """True if the head holds only an offset to the value."""
     item: "AbiType | None" = None
     """An array's item type."""
     parts: "tuple[AbiType, ...]" = ()
-    """A tuple's types."""
+    """The component types of a tuple."""
     highest: int = -1
-    """An unsigned number's largest value. Most values are such numbers, so tuples and arrays encode them without a call
-    for each."""
+    """The maximum value of an unsigned integer type, or -1 for other types. Tuples and arrays use it to encode unsigned
+    integers inline, without a function call per value.
+    """
 
 
 @dataclass(frozen=True, slots=True)
 class Argument:
-    """An argument in a list of types."""
+    """A parameter in a function or event signature."""
 
     type: str
     is_indexed: bool = False
-    """Whether an event's argument is a topic."""
+    """True for an indexed event parameter, which is stored in a topic."""
 
 
 def encode(types: Sequence[str], values: Sequence[Any]) -> bytes:
-    """`abi.encode(values…)`. Raises ValueError, which names a value of another type."""
+    """Encode values like Solidity's `abi.encode`. Raises ValueError if a value does not match its type."""
     return _sequence(tuple(types)).encode(values)
 
 
 def decode(types: Sequence[str], data: bytes) -> tuple[Any, ...]:
-    """The values in these bytes. Raises ValueError unless `encode` gives exactly these bytes.
+    """Decode strictly: raise ValueError unless `data` is the canonical encoding of the values.
 
-    So each value has one encoding, and no other decoder reads another value in it.
+    Each value then has exactly one accepted encoding, so different decoders cannot disagree about it.
     """
     kind = _sequence(tuple(types))
     values: tuple[Any, ...] = kind.decode(_Encoded.limited(data, len(data)))
     if kind.encode(values) != data:
-        raise ValueError("it is not encoded as abi.encode does")
+        raise ValueError("the data is not a canonical ABI encoding")
     return values
 
 
 def decode_loosely(types: Sequence[str], data: bytes) -> tuple[Any, ...]:
-    """The values in a contract's answer or event, or in a call, as contracts decode them. Raises ValueError.
+    """Decode return data, event data or calldata as leniently as Solidity does. Raises ValueError if invalid.
 
-    Parts may be in any place, and bytes that belong to no value are ignored.
+    Offsets may point anywhere in the data, and unused bytes are ignored.
     """
     kind = _sequence(tuple(types))
     if kind.is_dynamic:
@@ -108,7 +113,7 @@ def decode_loosely(types: Sequence[str], data: bytes) -> tuple[Any, ...]:
 
 @lru_cache(1_024)
 def type_of(text: str) -> AbiType:
-    """Parse a type: "uint", "(bytes32,uint8[])[2]". Raises ValueError."""
+    """Parse a type string such as "uint" or "(bytes32,uint8[])[2]". Raises ValueError if it is invalid."""
     kind, at = _type(text, 0)
     if at != len(text):
         raise ValueError(f"unexpected text after the type: {text[at:]!r}")
@@ -121,7 +126,7 @@ def _sequence(types: tuple[str, ...]) -> AbiType:
 
 
 def arguments_of(text: str) -> tuple[tuple[Argument, ...], ...]:
-    """All lists in parentheses: "(address,uint256)(bool)" has two. Raises ValueError."""
+    """Parse consecutive parameter lists, such as the two in "(address,uint256)(bool)". Raises ValueError if invalid."""
     at, lists = 0, []
     while at < len(text):
         found, at = _list(text, at)
@@ -142,7 +147,7 @@ def _list(text: str, at: int) -> tuple[list[tuple[AbiType, bool]], int]:
             at = _after_spaces(text, at + 1)
         kind, at = _type(text, at)
         notes = NOTES.match(text, at)
-        assert notes is not None, "the pattern also matches an empty text"
+        assert notes is not None, "the pattern also matches the empty string"
         found.append((kind, notes[1] == "indexed"))
         at = notes.end()
     return found, at + 1
@@ -172,14 +177,14 @@ def _after_spaces(text: str, at: int) -> int:
     return at
 
 
-# ── Several values ────────────────────────────────────────────────────────────────────────────────────
+# ── Tuples and arrays ──
 
 
 class _Encoded(bytes):
-    """An encoding with dynamic values, whose offsets may lead to the same bytes again and again."""
+    """Encoded data with a read budget, which bounds the work caused by offsets that point to the same bytes."""
 
     left: int
-    """How many more bytes may be read."""
+    """The remaining read budget in bytes."""
 
     @classmethod
     def limited(cls, data: bytes, left: int) -> "_Encoded":
@@ -188,7 +193,7 @@ class _Encoded(bytes):
         return made
 
     def consume(self, end: int, size: int) -> None:
-        """Count a part of this size. Raises ValueError if it ends outside, or too much was read."""
+        """Charge `size` bytes to the budget. Raises ValueError if `end` is out of bounds or the budget is exceeded."""
         if end > len(self):
             raise ValueError("the data is incomplete")
         self.left -= size
@@ -274,7 +279,7 @@ def _array(item: AbiType, length: int | None) -> AbiType:
 
 
 def _dynamic(name: str, encode: Callable[[Any], bytes], decode: Callable[..., Any], **of: Any) -> AbiType:
-    """A dynamic type. In its place is an offset, which is read as a uint64."""
+    """Build a dynamic type, whose head is an offset that is read as a uint64."""
     return AbiType(name, encode, decode, UINT64, _bits(64, 8 * WORD), is_dynamic=True, **of)
 
 
@@ -286,7 +291,7 @@ def _layout(places: Iterable[str]) -> Struct:
 
 
 def _bits(first: int, end: int) -> int:
-    """A mask of these bits, the lowest being 0."""
+    """Return a mask of the bits from `first` up to but excluding `end`. Bit 0 is the least significant."""
     return (1 << end) - (1 << first)
 
 
@@ -298,8 +303,7 @@ def _require_items(name: str, values: Any, count: int | None) -> None:
 
 
 def _with_offsets(encoded: list[bytes], dynamic: Iterable[int], at: int) -> bytes:
-    """Join values. Those at these indices stand behind the others, from this byte on, and their offsets in their
-    places."""
+    """Join encoded values, moving those at the `dynamic` indices to the tail and leaving their offsets in the head."""
     for index in dynamic:
         value = encoded[index]
         encoded[index] = at.to_bytes(WORD, "big")
@@ -373,7 +377,7 @@ def _encode_address(value: Any) -> bytes:
 
 
 _decode_address = lru_cache(1_024)(Address)
-"""Nodes read the same few addresses again and again."""
+"""A cached `Address` constructor, because nodes decode the same few addresses repeatedly."""
 
 
 def _encode_bytes(value: Any) -> bytes:

@@ -23,14 +23,14 @@ STANDARD_EVENTS = frozenset(
         "Withdraw(address,address,address,uint256,uint256)",
     )
 )
-"""The events of ERC-20, 721, 1155 and 4626, whose first arguments are indexed."""
+"""Events of ERC-20, ERC-721, ERC-1155 and ERC-4626, whose leading parameters are known to be indexed."""
 NAME = re.compile(r"\s*([A-Za-z_$][\w$]*)\s*", re.ASCII)
 
 
 class AddressText(str):
-    """An address as text, with its checksum. It equals the same address in any spelling.
+    """A checksummed address string that compares equal to the same address in any letter case.
 
-    As a dictionary key it is only found by its checksummed spelling.
+    Dictionary lookups are still case-sensitive, because the hash is that of the checksummed string.
     """
 
     __slots__ = ()
@@ -46,38 +46,38 @@ class AddressText(str):
 
 @dataclass(frozen=True, slots=True)
 class FunctionSignature:
-    """A contract's function: name, argument types, and return types if given."""
+    """A parsed function signature: the name, parameter types and optional return types."""
 
     signature: str
-    """The form for the selector: "balanceOf(address)"."""
+    """The canonical signature from which the selector is computed, such as "balanceOf(address)"."""
     takes: tuple[str, ...]
     gives: tuple[str, ...] | None
 
     @property
     def selector(self) -> bytes:
-        """The first four bytes of a call."""
+        """The four-byte function selector."""
         return bytes(keccak(self.signature.encode())[:SELECTOR_BYTES])
 
     def calldata(self, arguments: Sequence[Any]) -> bytes:
-        """A call with these arguments. Raises ValueError."""
+        """Encode a call with these arguments. Raises ValueError if they do not match the parameter types."""
         try:
             return self.selector + encode(self.takes, arguments)
         except ValueError as error:
             raise ValueError(f"{self.signature}: {error}") from error
 
     def arguments(self, calldata: bytes) -> tuple[Any, ...]:
-        """The arguments of a call. Raises ValueError."""
+        """Decode the arguments from calldata. Raises ValueError if the calldata is invalid."""
         return _decoded(self.takes, calldata[SELECTOR_BYTES:])
 
     def given(self, value: Any) -> bytes:
-        """The return data for this value, or for a tuple of several. Raises ValueError."""
+        """Encode return data from a value, or from a tuple if there are several return types. Raises ValueError."""
         kinds = self.gives or ()
         return encode(kinds, [value] if len(kinds) == 1 else value)
 
     def answer(self, data: bytes) -> Any:
-        """The decoded return data: one value, a tuple of several, or the bytes without return types.
+        """Decode return data to a value, or a tuple of values. Return raw bytes if the signature has no return types.
 
-        Raises ValueError for data of other types.
+        Raises ValueError if the data does not match the return types.
         """
         if self.gives is None:
             return data
@@ -87,27 +87,27 @@ class FunctionSignature:
 
 @dataclass(frozen=True, slots=True)
 class EventSignature:
-    """A contract's event."""
+    """A parsed event signature."""
 
     signature: str
-    """The form for its first topic."""
+    """The canonical signature, whose hash is the event's first topic."""
     arguments: tuple[Argument, ...]
 
     @property
     def marks_indexed(self) -> bool:
-        """Whether it is known which arguments are indexed."""
+        """True if the signature makes clear which parameters are indexed."""
         is_marked = any(one.is_indexed for one in self.arguments)
         return is_marked or len(self.arguments) < 2 or self.signature in STANDARD_EVENTS
 
     @property
     def topic(self) -> bytes:
-        """The first topic of its logs."""
+        """The event's first topic: the keccak256 hash of its signature."""
         return bytes(keccak(self.signature.encode()))
 
     def topics(self, filters: Sequence[Any]) -> tuple[bytes | None, ...]:
-        """The topics that match these values of its indexed arguments, None for any.
+        """Build a topic filter from values of the indexed parameters. None matches any value.
 
-        Raises ValueError for a value of another type, or too many.
+        Raises ValueError if a value has the wrong type or there are too many values.
         """
         marked = tuple(one.type for one in self.arguments if one.is_indexed)
         kinds = marked or tuple(one.type for one in self.arguments)
@@ -123,9 +123,9 @@ class EventSignature:
         return (self.topic, *found)
 
     def log(self, arguments: Sequence[Any]) -> tuple[tuple[bytes, ...], bytes]:
-        """The topics and data of its log. The first three arguments are indexed unless some are marked.
+        """Encode the topics and data of a log. Raises ValueError if the arguments do not match the signature.
 
-        Raises ValueError.
+        If no parameter is marked `indexed`, the first three are treated as indexed.
         """
         if len(arguments) != len(self.arguments):
             raise ValueError(f"{self.signature} has {len(self.arguments)} arguments, not {len(arguments)}")
@@ -139,10 +139,11 @@ class EventSignature:
         return (self.topic, *topics), encode([kind for kind, _ in plain], [value for _, value in plain])
 
     def args(self, topics: Sequence[bytes], data: bytes) -> tuple[Any, ...]:
-        """A log's arguments. Unless some are marked, the first ones count as indexed, as many as the log has.
+        """Decode a log's arguments. If no parameter is marked `indexed`, the topics map to the leading parameters.
 
-        Indexed texts, lists and tuples are only available as hashes. Raises ValueError for another event's log, and
-        where a number would count as indexed and an address after it would not: that is hardly ever so.
+        Indexed strings, arrays and tuples are returned as hashes. Raises ValueError for a log of another event. Also
+        raises ValueError if the mapping would index a non-address parameter but not a later address, which is almost
+        always wrong.
         """
         if not topics or topics[0] != self.topic:
             raise ValueError(f"{self.signature!r} is not the signature of this event")
@@ -167,20 +168,20 @@ class EventSignature:
 
 
 def matches(topics: Sequence[bytes], wanted: Sequence[bytes | None]) -> bool:
-    """Whether topics match a filter of eth_getLogs: None matches any, and further topics are allowed."""
+    """Return True if the topics match an `eth_getLogs` filter. None matches any topic; extra topics are allowed."""
     return len(topics) >= len(wanted) and all(
         one is None or one == topic for one, topic in zip(wanted, topics, strict=False)
     )
 
 
 def _decoded(types: Sequence[str], data: bytes) -> tuple[Any, ...]:
-    """Values as their authors handle them."""
+    """Decode ABI data into the Python types that workflow handlers receive."""
     values = decode_loosely(types, data)
     return tuple(_for_authors(type_of(kind), value) for kind, value in zip(types, values, strict=True))
 
 
 def _for_authors(kind: AbiType, value: Any) -> Any:
-    """The value with addresses as text, and arrays as lists."""
+    """Convert a decoded value for handlers: addresses become strings and arrays become lists."""
     if kind.item is not None:
         return [_for_authors(kind.item, one) for one in value]
     if kind.parts:
@@ -201,13 +202,13 @@ def _of_topic(name: str, topic: bytes) -> Any:
 
 
 def _is_hashed(name: str) -> bool:
-    """Whether a topic only has the value's hash."""
+    """Return True if an indexed parameter of this type is logged as a hash."""
     return name in ("string", "bytes") or name.endswith((")", "]"))
 
 
 @lru_cache(1_024)
 def function(written: str) -> FunctionSignature:
-    """Parse "balanceOf(address)(uint256)". Raises ValueError."""
+    """Parse a function signature such as "balanceOf(address)(uint256)". Raises ValueError if it is invalid."""
     name, lists = _parsed(written, 'a function, such as "balanceOf(address)(uint256)"')
     if len(lists) > 2:
         raise ValueError(f"{written!r}: unexpected text after the return types")
@@ -217,7 +218,7 @@ def function(written: str) -> FunctionSignature:
 
 @lru_cache(1_024)
 def event(written: str) -> EventSignature:
-    """Parse "Transfer(address,address,uint256)", with `indexed` after types if needed. Raises ValueError."""
+    """Parse an event signature such as "Paid(uint256,address indexed)". Raises ValueError if it is invalid."""
     name, lists = _parsed(written, 'an event, such as "Transfer(address,address,uint256)"')
     if len(lists) > 1:
         raise ValueError(f"{written!r}: an event has no return types")
@@ -239,7 +240,7 @@ def _signature(name: str, types: Sequence[str]) -> str:
 
 
 def revert_in(data: bytes) -> str:
-    """A refusal in words: the contract's text, or its error's bytes."""
+    """Describe revert data for an error message, using the revert string if present and otherwise the raw bytes."""
     text = function("Error(string)")
     if data.startswith(text.selector):
         try:

@@ -1,4 +1,4 @@
-"""The order of aggregators. Both sides compute it alone, so nobody is elected and nobody is asked."""
+"""Deterministic leader rotation among aggregators. Agents and aggregators each compute it, so there is no election."""
 
 from collections.abc import Sequence
 
@@ -10,16 +10,18 @@ MIN_PATIENCE_S = 3
 MAX_PATIENCE_S = 15
 PATIENCE_SHARE = 20
 ROUND_LOOK_AHEAD = 1
-"""Rounds follow the clock, and a proposer's may run ahead: agents sign proposals up to this many rounds early. So an
-attestation of a later round is false."""
+"""The number of rounds ahead of its own clock for which an agent signs proposals, to tolerate a leader's clock skew. An
+attestation for a later round is invalid.
+"""
 
 
 def submission_order(
     aggregators: Sequence[Address], execution_id: ExecutionId, phase_index: PhaseIndex
 ) -> tuple[Address, ...]:
-    """The aggregators in the order in which they submit this phase: a permutation keyed by its id.
+    """Return the order in which aggregators submit this phase: a permutation keyed by execution ID and phase index.
 
-    The next one steps in after a grace delay; the contract takes the first valid certificate anyway.
+    Each aggregator takes over from its predecessor after a grace period. The contract accepts the first valid
+    certificate regardless of this order.
     """
     if len(aggregators) < 2:
         return tuple(aggregators)
@@ -34,7 +36,7 @@ def submission_order(
 def aggregators_before(
     me: Address, aggregators: Sequence[Address], execution_id: ExecutionId, phase_index: PhaseIndex
 ) -> tuple[Address, ...]:
-    """Those whose turn to submit comes before this one's, which is the last if it is not listed."""
+    """Return the aggregators that precede `me` in the submission order, or all aggregators if `me` is not listed."""
     order = submission_order(aggregators, execution_id, phase_index)
     return order[: order.index(me)] if me in order else order
 
@@ -46,10 +48,10 @@ def proposer(
     round: Round,
     tick: Tick = WHOLE,
 ) -> Address:
-    """The one aggregator that may propose in this round. Raises ValueError without aggregators.
+    """Return the leader, the only aggregator that may propose in this round. Raises ValueError if the list is empty.
 
-    Each tick begins with another one: where ticks are too short for a second round, a dead aggregator costs its
-    share of them and not all.
+    The first leader also rotates with each tick. If ticks are too short for a second round, an offline aggregator then
+    causes only its share of ticks to be missed.
     """
     if not aggregators:
         raise ValueError("the contract lists no aggregator")
@@ -58,14 +60,14 @@ def proposer(
 
 
 def round_patience_s(timeout_s: int) -> int:
-    """Seconds that a round's proposer has before the next round begins, from the phase's own timeout.
+    """Return the round timeout: the seconds that a leader has before the next round begins.
 
-    A twentieth of the timeout leaves room for many lost rounds; the bounds keep short phases from racing
-    through rounds faster than messages travel, and long ones from waiting minutes for a dead proposer.
+    The timeout is a twentieth of the phase timeout, which allows for many failed rounds. The lower bound keeps rounds
+    longer than the message latency. The upper bound limits the wait for an offline leader.
     """
     return max(MIN_PATIENCE_S, min(MAX_PATIENCE_S, timeout_s // PATIENCE_SHARE))
 
 
 def round_at(elapsed_s: float, timeout_s: int) -> Round:
-    """The round that a phase is in this many seconds after it started."""
+    """Return the round that is current `elapsed_s` seconds after the phase started."""
     return Round(int(max(0.0, elapsed_s) // round_patience_s(timeout_s)))

@@ -1,4 +1,4 @@
-"""Turns an author's phases into the definition for the contract."""
+"""Compiles an author's decorated phases into the `WorkflowDefinition` that the contract stores."""
 
 from collections.abc import Sequence
 from fractions import Fraction
@@ -26,12 +26,12 @@ from hourglass.workflow.triggers import condition_of
 from hourglass.workflow.validation import validate
 
 SHORTEST_LIST_BYTES = 3 * WORD
-"""An offset, a length and one item."""
+"""The ABI-encoded size of a one-item list: an offset, a length and the item."""
 POLICIES = {"fail": FailurePolicy.FAIL_EXECUTION, "continue": FailurePolicy.CONTINUE}
 
 
 def compile_workflow(name: str, timeout_s: int, phases: Sequence[Phase[Any]]) -> WorkflowDefinition:
-    """The validated definition. Raises DefinitionError if it can never run."""
+    """Compile and validate a workflow. Raises DefinitionError if the workflow is invalid or could never complete."""
     compiled = tuple(_compiled(phase, phases) for phase in phases)
     definition = WorkflowDefinition(name, compiled, timeout_s)
     validate(definition)
@@ -83,7 +83,7 @@ def _compiled(phase: Phase[Any], phases: Sequence[Phase[Any]]) -> PhaseDefinitio
 def _index(
     phase: Phase[Any], option: str, other: Phase[Any] | str, phases: Sequence[Phase[Any]]
 ) -> PhaseIndex:
-    """The number of the phase that an option names, by its name or as an object."""
+    """Return the index of the phase that `option` refers to, by name or by object. Raises DefinitionError if unknown."""
     for own in phases:
         if own is other or own.name == other:
             return own.index
@@ -96,9 +96,9 @@ def _index(
 
 
 def check_given(given: Any, phase: Phase[Any], whole: WorkflowDefinition) -> Condition:
-    """Check a condition from a phase's code by the rules for conditions in definitions.
+    """Validate a condition returned by a phase's `when` function, using the rules for static conditions.
 
-    Raises DefinitionError.
+    Raises DefinitionError if the condition is invalid.
     """
     try:
         condition = condition_of(given)
@@ -110,7 +110,7 @@ def check_given(given: Any, phase: Phase[Any], whole: WorkflowDefinition) -> Con
 
 
 def _check_condition(phase: Phase[Any], condition: Condition, whole: WorkflowDefinition) -> None:
-    """Raise DefinitionError for a condition that can never hold, as what it waits for does not exist."""
+    """Raise DefinitionError if the condition can never hold because the value or delivery it needs does not exist."""
     compiled = whole.phases[phase.index]
     by_operators = compiled.options.trigger_mode is TriggerMode.OPERATORS
     if by_operators and reads_data(condition) and phase.watch is None and not compiled.dependencies:
@@ -118,16 +118,14 @@ def _check_condition(phase: Phase[Any], condition: Condition, whole: WorkflowDef
             f"phase {phase.name!r}: its condition has no value to compare: add a `watch`, or a phase "
             "in `after` whose result is the value."
         )
-    # A condition that waits for a delivery needs a consumer, and operators who watch for it.
+    # A `delivered` condition requires a consumer contract, and must be checked by operators.
     for awaited in awaited_deliveries(condition):
         index = awaited.phase_index
         waits = f"phase {phase.name!r}: it waits for the delivery of phase number {index}'s result"
         if index not in compiled.dependencies:
             raise DefinitionError(f"{waits}, but does not depend on that phase: add it to `after`.")
         if not by_operators:
-            raise DefinitionError(
-                f'{waits}, which operators see, and no source: leave out `triggered_by="source"`.'
-            )
+            raise DefinitionError(f'{waits}, which only operators can check: remove `triggered_by="source"`.')
         for one in whole.stand_ins(index):
             found = whole.phases[one]
             if found.is_stream:
@@ -148,7 +146,7 @@ def _check_condition(phase: Phase[Any], condition: Condition, whole: WorkflowDef
 
 
 def _check_room(phase: Phase[Any], compiled: PhaseDefinition) -> None:
-    """Each tick's value must fit its share of the series. Otherwise every tick is missed."""
+    """Raise DefinitionError if a series has so many ticks that no list value fits, so every tick would be missed."""
     if not PLANS[compiled.phase_type].ticks or not phase.value_type.is_list:
         return
     schedule = tick_schedule_of(compiled.metadata, 0, compiled.timeout_s)

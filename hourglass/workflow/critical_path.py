@@ -1,6 +1,6 @@
-"""Computes the earliest and latest times of a definition's phases from their timeouts.
+"""Critical-path analysis: computes bounds on phase start and end times from the timeouts.
 
-Only for definitions that `validate` accepts, which have no cycles. The block or two between phases are not counted.
+The definition must have passed `validate`, so that it has no cycles. The one or two blocks between phases are ignored.
 """
 
 from collections.abc import Callable
@@ -14,29 +14,28 @@ from hourglass.workflow.series import tick_schedule_of
 
 @dataclass(frozen=True, slots=True)
 class PhaseWindow:
-    """Seconds after an execution's start."""
+    """A phase's start and end, in seconds after the execution starts."""
 
     starts_s: int
     ends_s: int
 
 
 def latest_spans(definition: WorkflowDefinition) -> tuple[PhaseWindow, ...]:
-    """Each phase's latest start and end, if everything before it takes its full time.
+    """Return each phase's latest start and end, assuming that every attempt uses its full timeout.
 
-    A phase takes its timeout once per attempt. A fallback starts when its phase has used all attempts, and dependents
-    wait for both.
+    A fallback starts after its primary phase has used all attempts, and dependent phases wait for both.
     """
     return _spans(definition, lambda phase: phase.options.attempts * phase.timeout_s, with_fallbacks=True)
 
 
 def earliest_end_s(definition: WorkflowDefinition) -> int:
-    """The least time that all phases need if no series is stopped early, since a series lasts to its last tick."""
+    """Return the minimum duration of an execution, assuming that every series runs to its last tick."""
     spans = _spans(definition, _least_s, with_fallbacks=False)
     return max(span.ends_s for index, span in enumerate(spans) if index not in definition.fallbacks)
 
 
 def longest_s(definition: WorkflowDefinition) -> int:
-    """The longest time that an execution can take."""
+    """Return the maximum duration of an execution, in seconds."""
     return max(span.ends_s for span in latest_spans(definition))
 
 

@@ -1,4 +1,4 @@
-"""The one parser of durations, for decorators, flags and settings. Pure."""
+"""Parses durations such as "1h30m" for decorators, CLI flags and settings."""
 
 import re
 from datetime import timedelta
@@ -16,11 +16,11 @@ UNITS = {
     )
     for name in names.split()
 }
-"""Seconds per unit. Lower case only: elsewhere "1M" is a month."""
+"""Seconds per unit. Units are lowercase only, because other tools read "1M" as one month."""
 NUMBER = r"(?:[0-9]{1,20}(?:\.[0-9]{1,20})?|\.[0-9]{1,20})"
 PART = re.compile(rf"({NUMBER}) *({'|'.join(sorted(UNITS, key=len, reverse=True))})")
 PATTERN = rf"^ *(?:{NUMBER} *|(?:{PART.pattern} *)+)$"
-"""Matches every duration. JSON schemas use it, too."""
+"""A regular expression that matches any valid duration string. Also used in JSON schemas."""
 EXAMPLES = '"30s", "5m", "1h30m" or "7d"'
 
 

@@ -1,6 +1,7 @@
-"""The events of `WorkflowStateMachine`, as frozen values.
+"""The events of the `WorkflowStateMachine` contract, as frozen dataclasses.
 
-`hourglass.workflow.execution.apply` folds them into an execution's state. Names and meanings are the contract's.
+`hourglass.workflow.execution.apply` folds these events into an execution's state. Their names and meanings match the
+contract.
 """
 
 from dataclasses import dataclass
@@ -21,12 +22,12 @@ from hourglass.workflow.identifiers import (
 )
 
 MAX_REWIND_BLOCKS = 256
-"""The least depth of reorgs that followers can undo. `block_time.REWIND` gives more on fast chains."""
+"""The minimum reorg depth that event followers can undo. `block_time.REWIND` gives a greater depth on fast chains."""
 
 
 @dataclass(frozen=True, slots=True)
 class WorkflowRegistered:
-    """A definition was stored. Its phases are read with `Chain.workflow`."""
+    """A workflow definition was registered. Use `Chain.workflow` to read its phases."""
 
     workflow_id: WorkflowId
     creator: Address
@@ -37,7 +38,7 @@ class WorkflowRegistered:
 
 @dataclass(frozen=True, slots=True)
 class WorkflowExecutionStarted:
-    """An execution began; its root phases start in the same transaction."""
+    """An execution started. Its phases without dependencies start in the same transaction."""
 
     execution_id: ExecutionId
     workflow_id: WorkflowId
@@ -47,9 +48,9 @@ class WorkflowExecutionStarted:
 
 @dataclass(frozen=True, slots=True)
 class PhaseStarted:
-    """A phase attempt started, with everything that its signatures commit to.
+    """An attempt of a phase started. The event contains every value that operators' signatures commit to.
 
-    If the attempt first waits for a trigger, the contract logs `ConditionalTriggerSet` instead.
+    If the attempt must first wait for a trigger source, the contract emits `ConditionalTriggerSet` instead.
     """
 
     execution_id: ExecutionId
@@ -60,12 +61,12 @@ class PhaseStarted:
     deadline: ChainTime
     inputs_hash: InputsHash
     waiting: bool = False
-    """Whether it accepts results only after `ConditionalTriggerActivated`."""
+    """True if the attempt accepts results only after `ConditionalTriggerActivated`."""
 
 
 @dataclass(frozen=True, slots=True)
 class ConditionalTriggerActivated:
-    """A source triggered a waiting phase. Its data is now one of the phase's inputs."""
+    """A trigger source activated a waiting phase. The trigger data becomes one of the phase's inputs."""
 
     execution_id: ExecutionId
     phase_index: PhaseIndex
@@ -77,7 +78,7 @@ class ConditionalTriggerActivated:
 
 @dataclass(frozen=True, slots=True)
 class PhaseCompleted:
-    """The contract accepted a certificate. Later phases use `result` as input."""
+    """The contract accepted a certificate for the phase. Dependent phases receive `result` as input."""
 
     execution_id: ExecutionId
     phase_index: PhaseIndex
@@ -91,8 +92,11 @@ class PhaseCompleted:
 
 @dataclass(frozen=True, slots=True)
 class PhaseFailed:
-    """A phase could not start: its operator set has no usable table, or earlier results rule out its condition. `error`
-    is the contract's error."""
+    """A phase could not start, because its operator set has no usable table or earlier results make its condition
+    false.
+
+    `error` is the contract's custom error.
+    """
 
     execution_id: ExecutionId
     phase_index: PhaseIndex
@@ -102,7 +106,7 @@ class PhaseFailed:
 
 @dataclass(frozen=True, slots=True)
 class PhaseTimedOut:
-    """The contract was told that an active phase's deadline had passed."""
+    """The contract recorded that an active phase missed its deadline."""
 
     execution_id: ExecutionId
     phase_index: PhaseIndex
@@ -112,9 +116,9 @@ class PhaseTimedOut:
 
 @dataclass(frozen=True, slots=True)
 class PhaseSkipped:
-    """The condition did not hold by the deadline, and the workflow continues without the phase.
+    """A phase was skipped because its condition did not hold by the deadline. The execution continues.
 
-    A phase that never started was skipped at once, since earlier results rule out its condition.
+    If earlier results already make the condition false, the phase is skipped without starting.
     """
 
     execution_id: ExecutionId
@@ -124,7 +128,7 @@ class PhaseSkipped:
 
 @dataclass(frozen=True, slots=True)
 class PhaseFellBack:
-    """A phase failed finally, and its fallback starts next."""
+    """A phase failed with no attempts left, and its fallback phase starts next."""
 
     execution_id: ExecutionId
     phase_index: PhaseIndex
@@ -133,7 +137,7 @@ class PhaseFellBack:
 
 @dataclass(frozen=True, slots=True)
 class PhaseGivenUp:
-    """A phase failed finally, and its dependents continue without its result."""
+    """A phase failed with no attempts left, and its dependents continue without its result."""
 
     execution_id: ExecutionId
     phase_index: PhaseIndex
@@ -141,14 +145,14 @@ class PhaseGivenUp:
 
 @dataclass(frozen=True, slots=True)
 class WorkflowCompleted:
-    """All phases have ended."""
+    """The execution completed: all of its phases are resolved."""
 
     execution_id: ExecutionId
 
 
 @dataclass(frozen=True, slots=True)
 class WorkflowFailed:
-    """The execution ended without completing: a phase timed out or could not start."""
+    """The execution failed because a phase timed out or could not start."""
 
     execution_id: ExecutionId
     phase_index: PhaseIndex
@@ -183,7 +187,7 @@ WorkflowEvent = WorkflowRegistered | ExecutionEvent
 
 @dataclass(frozen=True, slots=True)
 class LoggedEvent:
-    """An event with its position; (block, log_index) orders all events of one chain."""
+    """An event and its position on the chain. Events are totally ordered by (block, log_index)."""
 
     block: BlockNumber
     block_hash: bytes

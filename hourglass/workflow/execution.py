@@ -1,7 +1,7 @@
-"""The state of one execution, as its events leave it.
+"""The state of one execution, derived from contract events.
 
-The contract decides; this only follows. Restart means folding again, a reorg means folding again from an
-earlier block, and the result equals the contract's own state. `startable` tells what it starts next.
+The contract is the source of truth, and this module mirrors it. After a restart or a reorg, replaying the events
+reproduces the contract's state.
 """
 
 from collections.abc import Mapping
@@ -29,41 +29,44 @@ from hourglass.workflow.identifiers import Address, ChainTime, ExecutionId, Phas
 
 
 class PhaseStatus(IntEnum):
-    """A phase's status. The numbers are the contract's."""
+    """The status of a phase. The values match the contract's enum."""
 
     PENDING = 0
-    """Waits for the phases it depends on, or to stand in for another one."""
+    """The phase is waiting for its dependencies or, if it is a fallback, for its primary phase to fail."""
     ACTIVE = 1
-    """Open: operators work and sign, a result is taken until the deadline."""
+    """Operators are executing the phase, and the contract accepts a result until the deadline."""
     COMPLETED = 2
     """A certified result is on-chain."""
     FAILED = 3
-    """It could not start: its operator set had no usable stake table, or earlier results rule its condition out."""
+    """The phase could not start: its operator set had no usable table, or earlier results make its condition false."""
     CONDITIONAL_WAITING = 4
-    """Waits for a source to show that its condition holds."""
+    """The phase is waiting for a trigger source to prove that its condition holds."""
     TIMED_OUT = 5
-    """The deadline passed without a certificate. Computed from the clock, never waited for."""
+    """The deadline passed without a certificate. Nodes derive this status from block time without waiting for an event.
+    """
     SKIPPED = 6
-    """Its condition did not hold by the deadline, or earlier results rule it out; the definition goes on without it."""
+    """The condition did not hold by the deadline, or earlier results make it false. The execution continues without the
+    phase.
+    """
 
 
 class ExecutionStatus(IntEnum):
-    """An execution's status. The numbers are the contract's."""
+    """The status of an execution. The values match the contract's enum."""
 
     NONE = 0
-    """The contract does not know it."""
+    """The contract has no execution with this ID."""
     RUNNING = 1
-    """At least one phase is open."""
+    """At least one phase is active or waiting for a trigger."""
     COMPLETED = 2
-    """Every phase is resolved: completed, skipped, or given up as its definition says."""
+    """Every phase is resolved: it completed, was skipped, or failed under a policy that lets the execution continue."""
     FAILED = 3
-    """A phase failed for good, or the overall deadline passed: no further result is taken."""
+    """A phase failed permanently, or the execution's deadline passed. The contract accepts no more results."""
     CANCELLED = 4
-    """Its initiator ended it."""
+    """The initiator cancelled the execution."""
 
 
 OPEN = frozenset({PhaseStatus.ACTIVE, PhaseStatus.CONDITIONAL_WAITING})
-"""The statuses that end at the deadline."""
+"""The statuses of an attempt in progress, which ends at its deadline."""
 
 TRANSITIONS: Mapping[PhaseStatus, frozenset[PhaseStatus]] = MappingProxyType(
     {
@@ -72,14 +75,14 @@ TRANSITIONS: Mapping[PhaseStatus, frozenset[PhaseStatus]] = MappingProxyType(
         PhaseStatus.CONDITIONAL_WAITING: frozenset(
             {PhaseStatus.ACTIVE, PhaseStatus.TIMED_OUT, PhaseStatus.SKIPPED}
         ),
-        # Another attempt, or none for want of a table.
+        # The next attempt starts, or fails to start because there is no usable operator table.
         PhaseStatus.TIMED_OUT: OPEN | {PhaseStatus.FAILED},
         PhaseStatus.COMPLETED: frozenset(),
         PhaseStatus.FAILED: frozenset(),
         PhaseStatus.SKIPPED: frozenset(),
     }
 )
-"""Every step that a phase can take. Nothing else is ever stored, by the contract or by us."""
+"""The allowed phase status transitions, both in the contract and in this mirror."""
 
 EXECUTION_TRANSITIONS: Mapping[ExecutionStatus, frozenset[ExecutionStatus]] = MappingProxyType(
     {
@@ -92,36 +95,36 @@ EXECUTION_TRANSITIONS: Mapping[ExecutionStatus, frozenset[ExecutionStatus]] = Ma
         ExecutionStatus.CANCELLED: frozenset(),
     }
 )
-"""Every step that an execution can take."""
+"""The allowed execution status transitions."""
 
 
 class IllegalTransitionError(ValueError):
-    """Events that no contract of ours emits in this order: another contract, or blocks were skipped."""
+    """The state machine never emits events in this order. Either the contract is wrong or blocks were skipped."""
 
 
 @dataclass(frozen=True, slots=True)
 class PhaseState:
-    """One phase of one execution. `started` is None until an attempt opened, `completed` until its end."""
+    """The state of one phase in one execution. `started` and `completed` are None until those events occur."""
 
     status: PhaseStatus = PhaseStatus.PENDING
     started: PhaseStarted | None = None
-    """The latest attempt, with the inputs' hash as it is now."""
+    """The start event of the latest attempt, with `inputs_hash` updated after a trigger."""
     completed: PhaseCompleted | None = None
     trigger_data: bytes | None = None
-    """What a source opened its gate with."""
+    """The data with which a trigger source activated the phase."""
     given_up: bool = False
-    """It failed for good, and its dependents go on without it."""
+    """True if the phase failed permanently and its dependents continue without its result."""
     fallback: PhaseIndex | None = None
-    """It failed for good, and this one stands in for it."""
+    """The fallback phase that replaced this phase after it failed permanently."""
 
 
 NOT_STARTED = PhaseState()
-"""The state of a phase to which nothing has happened."""
+"""The initial state of every phase."""
 
 
 @dataclass(frozen=True, slots=True)
 class ExecutionState:
-    """One run. `phases` holds only those that something happened to; the others are PENDING."""
+    """The state of one execution. `phases` contains only phases that have events; all other phases are PENDING."""
 
     execution_id: ExecutionId
     workflow_id: WorkflowId
@@ -131,27 +134,27 @@ class ExecutionState:
     phases: Mapping[PhaseIndex, PhaseState] = field(default_factory=dict)
 
     def phase(self, index: PhaseIndex) -> PhaseState:
-        """The phase's state; PENDING if nothing happened to it yet."""
+        """Return the state of a phase, which is PENDING if the phase has no events yet."""
         return self.phases.get(index, NOT_STARTED)
 
     @property
     def open_phases(self) -> tuple[PhaseIndex, ...]:
-        """The phases with an attempt that has not ended, deadlines aside."""
+        """The phases with an attempt in progress, including attempts past their deadline but not yet marked timed out."""
         if self.status is not ExecutionStatus.RUNNING:
             return ()
         return tuple(sorted(i for i, phase in self.phases.items() if phase.status in OPEN))
 
     def is_resolved(self, index: PhaseIndex) -> bool:
-        """Does nobody wait for this phase any longer? It completed, was skipped or given up, or its fallback was."""
+        """Return True if dependents may start: the phase or its fallback completed, was skipped or was given up."""
         phase = self.phase(index)
         if phase.fallback is not None:
             return self.is_resolved(phase.fallback)
         return phase.given_up or phase.status in (PhaseStatus.COMPLETED, PhaseStatus.SKIPPED)
 
     def results(self, indices: tuple[PhaseIndex, ...]) -> tuple[tuple[PhaseIndex, bytes | None], ...]:
-        """The results of these phases, a fallback's in its phase's place; None of one that ended without.
+        """Return the results of these phases, substituting fallback results. A phase without a result maps to None.
 
-        Raises IllegalTransitionError for a phase that is not resolved.
+        Raises IllegalTransitionError if a phase is not resolved.
         """
         return tuple((index, self._result(index)) for index in indices)
 
@@ -165,9 +168,9 @@ class ExecutionState:
 
 
 def apply(execution: ExecutionState | None, event: ExecutionEvent) -> ExecutionState:
-    """The execution after one more of its events; None before the first.
+    """Return the execution's state after `event`. Pass None as the state for the first event.
 
-    Raises IllegalTransitionError for an event that cannot follow.
+    Raises IllegalTransitionError if the event is not valid in the current state.
     """
     match event:
         case WorkflowExecutionStarted(execution_id, workflow_id, initiator, payload):
@@ -190,7 +193,7 @@ def apply(execution: ExecutionState | None, event: ExecutionEvent) -> ExecutionS
 def _with(
     execution: ExecutionState, status: ExecutionStatus, phases: Mapping[PhaseIndex, PhaseState]
 ) -> ExecutionState:
-    """The execution with other fields. `dataclasses.replace` takes ten times longer."""
+    """Copy the execution with a new status and phases. This is ten times faster than `dataclasses.replace`."""
     return ExecutionState(
         execution.execution_id, execution.workflow_id, execution.initiator, execution.payload, status, phases
     )
@@ -255,7 +258,7 @@ def _move(
 
 
 def _settle(phase: PhaseState, event: PhaseEvent, **changes: object) -> PhaseState:
-    """A phase that failed for good stays what it is; what follows from it is decided here, once."""
+    """Record the outcome of a failed phase's failure policy, once, without changing the phase's status."""
     if phase.status not in (PhaseStatus.TIMED_OUT, PhaseStatus.FAILED):
         raise IllegalTransitionError(f"phase {event.phase_index} is given up while {phase.status.name}")
     if phase.given_up or phase.fallback is not None:
@@ -270,9 +273,9 @@ def _end(execution: ExecutionState, status: ExecutionStatus) -> ExecutionState:
 
 
 def startable(execution: ExecutionState, definition: WorkflowDefinition) -> tuple[PhaseIndex, ...]:
-    """The PENDING phases whose dependencies are all resolved: what the contract starts next.
+    """Return the PENDING phases whose dependencies are all resolved. The contract starts these phases next.
 
-    Fallbacks are not among them: they start when the phase that they stand in for has failed.
+    Fallback phases are excluded, because they start only when their primary phase fails.
     """
     if execution.status is not ExecutionStatus.RUNNING:
         return ()
@@ -287,7 +290,7 @@ def startable(execution: ExecutionState, definition: WorkflowDefinition) -> tupl
 
 
 def status_at(phase: PhaseState, now: ChainTime) -> PhaseStatus:
-    """The phase's status by the chain's clock: an open phase past its deadline is TIMED_OUT already."""
+    """Return the phase's status at block time `now`. An open phase past its deadline counts as TIMED_OUT."""
     if phase.status in OPEN and phase.started is not None and now > phase.started.deadline:
         return PhaseStatus.TIMED_OUT
     return phase.status

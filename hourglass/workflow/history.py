@@ -1,7 +1,7 @@
-"""All executions of one state machine, with enough memory to take back what a reorg removed.
+"""An in-memory index of one state machine's executions that supports rollback after a reorg.
 
-It grows both ways: by new events, and by earlier ones, read while the new ones are followed already. Of an execution
-whose start has not been read it knows which attempts are open, and no more.
+The history grows in both directions: new events are appended while older events are backfilled. If an execution's start
+event has not been backfilled yet, only its open attempts are known.
 """
 
 import pickle
@@ -40,19 +40,20 @@ from hourglass.workflow.execution import (
 from hourglass.workflow.identifiers import BlockNumber, ExecutionId, PhaseIndex, WorkflowId
 
 FAST = 1
-"""Higher levels of compression save next to nothing."""
+"""The zlib compression level. Higher levels save almost no space."""
 WINDOW_BITS, MEMORY_LEVEL = 14, 7
-"""Compression refers 16 kB back. To allocate more would take longer than to compress."""
+"""zlib parameters for a 16 kB window. Allocating a larger window would take longer than the compression itself."""
 LATEST = 8
-"""Executions that stay unpacked for the next question: mostly it is about the same one."""
+"""The number of decompressed executions to cache. Consecutive lookups usually concern the same execution."""
 
 Logged = tuple[BlockNumber, ExecutionEvent]
 
 
 class PackedEvents(Sequence[Logged]):
-    """Events in their order, each with its block.
+    """A compressed sequence of (block, event) pairs.
 
-    `like`: the `plain` form of similar ones. What both have, such as addresses, takes no memory again.
+    `like` is a zlib preset dictionary: the serialized events of a similar execution. Shared data, such as addresses,
+    then takes no extra memory.
     """
 
     __slots__ = ("_data", "_like")
@@ -72,7 +73,7 @@ class PackedEvents(Sequence[Logged]):
 
     @property
     def phases(self) -> Mapping[PhaseIndex, PhaseState]:
-        """The execution's phases, as the events leave them."""
+        """The phase states that result from replaying the events."""
         return _fold(self._data, self._like)
 
     @overload
@@ -95,8 +96,8 @@ class PackedEvents(Sequence[Logged]):
 
 
 def plain(events: Iterable[Logged]) -> bytes:
-    """The events as bytes that are not compressed."""
-    # Frozen dataclasses with slots pickle themselves much more slowly.
+    """Serialize events to uncompressed bytes."""
+    # Pickle plain tuples, because pickling frozen dataclasses with slots is much slower.
     rows = [
         (block, type(event), [getattr(event, name) for name in event.__slots__]) for block, event in events
     ]
@@ -105,7 +106,7 @@ def plain(events: Iterable[Logged]) -> bytes:
 
 @lru_cache(LATEST)
 def _unpack(data: bytes, like: bytes) -> tuple[Logged, ...]:
-    # The data never leaves this process, so nobody else can have written it.
+    # Unpickling is safe here, because the data never leaves this process.
     rows = pickle.loads(zlib.decompressobj(zdict=like).decompress(data))
     return tuple([(block, kind(*values)) for block, kind, values in rows])
 
@@ -119,7 +120,7 @@ def _fold(data: bytes, like: bytes) -> Mapping[PhaseIndex, PhaseState]:
 
 
 class PackedPhases(Mapping[PhaseIndex, PhaseState]):
-    """The phases of an execution, as its packed events leave them."""
+    """A read-only mapping of phase states, computed on demand from compressed events."""
 
     __slots__ = ("_events",)
 
@@ -137,53 +138,53 @@ class PackedPhases(Mapping[PhaseIndex, PhaseState]):
 
 
 SIMILAR = 1_000
-"""Executions that are packed like the same earlier one."""
+"""The number of executions that are compressed with one preset dictionary before it is replaced."""
 MAX_LIKE_BYTES = 2**WINDOW_BITS
-"""Compression refers no further back."""
+"""The maximum size of the preset dictionary, which equals the zlib window size."""
 
 
 class RewindError(ValueError):
-    """A reorg reaches further back than is remembered."""
+    """A reorg is deeper than the retained history can undo."""
 
 
 @dataclass(slots=True)
 class History:
-    """The fold over every execution, and which of them changed in the latest `rewind_blocks`."""
+    """The state of all executions, with a change log of the last `rewind_blocks` blocks for undoing reorgs."""
 
     executions: dict[ExecutionId, ExecutionState] = field(default_factory=dict)
-    """The executions, in the order of their starts."""
+    """All known executions, in start order."""
     running: dict[ExecutionId, ExecutionState] = field(default_factory=dict)
-    """The executions that still run: all that anybody has to look at after each block."""
+    """The executions that are still running. Only these need to be checked after each block."""
     events: dict[ExecutionId, Sequence[Logged]] = field(default_factory=dict)
-    """What each was folded from, in order, for whoever wants to know when. Packed once it has ended."""
+    """Each execution's events in order, with block numbers. Compressed once the execution has ended."""
     most_ended: float = float("inf")
-    """How many of the latest ended executions are kept, besides those that a reorg may bring back."""
+    """The maximum number of ended executions to keep. Executions within reorg depth are always kept."""
     most_bytes: float = float("inf")
-    """The size of the packed events that are kept, with the same exception."""
+    """The maximum total size of compressed events. Executions within reorg depth are always kept."""
     names: dict[WorkflowId, str] = field(default_factory=dict)
-    """The names of workflows. A reorg takes none back: an id names its workflow for ever."""
+    """Workflow names by ID. Entries survive reorgs, because a workflow ID is derived from the name."""
     is_whole: bool = True
-    """Is all that came before known? Otherwise there may be events of executions whose start has not been read."""
+    """True if the backfill is complete. Otherwise events may belong to executions whose start has not been read."""
     unread: dict[ExecutionId, dict[PhaseIndex, PhaseStarted]] = field(default_factory=dict)
-    """Executions whose start has not been read, with their open attempts."""
+    """The open attempts of executions whose start event has not been read."""
     rewind_blocks: int = field(default=MAX_REWIND_BLOCKS, kw_only=True)
     """The depth of reorgs that can be undone."""
     _seen: dict[PhaseStarted, BlockNumber] = field(default_factory=dict)
-    """Attempts that the contract said are open, and where they started."""
+    """Open attempts that were read from contract state, with the blocks in which they started."""
     _changed: deque[tuple[BlockNumber, ExecutionId]] = field(default_factory=deque)
     _forgotten_through: BlockNumber = BlockNumber(-1)
     _ended: list[tuple[BlockNumber, ExecutionId]] = field(default_factory=list)
     """The ended executions in order, each with the block in which it ended."""
     _packed: int = 0
-    """How often events were packed."""
+    """The number of times that events have been compressed."""
     _packed_bytes: int = 0
     _like: bytes = b""
-    """An execution that has ended lately, and that most others resemble."""
+    """The zlib preset dictionary: the serialized events of a recently ended execution."""
     _shared: dict[Any, Any] = field(default_factory=dict)
-    """Ids that many executions have, each once in memory."""
+    """Interned workflow IDs and initiator addresses, which many executions share."""
 
     def add(self, block: BlockNumber, event: WorkflowEvent) -> None:
-        """One more event, the newest. Raises IllegalTransitionError for one that cannot follow."""
+        """Append a new event. Raises IllegalTransitionError if it is not valid in the execution's current state."""
         if isinstance(event, WorkflowRegistered):
             self.names[event.workflow_id] = event.name
             return
@@ -202,7 +203,7 @@ class History:
         self._forget_oldest(block)
 
     def add_earlier(self, events: Sequence[tuple[BlockNumber, WorkflowEvent]]) -> None:
-        """What happened right before all that is known, in order. Raises IllegalTransitionError if it cannot have."""
+        """Backfill the events that directly precede the known history. Raises IllegalTransitionError on a conflict."""
         found: dict[ExecutionId, list[Logged]] = {}
         for block, event in events:
             if isinstance(event, WorkflowRegistered):
@@ -219,17 +220,17 @@ class History:
             self._forget_oldest(max(events[-1][0], self._changed[-1][0] if self._changed else BlockNumber(0)))
 
     def add_open(self, block: BlockNumber, started: PhaseStarted) -> None:
-        """An attempt that the contract has open, and that started in this block. Events that are known say more."""
+        """Record an open attempt read from contract state. Ignored if the execution's start event is already known."""
         if started.execution_id not in self.executions:
             self._seen[started] = block
             self.unread[started.execution_id] = self._open_in(started.execution_id)
 
     def rewind(self, first_removed: BlockNumber) -> None:
-        """Forget everything from this block on. Raises RewindError if that is further back than is kept."""
+        """Undo all events from block `first_removed` on. Raises RewindError if the change log is not deep enough."""
         if first_removed <= self._forgotten_through:
             raise RewindError(f"block {first_removed} is more than {self.rewind_blocks} blocks back")
         self._ended = [one for one in self._ended if one[0] < first_removed]
-        # A dictionary, since sets have an order of their own in every process.
+        # Use a dict as an ordered set, because set iteration order differs between processes.
         changed = {one.execution_id: None for one, block in self._seen.items() if block >= first_removed}
         self._seen = {one: block for one, block in self._seen.items() if block < first_removed}
         while self._changed and self._changed[-1][0] >= first_removed:
@@ -239,7 +240,7 @@ class History:
 
     @property
     def open_attempts(self) -> Iterator[PhaseStarted]:
-        """Every phase attempt that the chain has open, as far as events tell, with its gate open or closed."""
+        """All attempts that are open according to the known events, including those waiting for a trigger."""
         for execution in self.running.values():
             for phase in execution.phases.values():
                 if phase.status in OPEN and phase.started is not None:
@@ -248,24 +249,24 @@ class History:
             yield from attempts.values()
 
     def knows(self, started: PhaseStarted) -> bool:
-        """Does this attempt stand, open or over?"""
+        """Return True if this is the phase's latest known attempt, whether or not it has ended."""
         execution = self.executions.get(started.execution_id)
         if execution is not None:
             return execution.phase(started.phase_index).started == started
         return self.unread.get(started.execution_id, {}).get(started.phase_index) == started
 
     def trigger_data(self, execution_id: ExecutionId, index: PhaseIndex) -> bytes | None:
-        """What a source has opened the phase's gate with; None if no event that is known tells."""
+        """Return the data with which a trigger source activated the phase, or None if no such event is known."""
         found = None
         for _, event in self.events.get(execution_id, ()):
             if isinstance(event, ConditionalTriggerActivated) and event.phase_index == index:
                 found = event.data
         return found
 
-    # ── How ───────────────────────────────────────────────────────────────────────────────────────────
+    # ── Internals ──
 
     def _fold(self, which: ExecutionId, events: list[Logged]) -> None:
-        """Make the execution's state anew from all of its events that are known."""
+        """Rebuild an execution's state by replaying its known events."""
         self.running.pop(which, None)
         self.unread.pop(which, None)
         self._set_events(which, events)
@@ -296,7 +297,9 @@ class History:
         self.events[which] = events
 
     def _store(self, which: ExecutionId, execution: ExecutionState, block: BlockNumber) -> None:
-        """Store an execution with all its events. `block`: that of the latest event."""
+        """Store an execution's state, and compress its events if it has ended. `block` is the block of its latest
+        event.
+        """
         before = self.executions.get(which)
         if execution.status is ExecutionStatus.RUNNING:
             self.executions[which] = self.running[which] = execution
@@ -332,7 +335,10 @@ class History:
 def open_attempts(
     events: Iterable[ExecutionEvent], before: dict[PhaseIndex, PhaseStarted]
 ) -> dict[PhaseIndex, PhaseStarted]:
-    """The attempts that are open after these events of one execution, which may begin anywhere. `before`: at first."""
+    """Return the attempts that are open after `events`, given the attempts that were open `before`.
+
+    The events belong to one execution and may start at any point in it.
+    """
     found = dict(before)
     for event in events:
         match event:

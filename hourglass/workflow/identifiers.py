@@ -1,4 +1,4 @@
-"""Ids and units, each with its own type so that they can't be mixed up."""
+"""Distinct types for identifiers and units, so that the type checker catches mix-ups."""
 
 from functools import lru_cache
 from typing import NewType
@@ -8,63 +8,70 @@ from hourglass.common.keccak import keccak
 ADDRESS_BYTES = 20
 WORD_BYTES = 32
 MAX_SPELLED = 4_096
-"""Cached address texts: each needs a hash, and a node writes few addresses very often."""
+"""The size of the address string caches. Each checksum costs a hash, and nodes format the same addresses repeatedly."""
 
 ChainId = NewType("ChainId", int)
 WorkflowId = NewType("WorkflowId", bytes)
-"""32 bytes: keccak256(abi.encode(chainId, stateMachine, creator, keccak256(name), version))."""
+"""A 32-byte workflow ID: keccak256(abi.encode(chainId, stateMachine, creator, keccak256(name), version))."""
 ExecutionId = NewType("ExecutionId", bytes)
-"""32 bytes, assigned by the contract when an execution starts."""
+"""A 32-byte execution ID, assigned by the contract when the execution starts."""
 PhaseIndex = NewType("PhaseIndex", int)
 Attempt = NewType("Attempt", int)
-"""Counts from 1."""
+"""The number of a phase attempt, starting at 1."""
 Tick = NewType("Tick", int)
-"""0 is the whole phase; ticks of a CONTINUOUS phase count from 1."""
+"""The number of a tick in a CONTINUOUS phase, starting at 1. Tick 0 denotes the phase as a whole."""
 Round = NewType("Round", int)
-"""0 where honest operators compute the same bytes; counts proposals otherwise."""
+"""The number of a proposal round. Deterministic phases use round 0, except during speculative execution."""
 ReferenceTimestamp = NewType("ReferenceTimestamp", int)
-"""Unix seconds. Identifies a table of an operator set."""
+"""The Unix timestamp that identifies one version of an operator set's table."""
 ChainTime = NewType("ChainTime", int)
-"""Unix seconds by block timestamp: the only clock for deadlines."""
+"""A block timestamp in Unix seconds. All deadlines use this clock."""
 BlockNumber = NewType("BlockNumber", int)
 SETTLED_DEPTH = 64
-"""The least depth from which blocks are read by number. `block_time.SETTLED` gives more on fast chains."""
+"""The minimum depth at which blocks are safe to read by number. `block_time.SETTLED` is deeper on fast chains."""
 BasisPoints = NewType("BasisPoints", int)
-"""Hundredths of a per cent of stake, 0 to 10,000."""
+"""A share in hundredths of a percent, from 0 to 10,000."""
 StakeWeight = NewType("StakeWeight", int)
 """An operator's weight in EigenLayer's operator tables, uint256."""
 InputsHash = NewType("InputsHash", bytes)
 MessageHash = NewType("MessageHash", bytes)
-"""32 bytes: what a certificate is about. Operators sign the digest, not this."""
+"""The 32-byte message that a certificate attests to. Operators sign a `Digest` derived from it."""
 Digest = NewType("Digest", bytes)
-"""32 bytes: what an operator's BLS key signs."""
+"""The 32-byte digest that an operator's BLS key signs."""
 TxHash = NewType("TxHash", bytes)
 
 
 class ChecksumError(ValueError):
-    """An address whose capital letters are not its own (EIP-55): a digit is wrong."""
+    """A mixed-case address has an invalid EIP-55 checksum, which indicates a typo."""
 
 
 class Address(bytes):
-    """An EVM address as its 20 bytes, so that different spellings are equal.
+    """An EVM address, stored as 20 bytes so that comparisons ignore letter case.
 
-    `str()` gives the EIP-55 checksummed form.
+    `str()` returns the EIP-55 checksummed form.
     """
 
     __slots__ = ()
 
     def __new__(cls, raw: bytes) -> "Address":
-        """An address from its 20 bytes. Raises ValueError for another length."""
+        """Create an address from 20 bytes. Raises ValueError for any other length."""
         if len(raw) != ADDRESS_BYTES:
             raise ValueError(f"an address has {ADDRESS_BYTES} bytes, not {len(raw)}")
         return super().__new__(cls, raw)
 
     @classmethod
     def parse(cls, text: "str | Address") -> "Address":
-        """An address from hexadecimal with 0x; another Address is returned as it is. Raises ValueError, also for a
-        wrong checksum (EIP-55).
+        """Parse a hexadecimal address.
 
-        All lower-case or all upper-case text has no checksum.
+        Args:
+            text: A "0x"-prefixed string, or an `Address`, which is returned unchanged. The EIP-55 checksum is verified
+                unless the digits are all lowercase or all uppercase.
+
+        Returns:
+            The address.
+
+        Raises:
+            ValueError: The string is malformed or its checksum is invalid.
         """
         if isinstance(text, cls):
             return text
@@ -97,11 +104,11 @@ def _checksummed(raw: bytes) -> str:
 
 
 ZERO_ADDRESS = Address(bytes(ADDRESS_BYTES))
-"""What contracts have in place of an address that is not set."""
+"""The zero address, which contracts use to mean "not set"."""
 
 
 def address_in(value: object) -> Address:
-    """An address from its 20 bytes or its text. Raises ValueError, also for a wrong checksum (EIP-55)."""
+    """Convert 20 bytes or a hex string to an `Address`. Raises ValueError if it is malformed or fails its checksum."""
     if isinstance(value, bytes) and len(value) == ADDRESS_BYTES:
         return Address(value)
     if isinstance(value, str):
@@ -125,13 +132,13 @@ class OperatorSetId(tuple[Address, int]):
     __slots__ = ()
 
     def __new__(cls, avs: Address, number: int) -> "OperatorSetId":
-        """Raises ValueError unless `number` is a uint32."""
+        """Create an operator set ID. Raises ValueError unless `number` fits in a uint32."""
         if not 0 <= number < 2**32:
             raise ValueError(f"an operator set's number is a uint32: {number}")
         return super().__new__(cls, (avs, number))
 
     def __getnewargs__(self) -> tuple[Address, int]:
-        """The arguments with which `pickle` and `copy` make it again."""
+        """Return the constructor arguments for `pickle` and `copy`."""
         return self.avs, self.number
 
     @property
@@ -141,7 +148,7 @@ class OperatorSetId(tuple[Address, int]):
 
     @property
     def number(self) -> int:
-        """The number within the AVS."""
+        """The operator set's number within its AVS."""
         return self[1]
 
     @property

@@ -1,4 +1,4 @@
-"""Finds a schedule's due occurrences by the rules of the contract `TimedSchedule`. Pure."""
+"""Computes when a schedule is due, using the same rules as the `TimedSchedule` contract."""
 
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -10,24 +10,27 @@ from hourglass.workflow.schedules import Cron, Schedule
 MINUTE_S = 60
 MINUTES_OF_DAY = 1_440
 MAX_DAYS = 366 * 40
-"""The days to search: within them any existing date falls on each day of the week."""
+"""The search horizon in days. Within 40 years, every valid date falls on every day of the week."""
 FIRST_DAY = date(1970, 1, 1).toordinal()
 MAX_REMEMBERED = 64
-"""Cron expressions whose minutes are cached."""
+"""The number of cron expressions whose matching minutes are cached."""
 
 
 @dataclass(frozen=True, slots=True)
 class NextOccurrence:
-    """The occurrence to start now, or the next one."""
+    """The occurrence of a schedule that is due now or, if there is none, the next occurrence."""
 
     at: int | None
-    """The time of an occurrence that can start now; None: there is none."""
+    """The time of the occurrence that is due now, or None if none is due."""
     later: int | None = None
-    """The time of the next occurrence if none can start now; None: there are no more."""
+    """The time of the next occurrence. None if an occurrence is due now or the schedule has ended."""
 
 
 def due(one: Schedule, next_at: int | None, now: int) -> NextOccurrence:
-    """`next_at`: the earliest occurrence that was neither started nor skipped; None: there are no more."""
+    """Return the occurrence that is due at `now`, or the next one.
+
+    `next_at` is the earliest occurrence that has been neither started nor skipped, or None if the schedule has ended.
+    """
     if one.runs == 0 or next_at is None:
         return NextOccurrence(None)
     if next_at > now:
@@ -41,7 +44,7 @@ def due(one: Schedule, next_at: int | None, now: int) -> NextOccurrence:
 
 
 def following(one: Schedule, after: int) -> int | None:
-    """The first occurrence after this second. Intervals count from `first_at`."""
+    """Return the first occurrence later than `after`, or None if there is none. Intervals start at `first_at`."""
     if one.interval_s:
         passed = 0 if after < one.first_at else (after - one.first_at) // one.interval_s + 1
         found: int | None = one.first_at + passed * one.interval_s
@@ -52,7 +55,7 @@ def following(one: Schedule, after: int) -> int | None:
 
 
 def _latest(one: Schedule, now: int) -> int:
-    """The last occurrence up to now. At least one must exist."""
+    """Return the last occurrence at or before `now`. The caller must ensure that one exists."""
     until = min(now, one.ends_at - 1) if one.ends_at else now
     if one.interval_s:
         return until - (until - one.first_at) % one.interval_s
@@ -61,7 +64,7 @@ def _latest(one: Schedule, now: int) -> int:
 
 
 def _from(cron: Cron, minute: int) -> Iterator[int]:
-    """Occurrences from this minute on, counted since 1970."""
+    """Yield occurrence times in ascending order, starting at `minute` (minutes since the Unix epoch)."""
     first, in_day = divmod(minute, MINUTES_OF_DAY)
     for day in range(first, first + MAX_DAYS + 1):
         if _includes(cron, day):
@@ -70,7 +73,7 @@ def _from(cron: Cron, minute: int) -> Iterator[int]:
 
 
 def _back_from(cron: Cron, minute: int) -> Iterator[int]:
-    """Occurrences up to this minute, the latest first."""
+    """Yield occurrence times in descending order, starting at `minute` (minutes since the Unix epoch)."""
     first, in_day = divmod(minute, MINUTES_OF_DAY)
     for day in range(first, -1, -1):
         if _includes(cron, day):
@@ -93,7 +96,7 @@ def _second(day: int, minute: int) -> int:
 
 @lru_cache(MAX_REMEMBERED)
 def _minutes(cron: Cron) -> tuple[int, ...]:
-    """The included minutes of a day."""
+    """Return the minutes of the day that match the cron expression."""
     return tuple(
         hour * 60 + minute
         for hour in range(24)

@@ -1,4 +1,4 @@
-"""Parses what authors may write for a threshold, a time or a handler's type."""
+"""Parses and validates the arguments of phase decorators, such as thresholds, durations and addresses."""
 
 import inspect
 import re
@@ -19,14 +19,14 @@ PERCENT = re.compile(r"\s*(\d+(?:\.\d+)?)\s*%\s*")
 BASIS_POINTS_PER_PERCENT = 100
 ANY_STAKE = "none"
 LEAST_BARE = 100
-"""A lower number is probably a percentage without its sign: 67 for "67%" would let 0.67 % decide."""
+"""Integer thresholds from 1 up to this value are rejected as likely percentages: 67 would mean 0.67%, not 67%."""
 
 Duration = str | int | timedelta
-"""A time as authors write it: "1h30m", seconds, or a timedelta."""
+"""A duration: a string such as "1h30m", a number of seconds, or a timedelta."""
 
 
 def basis_points(threshold: str | int, where: str) -> BasisPoints:
-    """Basis points from "66.67%", 6667 or "none". Raises DefinitionError for anything inexact."""
+    """Convert a threshold such as "66.67%", 6667 or "none" to basis points. Raises DefinitionError if it is inexact."""
     if isinstance(threshold, bool) or not isinstance(threshold, int | str):
         raise DefinitionError(f'{where}: write its threshold as "66.67%" or in basis points, 6667.')
     if isinstance(threshold, int):
@@ -47,7 +47,7 @@ def basis_points(threshold: str | int, where: str) -> BasisPoints:
 
 
 def seconds(time: Duration, where: str, what: str) -> int:
-    """Whole seconds, also from a time such as "1h30m". Raises DefinitionError."""
+    """Convert a duration to whole seconds. Raises DefinitionError if it is malformed or fractional."""
     try:
         length = parse_duration(time)
     except ValueError:
@@ -60,7 +60,7 @@ def seconds(time: Duration, where: str, what: str) -> int:
 
 
 def known_options(given: Iterable[str], known: Collection[str], where: str) -> None:
-    """Check names of options, since Python accepts any for a TypedDict. Raises DefinitionError for an unknown one."""
+    """Raise DefinitionError for an unknown keyword option. Python does not check `Unpack[TypedDict]` keys at runtime."""
     for name in given:
         if name not in known:
             close = get_close_matches(name, known, 1)
@@ -69,19 +69,19 @@ def known_options(given: Iterable[str], known: Collection[str], where: str) -> N
 
 
 def operator_set_number(number: int, where: str) -> int:
-    """Check an operator set's number. Raises DefinitionError."""
+    """Return the operator set number. Raises DefinitionError if it is not an integer."""
     if isinstance(number, bool) or not isinstance(number, int):
         raise DefinitionError(f"{where}: write its operator set as its number, such as 1.")
     return number
 
 
 def avs_address(avs: object, where: str) -> Address | None:
-    """Parse an AVS's address; None means the state machine's own. Raises DefinitionError."""
+    """Parse an optional AVS address, where None means the state machine's AVS. Raises DefinitionError if invalid."""
     return None if avs is None else address(avs, where, "its AVS")
 
 
 def address(written: object, where: str, what: str) -> Address:
-    """Parse an address. Raises DefinitionError, also for a wrong checksum."""
+    """Parse an address. Raises DefinitionError if it is malformed or fails its checksum."""
     try:
         return address_in(written)
     except ValueError as error:
@@ -89,7 +89,7 @@ def address(written: object, where: str, what: str) -> Address:
 
 
 def whole(number: object, where: str, what: str) -> int:
-    """Check a whole number. Raises DefinitionError, also for 1e18."""
+    """Return `number` if it is an int. Raises DefinitionError otherwise, including for floats such as 1e18."""
     if isinstance(number, bool) or not isinstance(number, int):
         raise DefinitionError(f"{where}: write its {what} as a whole number, not {number!r}.")
     return number
@@ -103,16 +103,16 @@ def own_metadata(metadata: object, where: str) -> bytes:
 
 
 def hash_only(stored: object, where: str) -> bool:
-    """Whether only the hash is stored. Raises DefinitionError unless it is "bytes" or "hash"."""
+    """Return True if the `stored` option is "hash", and False if it is "bytes". Raises DefinitionError otherwise."""
     if stored not in ("bytes", "hash"):
         raise DefinitionError(f'{where}: `stored` is "bytes" or "hash", not {stored!r}.')
     return stored == "hash"
 
 
 def consumers(deliver_to: object, where: str) -> tuple[Consumer | None, tuple[Consumer, ...]]:
-    """The contracts that act on the results: the one on the workflow's own chain, and those on others.
+    """Parse `deliver_to` into the consumer on the source chain and the consumers on destination chains.
 
-    Raises DefinitionError for an invalid address or chain, and for two contracts on one chain.
+    Raises DefinitionError for an invalid address or chain ID, or for two consumers on the same chain.
     """
     if deliver_to is None:
         return None, ()
@@ -127,25 +127,25 @@ def _consumer(given: object, where: str) -> Consumer:
     if not isinstance(given, Consumer):
         return Consumer(address(given, where, "`deliver_to`"))
     if given.chain_id is not None and whole(given.chain_id, where, "consumer's chain id") < 1:
-        raise DefinitionError(f"{where}: a chain id counts from 1, not {given.chain_id}.")
+        raise DefinitionError(f"{where}: a chain ID must be at least 1, not {given.chain_id}.")
     if given.confirmations is not None:
         if given.chain_id is None:
             raise DefinitionError(f"{where}: only a consumer on another chain waits for `confirmations`.")
         if not 0 <= whole(given.confirmations, where, "consumer's confirmations") <= MOST_CONFIRMATIONS:
             raise DefinitionError(f"{where}: `confirmations` are from 0 to {MOST_CONFIRMATIONS:,}.")
-    # Authors write the address as text there, too.
+    # `Consumer.account` may have been given as a string.
     return replace(given, account=address(given.account, where, "`deliver_to`"))
 
 
 def listed(phases: object, where: str, what: str) -> tuple[Any, ...]:
-    """The phases in an author's list. Raises DefinitionError unless it is a list."""
+    """Convert a list of phases to a tuple. Raises DefinitionError for a string or a non-iterable value."""
     if isinstance(phases, str) or not isinstance(phases, Iterable):
         raise DefinitionError(f"{where}: write `{what}` as a list, such as `{what}=[observe]`.")
     return tuple(phases)
 
 
 def takes_context(function: Callable[..., Any], where: str) -> None:
-    """Raise DefinitionError for a function that can't be called with only a context."""
+    """Raise DefinitionError unless the function can be called with a context as its only argument."""
     try:
         inspect.signature(function).bind(None)
     except TypeError as error:
@@ -156,7 +156,7 @@ def takes_context(function: Callable[..., Any], where: str) -> None:
 
 
 def returned(handler: Callable[..., Any], where: str) -> object:
-    """A handler's declared return type. Raises DefinitionError for an annotation that can't be resolved."""
+    """Return a handler's return annotation. Raises DefinitionError if an annotation cannot be resolved."""
     try:
         return typing.get_type_hints(handler).get("return")
     except NameError as error:

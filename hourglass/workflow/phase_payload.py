@@ -1,10 +1,10 @@
-"""Encodes a phase as a single payload for gRPC performers, which only know tasks.
+"""Encodes a phase's inputs as a task payload for gRPC performers, whose protocol only supports tasks.
 
-    magic (8 bytes) ‖ version (1 byte) ‖ abi.encode(the fields of `PAYLOAD_ABI`, in order)
+The format is an 8-byte magic prefix, a 1-byte version, and the `abi.encode` of the fields in `PAYLOAD_ABI`.
 
-The first byte of the magic never occurs in UTF-8, so no text or JSON begins with it. A plain task's creator controls
-its payload: one that begins with the magic is never sent to a performer (`is_phase`). docs/developers/performers.md
-describes the format for authors of performers.
+The first magic byte never occurs in UTF-8, so no text or JSON payload starts with it. The creator of a TaskMailbox task
+controls its payload, so a task payload with this prefix is never sent to a performer (see `is_phase`).
+docs/developers/performers.md specifies the format.
 """
 
 from collections.abc import Iterable
@@ -39,12 +39,12 @@ TASK_ID_ABI = ("bytes32", "uint32", "uint32", "uint32")
 
 
 class UnsupportedVersionError(ValueError):
-    """The payload is a phase of a later version."""
+    """The phase payload uses a format version that this release cannot read."""
 
 
 @dataclass(frozen=True, slots=True)
 class PhasePayload:
-    """All inputs of a handler."""
+    """The inputs of a phase, as sent to a gRPC performer."""
 
     definition_hash: bytes
     execution_id: ExecutionId
@@ -57,12 +57,19 @@ class PhasePayload:
     operator: Address
     payload: bytes
     results: tuple[tuple[PhaseIndex, bytes | None], ...]
-    """The dependencies' results; None for those without one."""
+    """The result of each dependency by phase index, or None for a dependency without a result."""
     trigger_data: bytes | None
     metadata: bytes
 
     def encode(self) -> bytes:
-        """The payload's bytes. Raises ValueError for a value out of range."""
+        """Encode the payload.
+
+        Returns:
+            The magic prefix, the version byte and the ABI-encoded fields.
+
+        Raises:
+            ValueError: A field is out of range for its ABI type.
+        """
         values = [
             self.definition_hash,
             self.execution_id,
@@ -85,12 +92,20 @@ class PhasePayload:
 
     @classmethod
     def decode(cls, data: bytes) -> "PhasePayload":
-        """The phase in these bytes.
+        """Decode a phase payload.
 
-        Raises UnsupportedVersionError for a later version, ValueError for bytes that `encode` never gives.
+        Args:
+            data: The payload of the task that the performer received.
+
+        Returns:
+            The phase's inputs.
+
+        Raises:
+            UnsupportedVersionError: The payload has an unknown format version.
+            ValueError: The data is not a canonically encoded phase payload.
         """
         if not is_phase(data):
-            raise ValueError("it does not begin like a phase's payload")
+            raise ValueError("the data does not start with the phase payload prefix")
         start = len(MAGIC) + 1
         if data[start - 1 : start] != bytes([VERSION]):
             raise UnsupportedVersionError(
@@ -114,7 +129,7 @@ class PhasePayload:
             metadata,
         )
         if made.encode() != data:
-            raise ValueError("it has data for a result or trigger that it marks as missing")
+            raise ValueError("the payload has data for a result or trigger that it marks as missing")
         return made
 
 
@@ -126,15 +141,15 @@ def _inputs(
 
 
 def is_phase(payload: bytes) -> bool:
-    """Whether it begins like a phase's payload of any version."""
+    """Return True if the payload starts with the phase payload prefix, regardless of version."""
     return payload.startswith(MAGIC)
 
 
 def task_id_of_phase(execution: ExecutionId, phase: PhaseIndex, attempt: Attempt, tick: Tick) -> bytes:
-    """The task hash for a performer: 32 bytes that differ for each attempt and tick."""
+    """Return the 32-byte task hash sent to a performer, which is unique per execution, phase, attempt and tick."""
     return bytes(keccak(abi.encode(TASK_ID_ABI, [execution, phase, attempt, tick])))
 
 
 def task_id(digest: bytes) -> bytes:
-    """32 bytes in the form of Hourglass' performers: 66 ASCII characters, 0x and lower-case hexadecimal."""
+    """Format a 32-byte hash as a Hourglass performer task ID: "0x" and 64 lowercase hex digits, in ASCII."""
     return b"0x" + digest.hex().encode()

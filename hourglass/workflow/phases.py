@@ -1,11 +1,11 @@
-"""The phase types, as one table of their properties."""
+"""The five phase types and a table of their properties."""
 
 from dataclasses import dataclass
 from enum import IntEnum
 
 
 class PhaseType(IntEnum):
-    """The numbers are the contract's."""
+    """The type of a phase. The values match the contract's enum."""
 
     IMMEDIATE = 0
     COORDINATION = 1
@@ -16,53 +16,54 @@ class PhaseType(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class PhasePlan:
-    """How operators work a phase of one type. Agent, aggregator, validation and docs read it."""
+    """The properties of a phase type, used by the agent, the aggregator, validation and the generated docs."""
 
     work: str
-    """The operators' work, for the docs."""
+    """A description of what operators do, for the generated docs."""
     signs: str
-    """The signed value, for the docs."""
+    """A description of the value that operators sign, for the generated docs."""
     observes: bool = False
-    """Whether operators observe first and a proposal decides the bytes. Otherwise each handler computes them."""
+    """True if operators send observations and sign a leader's proposal. False if each operator computes the result."""
     ticks: bool = False
-    """Whether it is worked repeatedly, and the final result is the series of certified ticks."""
+    """True if the phase repeats at an interval and its result is the series of certified ticks."""
     gated: bool = False
-    """Whether it has a trigger condition, which must hold before any work."""
+    """True if the phase has a trigger condition that must hold before the handler runs."""
     any_stake: bool = False
-    """Whether its threshold may be 0: any positive stake."""
+    """True if the threshold may be 0, which means that any positive stake is a quorum."""
 
     @property
     def rounds(self) -> bool:
-        """Whether proposals decide the bytes, so that there are rounds."""
+        """True if the phase is decided in proposal rounds with leader rotation."""
         return self.observes
 
 
 PLANS: dict[PhaseType, PhasePlan] = {
     PhaseType.IMMEDIATE: PhasePlan(
-        work="run the handler once; it is deterministic, so honest operators sign the same bytes",
+        work="run a deterministic handler once, so that all honest operators sign the same bytes",
         signs="the handler's result",
     ),
     PhaseType.COORDINATION: PhasePlan(
-        work="each makes its own observation; they agree on one value, then sign it",
-        signs="the observations, reduced",
+        work="each send an observation, then sign the value that the reducer computes from a quorum of "
+        "observations",
+        signs="the reduced observations",
         observes=True,
     ),
     PhaseType.CONTINUOUS: PhasePlan(
         work="observe and agree again at every tick; a tick without a quorum is recorded as missed",
-        signs="each tick's observations, reduced; at the end the series of certified ticks",
+        signs="the reduced observations of each tick, and finally the series of certified ticks",
         observes=True,
         ticks=True,
         any_stake=True,
     ),
     PhaseType.CONDITIONAL: PhasePlan(
         work="wait until the trigger condition holds, then run the handler",
-        signs="the handler's result, which says that the condition held",
+        signs="the handler's result, which implies that the condition held",
         gated=True,
         any_stake=True,
     ),
     PhaseType.AGGREGATION: PhasePlan(
-        work="combine the results of the phases it depends on, by a reducer or a handler",
+        work="combine the results of the phase's dependencies with a reducer or a handler",
         signs="the combined value",
     ),
 }
-"""The properties of each type."""
+"""The properties of each phase type."""

@@ -1,4 +1,4 @@
-"""Rewrites schedules in the notations of crontab, Chainlink and Temporal as a duration or five cron fields. Pure."""
+"""Normalizes crontab, Chainlink and Temporal schedule notations to a duration or a five-field cron expression."""
 
 import re
 from datetime import datetime
@@ -25,9 +25,10 @@ SECONDS_PER_MINUTE = 60
 
 
 def standard_notation(written: str) -> str:
-    """Return a duration, or a cron expression of five fields.
+    """Normalize a schedule string to a duration or a five-field cron expression.
 
-    Raises DefinitionError, with what to write instead, if the schedule is ambiguous or the contract cannot keep it.
+    Raises DefinitionError, with a suggested replacement, if the schedule is ambiguous or the contract does not support
+    it.
     """
     text = " ".join(written.split()).partition(" #")[0]
     try:
@@ -102,7 +103,7 @@ def _five_fields(fields: list[str]) -> list[str]:
 
 
 def _interval(second: str, rest: list[str]) -> str | None:
-    """Return the interval that "*/30 * * * * *" and the like stand for."""
+    """Return the interval equivalent to a seconds-based expression such as "*/30 * * * * *", or None."""
     step = re.fullmatch(r"\*|[*0]/([1-9][0-9]?)", second)
     if step is None or any(field not in ANY for field in rest) or SECONDS_PER_MINUTE % int(step[1] or 1):
         return None
@@ -110,7 +111,7 @@ def _interval(second: str, rest: list[str]) -> str | None:
 
 
 def _could_be_cron(fields: list[str]) -> bool:
-    from cronsim import CronSim, CronSimError  # only needed to write schedules
+    from cronsim import CronSim, CronSimError  # imported lazily: only needed to define schedules
 
     try:
         CronSim(" ".join(fields).replace("?", "*"), datetime.min)

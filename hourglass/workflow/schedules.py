@@ -1,11 +1,7 @@
-"""Schedules start workflows automatically: their settings, and how long their deposits last. Pure.
+"""Settings of time-based schedules, and estimates of how long a schedule's deposit lasts.
 
-`occurrences.py` finds what is due.
-
-    oracle.every("5m")
-    report.every("0 8 * * 1-5", overlap="wait", catch_up="6h")
-
-All times are in UTC, on the chain's clock, without daylight saving.
+Authors create schedules with `Workflow.every`, and `occurrences.py` computes when they are due. All times are block
+timestamps in UTC, without daylight saving time.
 """
 
 from collections.abc import Iterable
@@ -21,13 +17,13 @@ from hourglass.workflow.schedule_notations import is_cron, standard_notation
 LONGEST_S = 2**32 - 1
 EVERY_DAY, EVERY_WEEKDAY = 2**32 - 2, 2**7 - 1
 LAST_DAY = 1
-"""The mask of days for the month's last one."""
+"""The day-of-month mask that means "the last day of the month"."""
 ALL_RUNS = 2**32 - 1
-"""The contract's number for an unlimited schedule."""
+"""The value of `runs` that the contract treats as unlimited."""
 
 
 class Overlap(IntEnum):
-    """What happens to an occurrence while the previous execution still runs. The numbers are the contract's."""
+    """The policy for an occurrence that is due while the previous execution is running. The values match the contract."""
 
     SKIP = 0
     WAIT = 1
@@ -36,19 +32,19 @@ class Overlap(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class Cron:
-    """The minutes of a cron expression: bit i of each mask stands for i."""
+    """A cron expression as bit masks. Bit i of a mask is set if the field matches the value i."""
 
     minutes: int
     hours: int
     days: int
     months: int
     weekdays: int
-    """Sunday is bit 0."""
+    """The day-of-week mask, in which bit 0 is Sunday."""
     either_day: bool
-    """Whether a day needs to match only one of `days` and `weekdays`, as with expressions that limit both."""
+    """True if a date needs to match only `days` or `weekdays`, as in crontab when both fields are restricted."""
 
     def __str__(self) -> str:
-        """An equivalent expression, if crontab(5) has one."""
+        """Format the masks as a cron expression, with a note if crontab(5) cannot express them."""
         fields = [
             _field(self.minutes, 0, 59),
             _field(self.hours, 0, 23),
@@ -60,14 +56,16 @@ class Cron:
         return " ".join(fields) + (" (on days that are both)" if has_both else "")
 
     def as_tuple(self) -> tuple[int, int, int, int, int, bool]:
-        """The contract's struct."""
+        """Return the fields in the order of the contract's struct."""
         return self.minutes, self.hours, self.days, self.months, self.weekdays, self.either_day
 
     @classmethod
     def parse(cls, expression: str) -> "Cron":
-        """Parse a crontab(5) expression, which may have L for the month's last day. Raises DefinitionError, also for
-        other extensions."""
-        # Only needed to write schedules.
+        """Parse a crontab(5) expression, with `L` for the last day of the month.
+
+        Raises DefinitionError if the expression is invalid or uses any other extension.
+        """
+        # Imported lazily, because it is only needed to define schedules.
         from cronsim import CronSim, CronSimError
 
         try:
@@ -77,7 +75,7 @@ class Cron:
                 f"{expression!r} is not a cron expression of five fields, such as '0 8 * * 1-5': {error}. "
                 'Write an interval as "5m" or "1h30m".'
             ) from error
-        # Beside other days, earlier contracts would leave it out in silence.
+        # Accept `L` only on its own: older contracts silently ignore it when it is combined with other days.
         is_last = found.days == {CronSim.LAST} and set(range(7)) <= found.weekdays
         named = [*(() if is_last else found.days), *found.weekdays]
         if len(expression.split()) != 5 or not all(isinstance(day, int) and day >= 0 for day in named):
@@ -95,21 +93,21 @@ class Cron:
 
 @dataclass(frozen=True, slots=True)
 class Schedule:
-    """Starts a workflow regularly. See `Workflow.every`."""
+    """A time-based schedule that starts executions of a workflow. See `Workflow.every`."""
 
     when: str
-    """The schedule as its author wrote it."""
+    """The interval or cron expression as the author wrote it."""
     interval_s: int
-    """0: see `cron`."""
+    """The interval in seconds, or 0 for a cron schedule."""
     cron: Cron | None
     payload: bytes = b""
     overlap: Overlap = Overlap.SKIP
     catch_up_s: int = 0
-    """How late a missed occurrence may still start; 0: only the latest one may, however late."""
+    """How many seconds late a missed occurrence may still start. With 0, only the latest one starts, however late."""
     first_at: int = 0
-    """Unix seconds; 0: from now on."""
+    """The start of the schedule in Unix seconds, or 0 to start immediately."""
     ends_at: int = 0
-    """0: never."""
+    """The end of the schedule in Unix seconds, or 0 for no end."""
     runs: int = ALL_RUNS
 
 
@@ -123,7 +121,7 @@ def schedule(
     ends: datetime | None = None,
     runs: int | None = None,
 ) -> Schedule:
-    """Create a schedule with the arguments of `Workflow.every`. Raises DefinitionError."""
+    """Create a schedule from the arguments of `Workflow.every`. Raises DefinitionError if an argument is invalid."""
     where = f"schedule {str(when)!r}"
     notation = standard_notation(when) if isinstance(when, str) else when
     by_cron = isinstance(notation, str) and is_cron(notation)
@@ -132,8 +130,8 @@ def schedule(
         raise DefinitionError(f"{where}: an interval must be at least one second.")
     if overlap not in ("skip", "wait", "start"):
         raise DefinitionError(
-            f'{where}: `overlap` is "skip", "wait" or "start": what becomes of an occurrence while the execution '
-            "before still runs."
+            f'{where}: `overlap` is "skip", "wait" or "start". It sets what happens to an occurrence while the '
+            "previous execution is still running."
         )
     return Schedule(
         when=str(when),
@@ -155,7 +153,7 @@ def _payload(payload: object, where: str) -> bytes:
 
 
 def seconds_in(time: Duration, where: str) -> int:
-    """Whole seconds from a time such as "1h30m". Raises DefinitionError."""
+    """Convert a duration to whole seconds. Raises DefinitionError if it is invalid or does not fit in a uint32."""
     found = seconds(time, where, "a time")
     if not 0 <= found <= LONGEST_S:
         raise DefinitionError(f"{where}: a time must be 0 to {LONGEST_S} seconds, not {found}.")
@@ -171,7 +169,7 @@ def _moment(when: datetime | None, where: str) -> int:
 
 
 def _field(mask: int, first: int, last: int) -> str:
-    """A cron field as a list of numbers and ranges."""
+    """Format a bit mask as a cron field: "*", or a list of numbers and ranges."""
     bits = [bit for bit in range(first, last + 1) if mask >> bit & 1]
     if len(bits) == last - first + 1:
         return "*"
@@ -196,7 +194,7 @@ MONTHS, DAYS_OF_WEEK = 12, 7
 
 @dataclass(frozen=True, slots=True)
 class Spent:
-    """A schedule's spending on its two latest active days, which are counted since 1970."""
+    """A schedule's spending on its last two active days. Days are counted from the Unix epoch."""
 
     day: int = 0
     wei: int = 0
@@ -204,15 +202,15 @@ class Spent:
     wei_before: int = 0
 
     def on(self, now: int) -> int:
-        """The spending on this second's day."""
+        """Return the wei spent on the day that contains the timestamp `now`."""
         return self.wei if self.day == now // DAY_S else 0
 
 
 def lasts_until(balance_wei: int, spent: Spent, limit_wei: int, now: int, expected_wei: float) -> int | None:
-    """The second at which the deposit is used up; None: not within years.
+    """Estimate the Unix time at which the deposit runs out. Return None if it lasts more than ten years.
 
-    `expected_wei`: a day's spending by the schedule's frequency, used until a whole day is known. `limit_wei`: a day's
-    limit.
+    `expected_wei` is the daily spending expected from the schedule's frequency, used until a full day has been
+    recorded. `limit_wei` is the daily spending limit.
     """
     if spent.day_before:
         a_day = (spent.wei + spent.wei_before) / (now / DAY_S - spent.day_before)
@@ -225,7 +223,7 @@ def lasts_until(balance_wei: int, spent: Spent, limit_wei: int, now: int, expect
 
 
 def due_per_day(one: Schedule) -> float:
-    """How often it is due on an average day."""
+    """Return the average number of occurrences per day."""
     if one.cron is None:
         return DAY_S / one.interval_s
     return one.cron.minutes.bit_count() * one.cron.hours.bit_count() * _share_of_days(one.cron)

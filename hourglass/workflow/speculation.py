@@ -1,4 +1,4 @@
-"""Phases that operators can work before the chain has started them, and the round in which they sign these."""
+"""Speculative execution: which phases operators may run before they start on-chain, and the rounds they sign in."""
 
 from collections.abc import Iterable
 
@@ -9,26 +9,28 @@ from hourglass.workflow.trigger_encoding import decode
 from hourglass.workflow.trigger_rules import chain_events, decided
 
 FIRST_ROUND_AHEAD = Round(2**31)
-"""In this round operators sign what the chain has yet to start. What they have signed there in vain leaves round 0
-free. The state machine has the same constant."""
+"""The first round number reserved for speculative signatures. A separate range keeps round 0 available if a speculative
+result is discarded. The state machine defines the same constant.
+"""
 ROUNDS_AHEAD = 32
-"""The number of speculative rounds that the state machine accepts: one for each aggregator that it can list."""
+"""The number of speculative rounds that the state machine accepts: one per aggregator that it can list."""
 HANDLER_ROUNDS_AHEAD = range(FIRST_ROUND_AHEAD, FIRST_ROUND_AHEAD + 4)
-"""The speculative rounds in which agents sign a handler's result: each failed forecast uses one up. Requests are not
-signed, so this also bounds the signatures that anybody can ask for."""
+"""The speculative rounds in which agents sign handler results. Each wrong prediction uses up one round. Requests are
+unauthenticated, so this range also limits how many signatures a third party can obtain.
+"""
 AHEAD_OF_START = "ahead of its start"
-"""What people read of what was said about a phase before the chain had started it."""
+"""The label shown to users for messages about a phase that had not yet started on-chain."""
 
 
 def round_name(round: Round) -> str:
-    """A round as people read it, within a sentence."""
+    """Format a round number for use within a sentence."""
     return f"the round {AHEAD_OF_START}" if round >= FIRST_ROUND_AHEAD else f"round {round}"
 
 
 def can_go_ahead(phase: PhaseDefinition, results: Iterable[tuple[PhaseIndex, bytes | None]]) -> bool:
-    """Whether a phase can be worked from earlier results alone, as far as its definition says.
+    """Return True if the definition allows the phase to be executed speculatively from its dependencies' results.
 
-    It has no ticks then, no source triggers it, and its condition needs nothing but these results.
+    The phase must have no ticks and no trigger source, and those results alone must satisfy its condition.
     """
     if PLANS[phase.phase_type].ticks or phase.options.trigger_mode is TriggerMode.SOURCE:
         return False

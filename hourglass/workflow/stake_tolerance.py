@@ -1,4 +1,4 @@
-"""The share of an operator set's stake that can move a phase's reduced result."""
+"""Computes the share of an operator set's stake needed to manipulate a phase's reduced result."""
 
 from dataclasses import dataclass
 from enum import Enum
@@ -11,7 +11,7 @@ from hourglass.workflow.reducers import ALL_BPS
 
 
 class MovedBy(Enum):
-    """The kinds of answer. The values appear in the JSON output of `hourglass workflow validate`."""
+    """What it takes to manipulate a result. The values appear in the JSON output of `hourglass workflow validate`."""
 
     SHARE = "share of stake"
     ANY_STAKE = "any stake"
@@ -28,7 +28,7 @@ class StakeTolerance:
     moved_by: MovedBy
     text: str
     bps: int | None = None
-    """Basis points of all stake, rounded down: less cannot move the result. None if there is no such number."""
+    """The tolerated Byzantine stake in basis points of total stake, rounded down. None if it cannot be quantified."""
 
 
 def stake_tolerance(phase: Phase[Any]) -> StakeTolerance | None:

@@ -1,7 +1,7 @@
-"""What time it is for ticks: a node's own clock, held by the chain's.
+"""The clock that schedules ticks: the node's wall clock, bounded by block timestamps.
 
-Blocks may be further apart than ticks, so ticks can't wait for block timestamps. A clock that is wrong must not open
-ticks that are far from due, so the chain bounds it: a new block proves that its time has come.
+Blocks can be further apart than ticks, so ticks cannot wait for block timestamps. A wrong local clock must not open
+ticks far too early, so the head block's timestamp bounds the local clock.
 """
 
 from dataclasses import dataclass
@@ -9,17 +9,18 @@ from dataclasses import dataclass
 from hourglass.workflow.identifiers import ChainTime
 
 LEAD_S = 60
-"""How far ticks' time may be ahead of the newest block's. After a doubtful restart an operator signs no tick that could
-have been due by then."""
+"""The maximum lead of the tick clock over the head block's timestamp. After a restart with a possibly stale journal, an
+operator signs no tick that could have been due within this lead.
+"""
 TOLERANCE_S = 1
-"""How much operators' clocks may differ from the aggregators'."""
+"""The tolerated clock skew between operators and aggregators, in seconds."""
 
 
 def tick_time(clock: float, newest: ChainTime, known_s: float) -> float:
-    """Ticks' time, in seconds since 1970: `clock`, unless the chain shows that this is wrong.
+    """Return the time for scheduling ticks, in Unix seconds: the local `clock` if it is plausible.
 
-    `newest`: the newest block's time. `known_s`: how long the node has known that block. A clock that is behind the two
-    together is wrong, as is one more than LEAD_S ahead of the block: then the two together count.
+    `newest` is the head block's timestamp, and `known_s` is the time since the node first saw that block. Their sum
+    replaces the local clock if the clock is behind that sum, or more than `LEAD_S` ahead of the block.
     """
     least = newest + min(max(known_s, 0.0), LEAD_S)
     return clock if least <= clock <= newest + LEAD_S else least
@@ -27,17 +28,17 @@ def tick_time(clock: float, newest: ChainTime, known_s: float) -> float:
 
 @dataclass(slots=True)
 class TickClock:
-    """One node's."""
+    """A node's tick clock, which tracks when the node first saw the head block."""
 
     _newest: ChainTime = ChainTime(0)
     _known_since: float = 0.0
 
     def now(self, clock: float, newest: ChainTime) -> float:
-        """Ticks' time, by the node's own clock and the newest block's time."""
+        """Return the tick time, given the local clock and the head block's timestamp."""
         if newest != self._newest:
             self._newest, self._known_since = newest, clock
         return tick_time(clock, newest, clock - self._known_since)
 
     def now_without_news(self, clock: float) -> float:
-        """The same, by the block that it was told of last."""
+        """Return the tick time, using the head block timestamp from the last call to `now`."""
         return self.now(clock, self._newest)

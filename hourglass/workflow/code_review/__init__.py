@@ -1,2 +1,1 @@
-"""Finds code in handlers that keeps operators from agreeing: clocks, random numbers, the order of sets, missing
-awaits."""
+"""Static analysis of handlers for nondeterminism (clocks, randomness, set order) and bugs such as missing awaits."""

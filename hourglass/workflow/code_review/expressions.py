@@ -1,6 +1,7 @@
-"""Finds expressions that show a mistake by themselves: coroutines that are never awaited, and sets in an order.
+"""Detects coroutines that are never awaited, and code that depends on the iteration order of a set.
 
-The former do nothing, and Python only logs a warning. A set's order differs between processes for texts and bytes.
+A coroutine that is never awaited does not run, and Python only logs a warning. The order of a set of strings or bytes
+differs between processes because of hash randomization.
 """
 
 import ast
@@ -16,7 +17,7 @@ MAY_AWAIT = (
     ast.Starred,
     ast.keyword,
 )
-"""Expressions whose coroutine may be awaited elsewhere."""
+"""Parent node types through which a coroutine may still be awaited."""
 
 AWAIT_NOTHING = (
     "builtins.",
@@ -28,9 +29,9 @@ AWAIT_NOTHING = (
     "statistics.",
     "struct.",
 )
-"""Modules whose functions use a coroutine as if it were its value."""
+"""Modules whose functions expect plain values and never await a coroutine argument."""
 STORING = ("builtins.dict.", "builtins.list.", "builtins.set.")
-"""Methods such as `list.append`, which keep a coroutine for later."""
+"""Container methods such as `list.append`, which store a coroutine that may be awaited later."""
 COLLECTING = frozenset(
     f"builtins.{name}"
     for name in ("dict", "enumerate", "iter", "list", "next", "reversed", "set", "tuple", "zip")
@@ -42,7 +43,7 @@ Parents = Mapping[ast.AST, ast.AST]
 
 
 def not_awaited(function: ast.AST, names: Names) -> Iterator[ast.expr]:
-    """The calls whose coroutine is never awaited."""
+    """Yield the calls in `function` whose coroutine is never awaited."""
     parents = {child: node for node in ast.walk(function) for child in ast.iter_child_nodes(node)}
     for node in ast.walk(function):
         if not isinstance(node, ast.Call) or not _is_coroutine(names.meaning(node.func)):
@@ -74,7 +75,7 @@ def _is_lost(node: ast.expr, parents: Parents, names: Names) -> bool:
 
 
 def _is_collection_lost(several: ast.expr, parents: Parents, names: Names) -> bool:
-    """True if a comprehension's coroutines are discarded, returned as values, or computed with."""
+    """Return True if a comprehension's coroutines are discarded, returned unawaited, or used as plain values."""
     match parents.get(several):
         case ast.Expr():
             return True
@@ -101,7 +102,7 @@ def _uses(name: str, parents: Parents) -> Iterator[ast.Name]:
 
 
 def _is_result(several: ast.expr, parents: Parents) -> bool:
-    """Whether an async function returns these as plain values."""
+    """Return True if an async function returns this collection and its annotation declares no awaitable type."""
     function = _function_around(several, parents)
     if not isinstance(parents.get(several), ast.Return) or not isinstance(function, ast.AsyncFunctionDef):
         return False
@@ -119,7 +120,7 @@ ORDERLESS = frozenset(
     f"builtins.{name}"
     for name in ("all", "any", "bool", "frozenset", "len", "max", "min", "set", "sorted", "sum")
 )
-"""Functions whose result does not depend on the order."""
+"""Built-in functions whose result does not depend on the iteration order of their argument."""
 ORDERED = frozenset(
     f"builtins.{name}" for name in ("enumerate", "iter", "list", "next", "tuple", "zip", "map")
 )
@@ -127,7 +128,7 @@ GIVE_SETS = ("copy", "difference", "intersection", "symmetric_difference", "unio
 
 
 def sets_in_order(function: ast.AST, names: Names) -> Iterator[ast.expr]:
-    """The sets that are iterated in a way that shows their order."""
+    """Yield the set expressions in `function` whose iteration order can affect the result."""
     local = _local_sets(function, names)
 
     def is_set(node: ast.expr) -> bool:
@@ -158,7 +159,7 @@ def sets_in_order(function: ast.AST, names: Names) -> Iterator[ast.expr]:
 
 
 def _local_sets(function: ast.AST, names: Names) -> frozenset[str]:
-    """Names that are only assigned sets."""
+    """Return the local variables that are only ever assigned sets."""
     sets: set[str] = set()
     others: set[str] = set()
     for node in ast.walk(function):

@@ -1,7 +1,7 @@
-"""Finds out what a name in a function's source refers to, without running the author's code.
+"""Resolves the names in a function's source code without running the function.
 
-Names are resolved like in Python: in the function's own imports, its closure, and its module. So `from time import time
-as now` is recognized, and a method `time` of another class is not taken for the clock.
+Resolution follows Python's scoping: local imports, then the closure, then module globals. An alias such as `from time
+import time as now` is recognized, and an unrelated method named `time` is not mistaken for the clock.
 """
 
 import ast
@@ -16,26 +16,26 @@ from typing import Any, get_type_hints
 
 NOTHING = object()
 OFFERED_BY = {"io": "builtins", "_io": "builtins", "posix": "os"}
-"""Modules under which others' functions are known."""
+"""Maps implementation modules to the public modules that export their functions."""
 
 
 @dataclass(frozen=True, slots=True)
 class Meaning:
-    """What is known of an expression."""
+    """The result of statically resolving an expression."""
 
     text: str
-    """Its full name, such as `datetime.datetime.now`; empty if unknown."""
+    """The qualified name, such as `datetime.datetime.now`, or an empty string if unknown."""
     value: object = NOTHING
     is_instance: bool = False
-    """Whether it is an instance of the class `value`."""
+    """True if the expression is an instance of the class `value`, rather than `value` itself."""
 
     @property
     def names(self) -> frozenset[str]:
-        """The names under which it may be known: as reached, and as defined."""
+        """The qualified names to match rules against: the path used in the source, and the name at the definition."""
         return frozenset({self.text, "" if self.value is NOTHING else _name_of(self.value)} - {""})
 
     def in_python(self) -> FunctionType | None:
-        """The function itself, if it is written in Python."""
+        """Return the underlying function if it is implemented in Python, otherwise None."""
         found = inspect.unwrap(self.value) if callable(self.value) and not self.is_instance else None
         found = getattr(found, "__func__", found)
         return found if isinstance(found, FunctionType) else None
@@ -46,14 +46,14 @@ UNKNOWN = Meaning("")
 
 @dataclass(slots=True)
 class Names:
-    """The names in one function."""
+    """Resolves names within the scope of one function."""
 
     function: FunctionType
     node: ast.AST
     _own: dict[str, Meaning] = field(init=False)
-    """Names that the function assigns."""
+    """The function's local names and what they resolve to."""
     _given: dict[str, ast.expr] = field(init=False)
-    """Names with a single assignment, not evaluated yet."""
+    """The expressions of locals that are assigned exactly once and have not been resolved yet."""
 
     def __post_init__(self) -> None:
         stored = Counter(_stored(self.node))
@@ -65,11 +65,12 @@ class Names:
             self._given.pop(argument.arg, None)
 
     def meaning(self, expression: ast.AST) -> Meaning:
-        """The meaning of a name, an attribute, or a call of a class or of a function with a declared result."""
+        """Resolve a name, an attribute access, or a call to a class or to a function with a return annotation."""
         match expression:
             case ast.Name(id=name):
                 if name in self._given:
-                    # Removed first, since the assigned expression may contain the name itself.
+                    # Pop the entry first to avoid infinite recursion: the assigned expression may refer to the same
+                    # name.
                     self._own[name] = self.meaning(self._given.pop(name))
                 return self._own[name] if name in self._own else self._outer(name)
             case ast.Attribute(value=owner, attr=name):
@@ -81,7 +82,7 @@ class Names:
         return UNKNOWN
 
     def value(self, expression: ast.AST) -> object:
-        """What a literal, or a name from outside the function, stands for; NOTHING if unknown."""
+        """Return the value of a literal or a global name, or NOTHING if it cannot be determined."""
         match expression:
             case ast.Constant(value=value):
                 return value
@@ -90,7 +91,7 @@ class Names:
         return NOTHING
 
     def knows(self, name: str) -> bool:
-        """Whether Python would find the name."""
+        """Return True if the name is defined as a local, closure variable, global or builtin."""
         return (
             name in self._own
             or name in self.function.__code__.co_freevars
@@ -147,11 +148,11 @@ def _attribute(owner: Meaning, name: str) -> Meaning:
 
 
 def _result(called: Meaning) -> Meaning:
-    """The result of a call: an instance of the class, or of the function's declared class."""
+    """Resolve the result of a call to an instance of the called class or of the function's return annotation."""
     if isinstance(called.value, type):
         return Meaning(called.text, called.value, True)
     if called.text.startswith("pathlib."):
-        # Most methods of Path return a Path, without declaring it.
+        # Most `Path` methods return a `Path` but have no return annotation.
         return Meaning("pathlib.Path", vars(sys.modules["pathlib"])["Path"], True)
     function = called.in_python()
     if function is None:
@@ -165,16 +166,16 @@ def _result(called: Meaning) -> Meaning:
 
 
 def _name_of(value: object) -> str:
-    """Where a value was defined, or where its package exports it."""
+    """Return a value's qualified name, using the top-level package if that package exports the value."""
     owner = getattr(value, "__self__", None)
     module = getattr(value, "__module__", None) or type(owner).__module__
-    # `random.choice` is a method of a hidden object of its module.
+    # `random.choice` is a bound method of a private `Random` instance in its module.
     is_of_object = owner is not None and not isinstance(owner, ModuleType | type)
     name = getattr(value, "__name__" if is_of_object else "__qualname__", "")
     if not isinstance(module, str) or not isinstance(name, str) or not name:
         return ""
     package = OFFERED_BY.get(module, module.partition(".")[0])
-    # Not `vars`: `hourglass` loads what it exports on first use.
+    # Use `hasattr` instead of `vars`, because `hourglass` loads its exports lazily.
     is_offered = hasattr(sys.modules.get(package), name.partition(".")[0])
     return f"{package if is_offered else module}.{name}"
 

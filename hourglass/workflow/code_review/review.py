@@ -1,8 +1,8 @@
-"""Checks the code of a workflow's handlers for mistakes that prevent operators from agreeing.
+"""Lints a workflow's handlers for mistakes that prevent operators from reaching a quorum.
 
-It follows calls into the author's own functions. The rules depend on the phase's type: handlers that observe may read
-external data, and none may block the event loop. The comment `# hourglass: ignore` silences a line, `# hourglass:
-ignore[clock]` one rule.
+The linter follows calls into the author's own functions. The rules depend on the phase type: handlers that make
+observations may read external data, but no handler may block the event loop. The comment `# hourglass: ignore`
+suppresses all findings on a line, and `# hourglass: ignore[clock]` suppresses one rule.
 """
 
 import ast
@@ -37,29 +37,29 @@ SILENCED = re.compile(r"#\s*hourglass:\s*ignore(?:\[([\w, ]+)\])?")
 LONGEST_SHOWN = 60
 """The longest code excerpt in a finding, in characters."""
 LOGS = ("debug", "info", "warning", "error", "exception", "critical", "log")
-"""Functions that only print or log: their arguments are not part of a result."""
+"""Names of logging methods. Their arguments are not checked, because they cannot affect the result."""
 
 DIFFERS = ("hourglass.Context.operator", "hourglass.TaskContext.operator")
-"""The only input of a handler that differs between operators."""
+"""The only context attribute that differs between operators."""
 
 READS_RESULT = frozenset({"hourglass.Context.result", "hourglass.Context.has_result"})
 
 _Start = tuple[object, bool, bool]
-"""A function, whether it must be deterministic, and whether it runs on the event loop."""
+"""An entry point to check: the function, whether it must be deterministic, and whether it runs on the event loop."""
 ReadSource = Callable[[str], str | None]
-"""Reads a source file, if it exists."""
+"""Returns the text of a source file, or None if the file does not exist."""
 
 
 @dataclass(frozen=True, slots=True, order=True)
 class CodeFinding:
-    """A finding in one line."""
+    """A rule violation at one line of source code."""
 
     file: str
     line: int
     code: str
     rule: CodeRule = field(compare=False)
     phase: PhaseIndex | None = field(default=None, compare=False)
-    """None: the handler of plain tasks."""
+    """The phase whose code contains the finding, or None for the TaskMailbox task handler."""
 
     def __str__(self) -> str:
         name = self.file.rpartition("/")[2]
@@ -68,17 +68,17 @@ class CodeFinding:
 
 @dataclass(frozen=True, slots=True)
 class _Visit:
-    """A function to check, and how it is called."""
+    """A function to check, together with the context in which it is called."""
 
     function: FunctionType
     is_deterministic: bool
-    """Whether it must return the same on every operator."""
+    """True if the function must return the same value on every operator."""
     is_on_loop: bool
-    """Whether it runs on the event loop, not in a thread."""
+    """True if the function runs on the event loop rather than in a thread."""
 
 
 def review_code(workflow: Workflow, read: ReadSource) -> tuple[CodeFinding, ...]:
-    """The findings in the phases' code, each line once per phase, in the file's order."""
+    """Lint all handlers of a workflow. Return the findings by phase, each phase's sorted by file and line."""
     sources, found = _Sources(read), []
     for phase in workflow.phases:
         observes = PLANS[phase.phase_type].observes
@@ -97,7 +97,7 @@ def review_code(workflow: Workflow, read: ReadSource) -> tuple[CodeFinding, ...]
 
 
 def _foreign_phases(workflow: Workflow, phase: Phase[Any]) -> frozenset[Phase[Any]]:
-    """The workflow's phases whose results this one can't read."""
+    """Return the phases that are not in this phase's `after`, and whose results it therefore cannot read."""
     after = {one if isinstance(one, str) else one.name for one in phase.settings.after}
     return frozenset(one for one in workflow.phases if one.name not in after)
 
@@ -137,7 +137,7 @@ def _review(
 
 
 def _is_own(function: FunctionType, home: str) -> bool:
-    """Whether the function is the author's, not a library's."""
+    """Return True if the function is defined under the workflow's directory and is not library code."""
     file = function.__code__.co_filename
     is_ours = function.__module__.startswith("hourglass.")
     return file.startswith(home) and "site-packages" not in file and not is_ours
@@ -145,7 +145,7 @@ def _is_own(function: FunctionType, home: str) -> bool:
 
 @dataclass(slots=True)
 class _Sources:
-    """Source files, each parsed once."""
+    """A cache of parsed source files."""
 
     read: ReadSource
     _lines: dict[str, list[str]] = field(default_factory=dict)
@@ -153,13 +153,13 @@ class _Sources:
     """Functions by file, line and name."""
 
     def node_of(self, function: FunctionType) -> ast.AST | None:
-        """The function's syntax tree; None if the source is missing or has changed."""
+        """Return the function's AST node, or None if its source is missing or has changed."""
         code = function.__code__
         if code.co_filename not in self._functions:
             text = self.read(code.co_filename) or ""
             self._lines[code.co_filename] = text.splitlines()
             try:
-                # Of nested functions on one line, the outer one, which includes the inner one's code.
+                # If functions on one line share a key, keep the outer function, which contains the inner one.
                 found = reversed(list(_functions(ast.parse(text))))
                 self._functions[code.co_filename] = dict(found)
             except (SyntaxError, ValueError):
@@ -167,7 +167,7 @@ class _Sources:
         return self._functions[code.co_filename].get((code.co_firstlineno, code.co_name))
 
     def is_silenced(self, file: str, node: ast.expr, rule: CodeRule) -> bool:
-        """Whether a comment in one of its lines silences the rule."""
+        """Return True if a `# hourglass: ignore` comment on one of the node's lines suppresses the rule."""
         for line in self._lines[file][node.lineno - 1 : node.end_lineno]:
             comment = SILENCED.search(line)
             if comment and (comment[1] is None or rule.name in re.split(r"[, ]+", comment[1])):
@@ -189,18 +189,18 @@ def _functions(tree: ast.AST) -> Iterator[tuple[tuple[int, str], ast.AST]]:
 
 @dataclass(slots=True)
 class _Reader:
-    """Checks one function's code."""
+    """Checks the body of one function against the rules."""
 
     visit: _Visit
     names: Names
     node: ast.AST
     foreign: frozenset[Phase[Any]]
-    """Phases whose results can't be read here."""
+    """Phases whose results this function is not allowed to read."""
     found: list[tuple[ast.expr, CodeRule]] = field(default_factory=list)
     reached: list[_Visit] = field(default_factory=list)
 
     def read(self) -> None:
-        """Collect the findings, and the functions that it calls."""
+        """Collect the function's findings, and the other functions that it calls or references."""
         body = self.node.body if isinstance(self.node.body, list) else [self.node.body]  # type: ignore[attr-defined]
         for one in body:
             self._go(one, self.visit.is_on_loop)
@@ -214,7 +214,7 @@ class _Reader:
                 self._call(node, is_on_loop)
                 return
             case ast.FunctionDef() | ast.Lambda():
-                # Functions that are only passed on are not followed: they may run in a thread.
+                # A nested function may run in a thread, so the event-loop rules do not apply to it.
                 is_on_loop = False
             case ast.AsyncFunctionDef():
                 is_on_loop = True
@@ -259,7 +259,7 @@ class _Reader:
             self._go(child, is_on_loop)
 
     def _in_thread(self, node: ast.Call) -> CodeRule | None:
-        """The rule that a call breaks which a thread makes: `asyncio.to_thread(urlopen, url)`."""
+        """Return the rule violated by a function run in a thread, as in `asyncio.to_thread(urlopen, url)`."""
         match node:
             case (
                 ast.Call(func=ast.Attribute(attr="to_thread"), args=[function, *arguments])
@@ -284,7 +284,7 @@ class _Reader:
 
 
 def _evaluated(node: ast.AST) -> Iterator[ast.AST]:
-    """The expressions that are evaluated, without annotations, whose names may exist only for type checkers."""
+    """Yield a node's children except annotations, whose names may be defined only for type checkers."""
     for name, value in ast.iter_fields(node):
         if name not in ("annotation", "returns"):
             yield from (
@@ -293,7 +293,7 @@ def _evaluated(node: ast.AST) -> Iterator[ast.AST]:
 
 
 def _guesses_indexed(call: ast.Call, names: Names) -> bool:
-    """Whether it decodes an event whose signature does not say which arguments are indexed."""
+    """Return True if the call uses an event signature that does not show which parameters are indexed."""
     match call:
         case (
             ast.Call(func=ast.Attribute(attr="args"), args=[signature])
@@ -310,7 +310,7 @@ def _guesses_indexed(call: ast.Call, names: Names) -> bool:
 
 
 def _only_tells(call: ast.Call, meaning: Meaning) -> bool:
-    """Whether it is `print(…)` or a logging call."""
+    """Return True if the call is to `print` or a logging method."""
     is_log = (
         isinstance(call.func, ast.Attribute)
         and call.func.attr in LOGS

@@ -1,4 +1,4 @@
-"""The rules for handlers' code, in one table: what prevents agreement, and what blocks other handlers."""
+"""The lint rules for handler code: sources of nondeterminism, and calls that block the event loop."""
 
 import ast
 from collections.abc import Iterable
@@ -7,12 +7,12 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True, slots=True)
 class CodeRule:
-    """One kind of mistake."""
+    """A lint rule, with its explanation and suggested fix."""
 
     name: str
-    """The rule's name in findings and in comments that silence it."""
+    """The rule's name, as shown in findings and used in `# hourglass: ignore[name]` comments."""
     why: str
-    """Completes a sentence that begins with the code: "`time.time()` …"."""
+    """The explanation. It follows the offending code in a finding, as in "`time.time()` differs between operators"."""
     remedy: str
 
 
@@ -57,8 +57,8 @@ BLOCKING = CodeRule(
 SLEEPING = CodeRule("blocking", "blocks all other handlers while it waits", "use `await asyncio.sleep(…)`")
 INDEXED = CodeRule(
     "indexed",
-    "takes the event's first arguments for the indexed ones, since none is marked",
-    'write `indexed` after their types, as in "Paid(uint256,address indexed)"; if none is, silence this',
+    "assumes that the event's first parameters are indexed, because none is marked",
+    'write `indexed` after their types, as in "Paid(uint256,address indexed)"; if none is indexed, ignore this rule',
 )
 NOT_IN_AFTER = CodeRule(
     "not_in_after", "fails: the phase is not in this phase's `after`", "add it there, or read another result"
@@ -142,10 +142,10 @@ _HASH = {"builtins.hash", "builtins.id"}
 
 
 def breaks_agreement(names: Iterable[str], call: ast.Call) -> CodeRule | None:
-    """The rule that calling a function of these names breaks; None if the result is the same for all operators."""
+    """Return the determinism rule that this call violates, or None. `names` are the callee's qualified names."""
     given = bool(call.args or call.keywords)
     if (_among(names, _SEEDED | _CONSTANT_TIME) and given) or _among(names, {"random.Random."}):
-        return None  # making a `Random` without a seed is reported there
+        return None  # an unseeded `Random` is reported where it is constructed
     if _among(names, _NOW_WITHOUT_ARGUMENT) and not given:
         return CLOCK
     if _among(names, {"datetime.datetime.fromtimestamp"}) and len(call.args) + len(call.keywords) == 1:
@@ -162,14 +162,14 @@ def breaks_agreement(names: Iterable[str], call: ast.Call) -> CodeRule | None:
 
 
 def blocks(names: Iterable[str]) -> CodeRule | None:
-    """The rule that calling this on the event loop breaks, if any."""
+    """Return the rule violated by calling this function on the event loop, or None if the call does not block."""
     if _among(names, {"time.sleep"}):
         return SLEEPING
     return BLOCKING if _among(names, _BLOCKING) else None
 
 
 def _among(names: Iterable[str], members: set[str]) -> bool:
-    """Whether a name is a member. A member that ends with a dot includes everything below it."""
+    """Return True if any name is in `members`. A member that ends with a dot matches as a prefix."""
     return any(
         name in members or any(one.endswith(".") and name.startswith(one) for one in members)
         for name in names

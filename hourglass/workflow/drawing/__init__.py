@@ -1,1 +1,1 @@
-"""Draws workflow definitions."""
+"""Renders workflow definitions as Mermaid and SVG diagrams."""

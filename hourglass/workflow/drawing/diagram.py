@@ -1,6 +1,7 @@
-"""The content of a drawing: phases with their settings, dependencies and fallbacks.
+"""Builds the diagram of a workflow: its phases with their settings, dependencies and fallbacks.
 
-`mermaid` renders it for web pages, `drawing.svg` as an image. Authors choose the names, so these are always escaped.
+`mermaid` renders a diagram for web pages and `drawing.svg` renders it as an image. Names are user input, so both
+renderers escape them.
 """
 
 from collections.abc import Iterator
@@ -14,28 +15,28 @@ from hourglass.workflow.trigger_description import describe
 from hourglass.workflow.trigger_encoding import decode
 
 SHOWN_DIGITS = 4
-"""Digits shown at both ends of a foreign AVS's address."""
+"""The number of hex digits shown at each end of an abbreviated AVS address."""
 BASIS_POINTS_PER_PERCENT = 100
 UNITS = ((86_400, "d"), (3_600, "h"), (60, "min"), (1, "s"))
 HASH_ONLY = "long results stored by hash"
 PLAIN = frozenset(" .,-_/+=")
-"""Characters besides ASCII letters and digits that have no meaning in any notation here."""
+"""Characters other than ASCII letters and digits that need no escaping in Mermaid or YAML."""
 
 
 @dataclass(frozen=True, slots=True)
 class DiagramNode:
-    """One phase."""
+    """A diagram node that represents one phase."""
 
     name: str
     lines: tuple[str, ...]
-    """The type and operator set come first."""
+    """The label's lines, starting with the phase type and operator set."""
     stands_in: bool
-    """Whether it starts only as a fallback."""
+    """True if the phase is another phase's fallback."""
 
 
 @dataclass(frozen=True, slots=True)
 class DiagramEdge:
-    """Leads from a phase to a dependent, or to its fallback."""
+    """An edge from a phase to a dependent phase or to its fallback."""
 
     source: PhaseIndex
     target: PhaseIndex
@@ -44,7 +45,7 @@ class DiagramEdge:
 
 @dataclass(frozen=True, slots=True)
 class Drawing:
-    """Nodes by phase number, and edges."""
+    """A workflow diagram. Nodes are ordered by phase index."""
 
     title: str
     nodes: tuple[DiagramNode, ...]
@@ -52,7 +53,7 @@ class Drawing:
 
 
 def drawing_of(definition: WorkflowDefinition) -> Drawing:
-    """The drawing of a definition that `validate` accepts."""
+    """Build the diagram of a definition that has passed `validate`."""
     fallbacks = definition.fallbacks
     title = definition.name
     if definition.execution_timeout_s:
@@ -68,7 +69,7 @@ def drawing_of(definition: WorkflowDefinition) -> Drawing:
 
 
 def duration(seconds: int) -> str:
-    """3,690 as "1 h 1 min 30 s"."""
+    """Format seconds as a duration, for example 3690 as "1 h 1 min 30 s"."""
     parts = []
     for size, unit in UNITS:
         count, seconds = divmod(seconds, size)
@@ -78,7 +79,7 @@ def duration(seconds: int) -> str:
 
 
 def share(basis_points: int) -> str:
-    """6667 as "66.67 %"; 0 as its meaning."""
+    """Format a threshold, for example 6667 as "66.67 % of stake" and 0 as "any stake"."""
     if basis_points == 0:
         return "any stake"
     whole, rest = divmod(basis_points, BASIS_POINTS_PER_PERCENT)
@@ -89,14 +90,14 @@ def share(basis_points: int) -> str:
 def _edges(definition: WorkflowDefinition) -> Iterator[DiagramEdge]:
     for number, phase in enumerate(definition.phases):
         index, fallback = PhaseIndex(number), phase.fallback
-        # A fallback has the same dependencies as its phase, so the edge from that phase suffices.
+        # A fallback has the same dependencies as its primary phase, so only the edge from that phase is drawn.
         if index not in definition.fallbacks:
             yield from (DiagramEdge(dependency, index, False) for dependency in phase.dependencies)
         if fallback is not None:
             yield DiagramEdge(index, fallback, True)
 
 
-# ── What is said of a phase ───────────────────────────────────────────────────────────────────────────
+# ── Node labels ──
 
 
 def _lines(phase: PhaseDefinition) -> Iterator[str]:
@@ -112,7 +113,7 @@ def _lines(phase: PhaseDefinition) -> Iterator[str]:
     if phase.options.attempts > 1:
         yield f"up to {phase.options.attempts} attempts"
     if phase.options.on_failure is FailurePolicy.CONTINUE:
-        yield "on failure: go on without it"
+        yield "on failure: continue"
     if phase.hash_only:
         yield HASH_ONLY
 
@@ -126,7 +127,7 @@ def _ticks(phase: PhaseDefinition) -> str:
 def _gate(phase: PhaseDefinition) -> Iterator[str]:
     by = "a source" if phase.options.trigger_mode is TriggerMode.SOURCE else "its operators"
     condition = describe(decode(phase.trigger_condition, phase.dependencies))
-    yield f"once {condition[:1].lower()}{condition[1:]}, says {by}"
+    yield f"when {condition[:1].lower()}{condition[1:]}, checked by {by}"
     if phase.options.skip_if_unmet:
         yield "otherwise skipped"
 
@@ -140,7 +141,7 @@ def _short(address: Address) -> str:
 
 
 def mermaid(definition: WorkflowDefinition) -> str:
-    """A Mermaid flowchart, for Markdown and https://mermaid.js.org."""
+    """Render the workflow as a Mermaid flowchart (https://mermaid.js.org), for embedding in Markdown."""
     drawing = drawing_of(definition)
     lines = ["---", f'title: "{_yaml_text(drawing.title)}"', "---", "flowchart TD"]
     for index, node in enumerate(drawing.nodes):
@@ -158,12 +159,12 @@ def _is_plain(character: str) -> bool:
 
 
 def _mermaid_text(text: str) -> str:
-    """Replaces special characters by entity codes, which Mermaid shows as these characters."""
+    """Escape special characters as Mermaid entity codes."""
     return "".join(one if _is_plain(one) else f"#{ord(one)};" for one in text)
 
 
 def _yaml_text(text: str) -> str:
-    """The text in a double-quoted YAML scalar, which has the same UTF-16 escapes as JSON."""
+    """Escape text for a double-quoted YAML scalar, which uses the same UTF-16 escapes as JSON."""
     units = text.encode("utf-16-be", "surrogatepass")
     return "".join(
         chr(unit) if unit < 128 and _is_plain(chr(unit)) else f"\\u{unit:04x}"

@@ -1,8 +1,8 @@
-"""Places a drawing's nodes in layers, each below its dependencies, with few crossing edges.
+"""Lays out a diagram in layers, with each node below its dependencies and few edge crossings.
 
-This is Sugiyama's method in its simplest form: an edge across several layers gets a waypoint in each, so that it runs
-between nodes. Edges from one node share their waypoints: each of 64 phases may depend on all earlier ones. Then each
-layer is sorted by its neighbours' positions, down and up a few times.
+This is a minimal Sugiyama layout. An edge that spans several layers gets a waypoint in each layer, so that it passes
+between nodes. Edges from the same node share waypoints, because each of 64 phases may depend on all earlier phases.
+Each layer is then sorted by the mean position of its neighbours, in alternating downward and upward sweeps.
 """
 
 from collections.abc import Iterable, Sequence
@@ -12,7 +12,7 @@ from itertools import pairwise
 from hourglass.workflow.drawing.diagram import DiagramEdge, Drawing
 
 SWEEPS = 2
-"""Each goes down and up. More rarely change a graph of at most 64 nodes."""
+"""The number of down-and-up sorting passes. More passes rarely change a graph of at most 64 nodes."""
 NODE_GAP = 28
 LAYER_GAP = 48
 WAYPOINT_WIDTH = 12
@@ -30,12 +30,15 @@ class Box:
 
 @dataclass(frozen=True, slots=True)
 class Layout:
-    """The boxes by node, and each edge's route to its target's top: from its source's bottom, or from where it leaves
-    an earlier route of the same source."""
+    """The computed position of each node and the route of each edge.
+
+    A route ends at the top of its target. It starts at the bottom of its source, or where it branches from an earlier
+    route of the same source.
+    """
 
     boxes: tuple[Box, ...]
     routes: tuple[tuple[DiagramEdge, tuple[tuple[float, float], ...]], ...]
-    """The points come in pairs, one for each layer that the edge leaves or crosses, and end at the target."""
+    """Each edge's points: two for each layer that the edge leaves or crosses, then one at the target."""
     width: float
     height: float
 
@@ -54,12 +57,12 @@ class _Item:
 
     @property
     def middle(self) -> float:
-        """The x coordinate of its centre."""
+        """The x coordinate of the item's centre."""
         return self.x + self.width / 2
 
 
 def lay_out(drawing: Drawing, sizes: Sequence[tuple[float, float]]) -> Layout:
-    """Place nodes of these sizes."""
+    """Compute the layout of a diagram, given the width and height of each node."""
     depths = layers_of(drawing)
     nodes = [_Item(depth, *size) for depth, size in zip(depths, sizes, strict=True)]
     lines: dict[tuple[int, bool], list[_Item]] = {}
@@ -84,7 +87,7 @@ def lay_out(drawing: Drawing, sizes: Sequence[tuple[float, float]]) -> Layout:
 
 
 def layers_of(drawing: Drawing) -> tuple[int, ...]:
-    """Each node's layer, from 0: one more than its deepest predecessor's."""
+    """Return each node's layer: 0 for roots, otherwise one more than the layer of its deepest predecessor."""
     sources: list[list[int]] = [[] for _ in drawing.nodes]
     for edge in drawing.edges:
         sources[edge.target].append(edge.source)
@@ -99,7 +102,10 @@ def layers_of(drawing: Drawing) -> tuple[int, ...]:
 
 
 def _chain(line: list[_Item], target: _Item) -> list[_Item]:
-    """The part of an edge that no earlier one has, linked. `line`: their source, and the waypoints below it so far."""
+    """Link and return the part of an edge's path that earlier edges from the same source do not cover.
+
+    `line` holds the source node and its waypoints so far, and is extended in place.
+    """
     length = target.layer - line[0].layer
     shared = min(len(line), length)
     line += [_Item(layer, WAYPOINT_WIDTH, 0.0) for layer in range(line[-1].layer + 1, target.layer)]
@@ -146,7 +152,7 @@ def _route(
     *through, target = chain
     points = []
     for item in through:
-        # An edge from a node that is lower than its row first runs straight down, past its neighbours.
+        # If a node is shorter than its row, its edge first runs straight down to clear the neighbouring nodes.
         points.append((item.middle, tops[item.layer] + item.height))
         points.append((item.middle, tops[item.layer] + heights[item.layer]))
     points.append((target.middle, tops[target.layer]))

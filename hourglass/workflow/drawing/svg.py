@@ -1,6 +1,6 @@
-"""Renders a definition as a self-contained SVG file, without external fonts, scripts or style sheets.
+"""Renders a workflow as a self-contained SVG image, without external fonts, scripts or style sheets.
 
-It has its own background, so it is legible on any page, and follows the reader's dark or light mode.
+The image has its own background, so it is legible on any page, and it follows the viewer's dark or light mode.
 """
 
 import unicodedata
@@ -12,14 +12,14 @@ from hourglass.workflow.drawing.diagram import DiagramNode, Drawing, drawing_of
 from hourglass.workflow.drawing.layout import Layout, lay_out
 
 CELL = 7.5
-"""Width of a character at this font size; wide characters take two."""
+"""The width of one character cell in pixels. Wide characters take two cells."""
 LINE_HEIGHT = 17
 PADDING = 12
 MARGIN = 24
 TITLE_HEIGHT = 36
 MAX_CELLS = 34
 MAX_LINES = 4
-"""The most lines per sentence. The node's tooltip has the whole text."""
+"""The maximum number of lines to which one label is wrapped. The node's tooltip shows the full text."""
 ELLIPSIS = "…"
 STYLE = """
     svg { --paper: #ffffff; --ink: #1f2328; --faint: #59636e; --box: #f6f8fa; --line: #8c959f; --stand-in: #9a6700; }
@@ -40,7 +40,7 @@ STYLE = """
 
 
 def svg(definition: WorkflowDefinition) -> str:
-    """The SVG of a definition that `validate` accepts."""
+    """Render a definition that has passed `validate` as an SVG document."""
     drawing = drawing_of(definition)
     texts = [_wrapped(node) for node in drawing.nodes]
     layout = lay_out(drawing, [_size(lines) for lines in texts])
@@ -83,7 +83,7 @@ def _edges(layout: Layout) -> Iterator[str]:
 
 
 def curve(points: Sequence[tuple[float, float]]) -> str:
-    """Straight down through a layer, and an S-curve to the next."""
+    """Return SVG path data that runs straight down through each layer, with an S-curve between layers."""
     (x, y), *rest = points
     steps = [f"M{x:g} {y:g}"]
     for number, (to_x, to_y) in enumerate(rest):
@@ -135,7 +135,7 @@ def _wrap(text: str) -> list[str]:
 
 
 def _cut(text: str, cells: int, ellipsis: str = ELLIPSIS) -> str:
-    """The text, as much of it as fits, with an ellipsis if it is cut."""
+    """Truncate the text to `cells` character cells, ending with `ellipsis` if it was shortened."""
     if _cells(text) <= cells:
         return text
     kept, room = "", cells - len(ellipsis)
@@ -152,7 +152,7 @@ def _cells(text: str) -> int:
 
 
 def _text(text: str) -> str:
-    """The text as XML character data. Control characters become U+FFFD."""
+    """Escape text as XML character data, replacing characters that XML forbids with U+FFFD."""
     return escape("".join(one if _is_xml(one) else "\N{REPLACEMENT CHARACTER}" for one in text))
 
 
