@@ -87,7 +87,9 @@ class Confirmed:
     async def request(self, method: str, *parameters: Any) -> Any:
         """Forward the request, replacing the "latest" block tag with the latest confirmed block number."""
         if LATEST in parameters:
-            newest = int(await self.rpc.request("eth_blockNumber"), 16)
-            behind = hex(max(0, newest - self.confirmations))
-            parameters = tuple(behind if one == LATEST else one for one in parameters)
+            head = int(await self.rpc.request("eth_blockNumber"), 16)
+            confirmed_block = hex(max(0, head - self.confirmations))
+            parameters = tuple(
+                confirmed_block if parameter == LATEST else parameter for parameter in parameters
+            )
         return await self.rpc.request(method, *parameters)

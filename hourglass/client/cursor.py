@@ -58,32 +58,34 @@ class Cursor:
         """Record that all blocks before `block` were read, and drop entries that are too deep to be reorged."""
         self.first = max(self.first, BlockNumber(block - self.settled_depth))
         self._told = {
-            key: told for key, told in self._told.items() if told.block is None or told.block >= self.first
+            key: known
+            for key, known in self._told.items()
+            if known.block is None or known.block >= self.first
         }
 
     def rewind(self, first_removed: BlockNumber) -> None:
         """Handle a reorg that replaced every block from `first_removed` on."""
-        for key, told in self._told.items():
-            if told.block is not None and told.block >= first_removed:
-                self._told[key] = KnownResult(told.result, None)
+        for key, known in self._told.items():
+            if known.block is not None and known.block >= first_removed:
+                self._told[key] = KnownResult(known.result, None)
 
     def __str__(self) -> str:
-        told = b"".join(key + one.result for key, one in self._told.items())
-        return f"{VERSION}:{self.first}:{urlsafe_b64encode(told).decode('ascii')}"
+        entries = b"".join(key + known.result for key, known in self._told.items())
+        return f"{VERSION}:{self.first}:{urlsafe_b64encode(entries).decode('ascii')}"
 
     @classmethod
     def parse(cls, text: str) -> Self:
         """Parse the string form of a cursor. Raises ConfigError(INVALID_CONFIG) if it is malformed."""
         size = EXECUTION_BYTES + RESULT_BYTES
         try:
-            version, first, told = text.split(":")
-            raw = urlsafe_b64decode(told)
+            version, first, entries = text.split(":")
+            raw = urlsafe_b64decode(entries)
             if version != VERSION or len(raw) % size or int(first) < 0:
                 raise ValueError("unsupported version or format")
             cursor = cls(BlockNumber(int(first)))
         except ValueError as error:
             raise ConfigError(Reason.INVALID_CONFIG, f"{text[:80]!r} is not a cursor: {error}.") from error
         for start in range(0, len(raw), size):
-            one = raw[start : start + size]
-            cursor._told[one[:EXECUTION_BYTES]] = KnownResult(one[EXECUTION_BYTES:], None)
+            entry = raw[start : start + size]
+            cursor._told[entry[:EXECUTION_BYTES]] = KnownResult(entry[EXECUTION_BYTES:], None)
         return cursor

@@ -39,17 +39,17 @@ async def pay(
     collects the fee. Raises ConfigError(FEE_NOT_MET), before sending anything, if the price exceeds `max_fee`.
     """
     currency = await currency_of(chain, price.token)
-    shown = currency.shown(price.amount)
+    formatted_price = currency.shown(price.amount)
     if max_fee is not None and price.amount > currency.parsed(max_fee, "The limit of the fee"):
-        raise ConfigError(Reason.FEE_NOT_MET, f"The fee is {shown}, and the limit is {max_fee}.")
+        raise ConfigError(Reason.FEE_NOT_MET, f"The fee is {formatted_price}, and the limit is {max_fee}.")
     if price.amount:
-        tell(shown)
+        tell(formatted_price)
     if price.token is None:
-        return price.amount, shown
+        return price.amount, formatted_price
     spender = taken_by or vault.address
     for call in await approvals(chain, price.token, sender.account.address, spender, price.amount):
         await sender.send(call)
-    return 0, shown
+    return 0, formatted_price
 
 
 def account_from(given: Any, requests: "Web3Requests") -> SigningAccount | None:

@@ -22,9 +22,9 @@ def signed_report(
     """Return the report from the first aggregator that provides it. Raises ConfigError(CALL_REFUSED) if all fail."""
     errors = []
     for url in aggregators:
-        found = ask_report(url, chain_id, arguments, token)
-        if not isinstance(found, str):
-            return SignedReport(*found)
-        errors.append(f"{url}: {found}")
+        response = ask_report(url, chain_id, arguments, token)
+        if not isinstance(response, str):
+            return SignedReport(*response)
+        errors.append(f"{url}: {response}")
     detail = "; ".join(errors) or "The `aggregators` list is empty."
     raise ConfigError(Reason.CALL_REFUSED, f"No aggregator returned a signed report. {detail}")

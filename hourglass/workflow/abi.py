@@ -35,9 +35,9 @@ NOTES = re.compile(r"(?:\s+(indexed|calldata|memory|payable)\b)?(?:\s+(?!indexed
 """Matches the optional modifier (`indexed`, data location, `payable`) and parameter name after a type."""
 
 
-def unchanged(found: Any) -> Any:
+def unchanged(value: Any) -> Any:
     """Return the value unchanged. This is the decoder for types that `struct` unpacks directly."""
-    return found
+    return value
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,9 +89,9 @@ def decode(types: Sequence[str], data: bytes) -> tuple[Any, ...]:
 
     Each value then has exactly one accepted encoding, so different decoders cannot disagree about it.
     """
-    kind = _sequence(tuple(types))
-    values: tuple[Any, ...] = kind.decode(_Encoded.limited(data, len(data)))
-    if kind.encode(values) != data:
+    abi_type = _sequence(tuple(types))
+    values: tuple[Any, ...] = abi_type.decode(_Encoded.limited(data, len(data)))
+    if abi_type.encode(values) != data:
         raise ValueError("the data is not a canonical ABI encoding")
     return values
 
@@ -101,10 +101,10 @@ def decode_loosely(types: Sequence[str], data: bytes) -> tuple[Any, ...]:
 
     Offsets may point anywhere in the data, and unused bytes are ignored.
     """
-    kind = _sequence(tuple(types))
-    if kind.is_dynamic:
+    abi_type = _sequence(tuple(types))
+    if abi_type.is_dynamic:
         data = _Encoded.limited(data, max(len(data), MAX_BYTES))
-    values: tuple[Any, ...] = kind.decode(data)
+    values: tuple[Any, ...] = abi_type.decode(data)
     return values
 
 
@@ -114,10 +114,10 @@ def decode_loosely(types: Sequence[str], data: bytes) -> tuple[Any, ...]:
 @lru_cache(1_024)
 def type_of(text: str) -> AbiType:
     """Parse a type string such as "uint" or "(bytes32,uint8[])[2]". Raises ValueError if it is invalid."""
-    kind, at = _type(text, 0)
-    if at != len(text):
-        raise ValueError(f"unexpected text after the type: {text[at:]!r}")
-    return kind
+    abi_type, offset = _type(text, 0)
+    if offset != len(text):
+        raise ValueError(f"unexpected text after the type: {text[offset:]!r}")
+    return abi_type
 
 
 @lru_cache(1_024)
@@ -127,54 +127,54 @@ def _sequence(types: tuple[str, ...]) -> AbiType:
 
 def arguments_of(text: str) -> tuple[tuple[Argument, ...], ...]:
     """Parse consecutive parameter lists, such as the two in "(address,uint256)(bool)". Raises ValueError if invalid."""
-    at, lists = 0, []
-    while at < len(text):
-        found, at = _list(text, at)
-        lists.append(tuple(Argument(kind.name, is_indexed) for kind, is_indexed in found))
-        at = _after_spaces(text, at)
+    offset, lists = 0, []
+    while offset < len(text):
+        parameters, offset = _list(text, offset)
+        lists.append(tuple(Argument(abi_type.name, is_indexed) for abi_type, is_indexed in parameters))
+        offset = _after_spaces(text, offset)
     return tuple(lists)
 
 
-def _list(text: str, at: int) -> tuple[list[tuple[AbiType, bool]], int]:
-    if text[at : at + 1] != "(":
-        raise ValueError(f"expected '(' at {text[at:] or 'the end'!r}")
-    at = _after_spaces(text, at + 1)
-    found: list[tuple[AbiType, bool]] = []
-    while text[at : at + 1] != ")":
-        if found:
-            if text[at : at + 1] != ",":
-                raise ValueError(f"expected ',' or ')' at {text[at:] or 'the end'!r}")
-            at = _after_spaces(text, at + 1)
-        kind, at = _type(text, at)
-        notes = NOTES.match(text, at)
-        assert notes is not None, "the pattern also matches the empty string"
-        found.append((kind, notes[1] == "indexed"))
-        at = notes.end()
-    return found, at + 1
+def _list(text: str, offset: int) -> tuple[list[tuple[AbiType, bool]], int]:
+    if text[offset : offset + 1] != "(":
+        raise ValueError(f"expected '(' at {text[offset:] or 'the end'!r}")
+    offset = _after_spaces(text, offset + 1)
+    parameters: list[tuple[AbiType, bool]] = []
+    while text[offset : offset + 1] != ")":
+        if parameters:
+            if text[offset : offset + 1] != ",":
+                raise ValueError(f"expected ',' or ')' at {text[offset:] or 'the end'!r}")
+            offset = _after_spaces(text, offset + 1)
+        abi_type, offset = _type(text, offset)
+        suffix = NOTES.match(text, offset)
+        assert suffix is not None, "the pattern also matches the empty string"
+        parameters.append((abi_type, suffix[1] == "indexed"))
+        offset = suffix.end()
+    return parameters, offset + 1
 
 
-def _type(text: str, at: int) -> tuple[AbiType, int]:
-    if text[at : at + 1] == "(":
-        found, at = _list(text, at)
-        if not found:
+def _type(text: str, offset: int) -> tuple[AbiType, int]:
+    if text[offset : offset + 1] == "(":
+        components, offset = _list(text, offset)
+        if not components:
             raise ValueError("a tuple has at least one value")
-        kind = _tuple(tuple(part for part, _ in found))
+        abi_type = _tuple(tuple(part for part, _ in components))
     else:
-        named = NAMED.match(text, at)
-        if named is None:
-            raise ValueError(f"expected a type at {text[at:] or 'the end'!r}")
-        kind, at = _single(named), named.end()
-    while (brackets := BRACKETS.match(text, at)) is not None:
+        name_match = NAMED.match(text, offset)
+        if name_match is None:
+            raise ValueError(f"expected a type at {text[offset:] or 'the end'!r}")
+        abi_type, offset = _single(name_match), name_match.end()
+    while (brackets := BRACKETS.match(text, offset)) is not None:
         if brackets[1] and not int(brackets[1]):
             raise ValueError("an array has at least one item")
-        kind, at = _array(kind, int(brackets[1]) if brackets[1] else None), brackets.end()
-    return kind, at
+        abi_type, offset = _array(abi_type, int(brackets[1]) if brackets[1] else None), brackets.end()
+    return abi_type, offset
 
 
-def _after_spaces(text: str, at: int) -> int:
-    while text[at : at + 1].isspace():
-        at += 1
-    return at
+def _after_spaces(text: str, offset: int) -> int:
+    while text[offset : offset + 1].isspace():
+        offset += 1
+    return offset
 
 
 # ── Tuples and arrays ──
@@ -188,9 +188,9 @@ class _Encoded(bytes):
 
     @classmethod
     def limited(cls, data: bytes, left: int) -> "_Encoded":
-        made = cls(data)
-        made.left = left
-        return made
+        encoded = cls(data)
+        encoded.left = left
+        return encoded
 
     def consume(self, end: int, size: int) -> None:
         """Charge `size` bytes to the budget. Raises ValueError if `end` is out of bounds or the budget is exceeded."""
@@ -223,18 +223,18 @@ def _tuple(parts: tuple[AbiType, ...]) -> AbiType:
         ]
         return _with_offsets(encoded, dynamic, size) if dynamic else b"".join(encoded)
 
-    def decode(data: Any, at: int = 0) -> tuple[Any, ...]:
+    def decode(data: Any, offset: int = 0) -> tuple[Any, ...]:
         if dynamic:
-            data.consume(at + size, size)
-        places = data[at : at + size]
-        if len(places) < size:
+            data.consume(offset + size, size)
+        heads = data[offset : offset + size]
+        if len(heads) < size:
             raise ValueError("the data is incomplete")
-        if int.from_bytes(places) & unused:
-            raise _not_of(name, places)
-        found = list(layout.unpack(places))
+        if int.from_bytes(heads) & unused:
+            raise _not_of(name, heads)
+        values = list(layout.unpack(heads))
         for index, decoder, is_dynamic in decoders:
-            found[index] = decoder(data, at + found[index]) if is_dynamic else decoder(found[index])
-        return tuple(found)
+            values[index] = decoder(data, offset + values[index]) if is_dynamic else decoder(values[index])
+        return tuple(values)
 
     if dynamic:
         return _dynamic(name, encode, decode, parts=parts)
@@ -251,26 +251,28 @@ def _array(item: AbiType, length: int | None) -> AbiType:
             value.to_bytes(WORD, "big") if type(value) is int and 0 <= value <= highest else encoder(value)
             for value in values
         ]
-        places = range(len(values) if item.is_dynamic else 0)
-        items = _with_offsets(encoded, places, len(values) * WORD)
+        heads = range(len(values) if item.is_dynamic else 0)
+        items = _with_offsets(encoded, heads, len(values) * WORD)
         return items if length else len(values).to_bytes(WORD, "big") + items
 
-    def decode(data: Any, at: int = 0) -> tuple[Any, ...]:
+    def decode(data: Any, offset: int = 0) -> tuple[Any, ...]:
         count = length
         if count is None:
-            count, at = int.from_bytes(data[at : at + WORD]), at + WORD
+            count, offset = int.from_bytes(data[offset : offset + WORD]), offset + WORD
         size = count * item.size
         if is_dynamic:
-            data.consume(at + size, size)
-        places = data[at : at + size]
-        if len(places) < size:
+            data.consume(offset + size, size)
+        heads = data[offset : offset + size]
+        if len(heads) < size:
             raise ValueError("the data is incomplete")
-        if item.unused and int.from_bytes(places) & int.from_bytes(item.unused.to_bytes(item.size) * count):
-            raise _not_of(name, places)
-        found = [one for (one,) in layout.iter_unpack(places)]
+        if item.unused and int.from_bytes(heads) & int.from_bytes(item.unused.to_bytes(item.size) * count):
+            raise _not_of(name, heads)
+        values = [element for (element,) in layout.iter_unpack(heads)]
         if decoder is unchanged:
-            return tuple(found)
-        return tuple([decoder(data, at + one) if item.is_dynamic else decoder(one) for one in found])
+            return tuple(values)
+        return tuple(
+            [decoder(data, offset + element) if item.is_dynamic else decoder(element) for element in values]
+        )
 
     if is_dynamic:
         return _dynamic(name, encode, decode, item=item)
@@ -283,9 +285,9 @@ def _dynamic(name: str, encode: Callable[[Any], bytes], decode: Callable[..., An
     return AbiType(name, encode, decode, UINT64, _bits(64, 8 * WORD), is_dynamic=True, **of)
 
 
-def _layout(places: Iterable[str]) -> Struct:
+def _layout(heads: Iterable[str]) -> Struct:
     try:
-        return Struct(">" + "".join(places))
+        return Struct(">" + "".join(heads))
     except StructError as error:
         raise ValueError("no memory can hold a value of this type") from error
 
@@ -302,13 +304,13 @@ def _require_items(name: str, values: Any, count: int | None) -> None:
         raise ValueError(f"expected {count} values, found {len(values)}")
 
 
-def _with_offsets(encoded: list[bytes], dynamic: Iterable[int], at: int) -> bytes:
+def _with_offsets(encoded: list[bytes], dynamic: Iterable[int], offset: int) -> bytes:
     """Join encoded values, moving those at the `dynamic` indices to the tail and leaving their offsets in the head."""
     for index in dynamic:
         value = encoded[index]
-        encoded[index] = at.to_bytes(WORD, "big")
+        encoded[index] = offset.to_bytes(WORD, "big")
         encoded.append(value)
-        at += len(value)
+        offset += len(value)
     return b"".join(encoded)
 
 
@@ -328,8 +330,8 @@ def _single(named: re.Match[str]) -> AbiType:
     return {"bool": BOOL, "address": ADDRESS, "bytes": BYTES, "string": STRING}[named[0]]
 
 
-def _number(kind: str, bits: int) -> AbiType:
-    name, is_signed, size = f"{kind}{bits}", kind == "int", bits // 8
+def _number(base_name: str, bits: int) -> AbiType:
+    name, is_signed, size = f"{base_name}{bits}", base_name == "int", bits // 8
     lowest, highest = (-(1 << bits - 1), (1 << bits - 1) - 1) if is_signed else (0, (1 << bits) - 1)
 
     def encode(value: Any) -> bytes:
@@ -385,9 +387,9 @@ def _encode_bytes(value: Any) -> bytes:
     return len(raw).to_bytes(WORD, "big") + raw + bytes(-len(raw) % WORD)
 
 
-def _decode_bytes(data: _Encoded, at: int) -> bytes:
-    start = at + WORD
-    end = start + int.from_bytes(data[at:start])
+def _decode_bytes(data: _Encoded, offset: int) -> bytes:
+    start = offset + WORD
+    end = start + int.from_bytes(data[offset:start])
     data.consume(end, end - start)
     return data[start:end]
 
@@ -422,4 +424,4 @@ ADDRESS = AbiType(
     _bits(8 * ADDRESS_BYTES, 8 * WORD),
 )
 BYTES = _dynamic("bytes", _encode_bytes, _decode_bytes)
-STRING = _dynamic("string", _encode_string, lambda data, at: _decode_bytes(data, at).decode("utf-8"))
+STRING = _dynamic("string", _encode_string, lambda data, offset: _decode_bytes(data, offset).decode("utf-8"))

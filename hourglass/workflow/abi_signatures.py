@@ -71,8 +71,8 @@ class FunctionSignature:
 
     def given(self, value: Any) -> bytes:
         """Encode return data from a value, or from a tuple if there are several return types. Raises ValueError."""
-        kinds = self.gives or ()
-        return encode(kinds, [value] if len(kinds) == 1 else value)
+        types = self.gives or ()
+        return encode(types, [value] if len(types) == 1 else value)
 
     def answer(self, data: bytes) -> Any:
         """Decode return data to a value, or a tuple of values. Return raw bytes if the signature has no return types.
@@ -96,7 +96,7 @@ class EventSignature:
     @property
     def marks_indexed(self) -> bool:
         """True if the signature makes clear which parameters are indexed."""
-        is_marked = any(one.is_indexed for one in self.arguments)
+        is_marked = any(parameter.is_indexed for parameter in self.arguments)
         return is_marked or len(self.arguments) < 2 or self.signature in STANDARD_EVENTS
 
     @property
@@ -109,18 +109,18 @@ class EventSignature:
 
         Raises ValueError if a value has the wrong type or there are too many values.
         """
-        marked = tuple(one.type for one in self.arguments if one.is_indexed)
-        kinds = marked or tuple(one.type for one in self.arguments)
-        if len(filters) > len(kinds):
-            raise ValueError(f"{self.signature} has {len(kinds)} arguments to filter by, not {len(filters)}")
+        marked = tuple(parameter.type for parameter in self.arguments if parameter.is_indexed)
+        types = marked or tuple(parameter.type for parameter in self.arguments)
+        if len(filters) > len(types):
+            raise ValueError(f"{self.signature} has {len(types)} arguments to filter by, not {len(filters)}")
         try:
-            found = [
+            topics = [
                 None if value is None else _topic(kind, value)
-                for kind, value in zip(kinds, filters, strict=False)
+                for kind, value in zip(types, filters, strict=False)
             ]
         except ValueError as error:
             raise ValueError(f"{self.signature}: {error}") from error
-        return (self.topic, *found)
+        return (self.topic, *topics)
 
     def log(self, arguments: Sequence[Any]) -> tuple[tuple[bytes, ...], bytes]:
         """Encode the topics and data of a log. Raises ValueError if the arguments do not match the signature.
@@ -129,14 +129,16 @@ class EventSignature:
         """
         if len(arguments) != len(self.arguments):
             raise ValueError(f"{self.signature} has {len(self.arguments)} arguments, not {len(arguments)}")
-        is_marked = any(one.is_indexed for one in self.arguments)
+        is_marked = any(parameter.is_indexed for parameter in self.arguments)
         rows = [
-            (one.type, value, one.is_indexed if is_marked else place < MAX_INDEXED)
-            for place, (one, value) in enumerate(zip(self.arguments, arguments, strict=True))
+            (parameter.type, value, parameter.is_indexed if is_marked else position < MAX_INDEXED)
+            for position, (parameter, value) in enumerate(zip(self.arguments, arguments, strict=True))
         ]
-        plain = [(kind, value) for kind, value, indexed in rows if not indexed]
+        unindexed = [(kind, value) for kind, value, indexed in rows if not indexed]
         topics = [_topic(kind, value) for kind, value, indexed in rows if indexed]
-        return (self.topic, *topics), encode([kind for kind, _ in plain], [value for _, value in plain])
+        return (self.topic, *topics), encode(
+            [kind for kind, _ in unindexed], [value for _, value in unindexed]
+        )
 
     def args(self, topics: Sequence[bytes], data: bytes) -> tuple[Any, ...]:
         """Decode a log's arguments. If no parameter is marked `indexed`, the topics map to the leading parameters.
@@ -148,29 +150,31 @@ class EventSignature:
         if not topics or topics[0] != self.topic:
             raise ValueError(f"{self.signature!r} is not the signature of this event")
         count = len(topics) - 1
-        kinds = [one.type for one in self.arguments]
-        indexed = [one.is_indexed for one in self.arguments]
+        types = [parameter.type for parameter in self.arguments]
+        indexed = [parameter.is_indexed for parameter in self.arguments]
         if not any(indexed):
-            indexed = [place < count for place in range(len(self.arguments))]
-            if "address" in kinds[count:] and set(kinds[:count]) - {"address"}:
+            indexed = [position < count for position in range(len(self.arguments))]
+            if "address" in types[count:] and set(types[:count]) - {"address"}:
                 raise ValueError(
                     f"{self.signature} has {count} indexed arguments, and does not say which: write `indexed` after "
                     "their types"
                 )
         if sum(indexed) != count:
             raise ValueError(f"this event has {count} indexed arguments: write `indexed` after their types")
-        plain = iter(_decoded([kind for kind, has in zip(kinds, indexed, strict=True) if not has], data))
-        hashed = iter(topics[1:])
+        data_values = iter(
+            _decoded([kind for kind, is_indexed in zip(types, indexed, strict=True) if not is_indexed], data)
+        )
+        topic_values = iter(topics[1:])
         return tuple(
-            _of_topic(kind, next(hashed)) if has else next(plain)
-            for kind, has in zip(kinds, indexed, strict=True)
+            _of_topic(kind, next(topic_values)) if is_indexed else next(data_values)
+            for kind, is_indexed in zip(types, indexed, strict=True)
         )
 
 
 def matches(topics: Sequence[bytes], wanted: Sequence[bytes | None]) -> bool:
     """Return True if the topics match an `eth_getLogs` filter. None matches any topic; extra topics are allowed."""
     return len(topics) >= len(wanted) and all(
-        one is None or one == topic for one, topic in zip(wanted, topics, strict=False)
+        expected is None or expected == topic for expected, topic in zip(wanted, topics, strict=False)
     )
 
 
@@ -183,9 +187,9 @@ def _decoded(types: Sequence[str], data: bytes) -> tuple[Any, ...]:
 def _for_authors(kind: AbiType, value: Any) -> Any:
     """Convert a decoded value for handlers: addresses become strings and arrays become lists."""
     if kind.item is not None:
-        return [_for_authors(kind.item, one) for one in value]
+        return [_for_authors(kind.item, item) for item in value]
     if kind.parts:
-        return tuple(_for_authors(part, one) for part, one in zip(kind.parts, value, strict=True))
+        return tuple(_for_authors(part, item) for part, item in zip(kind.parts, value, strict=True))
     return AddressText(value) if kind.name == "address" else value
 
 
@@ -207,32 +211,32 @@ def _is_hashed(name: str) -> bool:
 
 
 @lru_cache(1_024)
-def function(written: str) -> FunctionSignature:
+def function(text: str) -> FunctionSignature:
     """Parse a function signature such as "balanceOf(address)(uint256)". Raises ValueError if it is invalid."""
-    name, lists = _parsed(written, 'a function, such as "balanceOf(address)(uint256)"')
+    name, lists = _parsed(text, 'a function, such as "balanceOf(address)(uint256)"')
     if len(lists) > 2:
-        raise ValueError(f"{written!r}: unexpected text after the return types")
-    takes, *gives = (tuple(one.type for one in arguments) for arguments in lists)
+        raise ValueError(f"{text!r}: unexpected text after the return types")
+    takes, *gives = (tuple(parameter.type for parameter in arguments) for arguments in lists)
     return FunctionSignature(_signature(name, takes), takes, gives[0] if gives else None)
 
 
 @lru_cache(1_024)
-def event(written: str) -> EventSignature:
+def event(text: str) -> EventSignature:
     """Parse an event signature such as "Paid(uint256,address indexed)". Raises ValueError if it is invalid."""
-    name, lists = _parsed(written, 'an event, such as "Transfer(address,address,uint256)"')
+    name, lists = _parsed(text, 'an event, such as "Transfer(address,address,uint256)"')
     if len(lists) > 1:
-        raise ValueError(f"{written!r}: an event has no return types")
-    return EventSignature(_signature(name, [one.type for one in lists[0]]), lists[0])
+        raise ValueError(f"{text!r}: an event has no return types")
+    return EventSignature(_signature(name, [parameter.type for parameter in lists[0]]), lists[0])
 
 
-def _parsed(written: str, what: str) -> tuple[str, tuple[tuple[Argument, ...], ...]]:
-    named = NAME.match(written)
-    if named is None or not written[named.end() :].startswith("("):
-        raise ValueError(f"{written!r} is not {what}")
+def _parsed(text: str, expected: str) -> tuple[str, tuple[tuple[Argument, ...], ...]]:
+    named = NAME.match(text)
+    if named is None or not text[named.end() :].startswith("("):
+        raise ValueError(f"{text!r} is not {expected}")
     try:
-        return named[1], arguments_of(written[named.end() :])
+        return named[1], arguments_of(text[named.end() :])
     except ValueError as error:
-        raise ValueError(f"{written!r} is not {what}: {error}") from error
+        raise ValueError(f"{text!r} is not {expected}: {error}") from error
 
 
 def _signature(name: str, types: Sequence[str]) -> str:

@@ -36,13 +36,15 @@ def compile_workflow(name: str, timeout_s: int, phases: Sequence[Phase[Any]]) ->
     definition = WorkflowDefinition(name, compiled, timeout_s)
     validate(definition)
     _check_values_per_second(definition)
-    for phase, one in zip(phases, compiled, strict=True):
-        if one.trigger_condition:
-            _check_condition(phase, decode(one.trigger_condition, one.dependencies), definition)
+    for phase, compiled_phase in zip(phases, compiled, strict=True):
+        if compiled_phase.trigger_condition:
+            _check_condition(
+                phase, decode(compiled_phase.trigger_condition, compiled_phase.dependencies), definition
+            )
         if isinstance(phase.when, FixedCondition):
             check_given(phase.when.condition, phase, definition)
-        _check_room(phase, one)
-        _check_fallback_type(phase, one, phases)
+        _check_room(phase, compiled_phase)
+        _check_fallback_type(phase, compiled_phase, phases)
     return definition
 
 
@@ -60,7 +62,7 @@ def _compiled(phase: Phase[Any], phases: Sequence[Phase[Any]]) -> PhaseDefinitio
         name=phase.name,
         phase_type=phase.phase_type,
         timeout_s=settings.timeout_s,
-        dependencies=tuple(_index(phase, "after", one, phases) for one in settings.after),
+        dependencies=tuple(_index(phase, "after", dependency, phases) for dependency in settings.after),
         trigger_condition=phase.trigger_condition,
         operator_set_id=settings.operator_set,
         metadata=phase.metadata,
@@ -84,9 +86,9 @@ def _index(
     phase: Phase[Any], option: str, other: Phase[Any] | str, phases: Sequence[Phase[Any]]
 ) -> PhaseIndex:
     """Return the index of the phase that `option` refers to, by name or by object. Raises DefinitionError if unknown."""
-    for own in phases:
-        if own is other or own.name == other:
-            return own.index
+    for candidate in phases:
+        if candidate is other or candidate.name == other:
+            return candidate.index
     where = f"phase {phase.name!r}: `{option}`"
     if isinstance(other, str):
         raise DefinitionError(f"{where} names {other!r}, which is not a phase of this workflow.")
@@ -95,23 +97,23 @@ def _index(
     raise DefinitionError(f"{where} names {other.name!r}, a phase of another workflow.")
 
 
-def check_given(given: Any, phase: Phase[Any], whole: WorkflowDefinition) -> Condition:
+def check_given(given: Any, phase: Phase[Any], definition: WorkflowDefinition) -> Condition:
     """Validate a condition returned by a phase's `when` function, using the rules for static conditions.
 
     Raises DefinitionError if the condition is invalid.
     """
     try:
         condition = condition_of(given)
-        decode_filtered(*encode_filtered(condition), whole.phases[phase.index].dependencies)
+        decode_filtered(*encode_filtered(condition), definition.phases[phase.index].dependencies)
     except DefinitionError as error:
         raise DefinitionError(f"phase {phase.name!r}: {error.detail}", error.rule) from error
-    _check_condition(phase, condition, whole)
+    _check_condition(phase, condition, definition)
     return condition
 
 
-def _check_condition(phase: Phase[Any], condition: Condition, whole: WorkflowDefinition) -> None:
+def _check_condition(phase: Phase[Any], condition: Condition, definition: WorkflowDefinition) -> None:
     """Raise DefinitionError if the condition can never hold because the value or delivery it needs does not exist."""
-    compiled = whole.phases[phase.index]
+    compiled = definition.phases[phase.index]
     by_operators = compiled.options.trigger_mode is TriggerMode.OPERATORS
     if by_operators and reads_data(condition) and phase.watch is None and not compiled.dependencies:
         raise DefinitionError(
@@ -121,28 +123,30 @@ def _check_condition(phase: Phase[Any], condition: Condition, whole: WorkflowDef
     # A `delivered` condition requires a consumer contract, and must be checked by operators.
     for awaited in awaited_deliveries(condition):
         index = awaited.phase_index
-        waits = f"phase {phase.name!r}: it waits for the delivery of phase number {index}'s result"
+        message_prefix = f"phase {phase.name!r}: it waits for the delivery of phase number {index}'s result"
         if index not in compiled.dependencies:
-            raise DefinitionError(f"{waits}, but does not depend on that phase: add it to `after`.")
+            raise DefinitionError(f"{message_prefix}, but does not depend on that phase: add it to `after`.")
         if not by_operators:
-            raise DefinitionError(f'{waits}, which only operators can check: remove `triggered_by="source"`.')
-        for one in whole.stand_ins(index):
-            found = whole.phases[one]
-            if found.is_stream:
+            raise DefinitionError(
+                f'{message_prefix}, which only operators can check: remove `triggered_by="source"`.'
+            )
+        for candidate_index in definition.stand_ins(index):
+            candidate = definition.phases[candidate_index]
+            if candidate.is_stream:
                 raise DefinitionError(
-                    f"{waits}, but {found.name!r} is a stream: its feeds get values, not its result."
+                    f"{message_prefix}, but {candidate.name!r} is a stream: its feeds get values, not its result."
                 )
-            elsewhere = {consumer.chain_id for consumer in found.remote_consumers}
-            if awaited.chain_id is not None and awaited.chain_id not in elsewhere:
+            remote_chain_ids = {consumer.chain_id for consumer in candidate.remote_consumers}
+            if awaited.chain_id is not None and awaited.chain_id not in remote_chain_ids:
                 raise DefinitionError(
-                    f"{waits} on chain {awaited.chain_id}, but {found.name!r} has no consumer there: name one in its "
+                    f"{message_prefix} on chain {awaited.chain_id}, but {candidate.name!r} has no consumer there: name one in its "
                     f"`deliver_to`, as Consumer(…, chain_id={awaited.chain_id})."
                 )
-            if awaited.chain_id is None and one not in whole.consumers:
-                there = ": give it a `deliver_to`"
-                if elsewhere:
-                    there = " on the workflow's own chain: name the other chain, as delivered(…, chain=…)"
-                raise DefinitionError(f"{waits}, but {found.name!r} has no consumer{there}.")
+            if awaited.chain_id is None and candidate_index not in definition.consumers:
+                hint = ": give it a `deliver_to`"
+                if remote_chain_ids:
+                    hint = " on the workflow's own chain: name the other chain, as delivered(…, chain=…)"
+                raise DefinitionError(f"{message_prefix}, but {candidate.name!r} has no consumer{hint}.")
 
 
 def _check_room(phase: Phase[Any], compiled: PhaseDefinition) -> None:
@@ -158,8 +162,8 @@ def _check_room(phase: Phase[Any], compiled: PhaseDefinition) -> None:
 
 
 def _check_values_per_second(definition: WorkflowDefinition) -> None:
-    streams = (decode_continuous(one.metadata) for one in definition.phases if one.is_stream)
-    per_s = sum(Fraction(1, one.interval_s) for one in streams)
+    streams = (decode_continuous(phase.metadata) for phase in definition.phases if phase.is_stream)
+    per_s = sum(Fraction(1, stream.interval_s) for stream in streams)
     if per_s > MAX_VALUES_PER_S:
         raise DefinitionError(
             f"its streams have {float(per_s):g} values a second, and {MAX_VALUES_PER_S} are allowed: give them a "

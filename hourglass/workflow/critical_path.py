@@ -59,7 +59,7 @@ def _spans(
             if index in fallbacks:
                 start_s = span(fallbacks.index(PhaseIndex(index))).ends_s
             else:
-                start_s = max((resolved_s(one) for one in phase.dependencies), default=0)
+                start_s = max((resolved_s(dependency) for dependency in phase.dependencies), default=0)
             spans[index] = PhaseWindow(start_s, start_s + length_s(phase))
         return spans[index]
 

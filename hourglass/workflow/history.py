@@ -188,33 +188,35 @@ class History:
         if isinstance(event, WorkflowRegistered):
             self.names[event.workflow_id] = event.name
             return
-        which = event.execution_id
-        before = self.executions.get(which)
+        execution_id = event.execution_id
+        before = self.executions.get(execution_id)
         if before is None and not (self.is_whole or isinstance(event, WorkflowExecutionStarted)):
-            self._append(which, (block, event))
-            self.unread[which] = self._open_in(which)
+            self._append(execution_id, (block, event))
+            self.unread[execution_id] = self._open_in(execution_id)
         else:
             after = apply(before, event)
-            self._append(which, (block, event))
-            self._store(which, after, block)
-        self._changed.append((block, which))
+            self._append(execution_id, (block, event))
+            self._store(execution_id, after, block)
+        self._changed.append((block, execution_id))
         while self._changed[0][0] < block - self.rewind_blocks:
             self._forgotten_through = self._changed.popleft()[0]
         self._forget_oldest(block)
 
     def add_earlier(self, events: Sequence[tuple[BlockNumber, WorkflowEvent]]) -> None:
         """Backfill the events that directly precede the known history. Raises IllegalTransitionError on a conflict."""
-        found: dict[ExecutionId, list[Logged]] = {}
+        events_by_execution: dict[ExecutionId, list[Logged]] = {}
         for block, event in events:
             if isinstance(event, WorkflowRegistered):
                 self.names.setdefault(event.workflow_id, event.name)
             else:
-                found.setdefault(event.execution_id, []).append((block, event))
+                events_by_execution.setdefault(event.execution_id, []).append((block, event))
         later, self.executions = self.executions, {}
-        for which, earlier in found.items():
-            if which in later:
-                raise IllegalTransitionError(f"execution {which.hex()} has events from before its start")
-            self._fold(which, [*earlier, *self.events.get(which, ())])
+        for execution_id, earlier in events_by_execution.items():
+            if execution_id in later:
+                raise IllegalTransitionError(
+                    f"execution {execution_id.hex()} has events from before its start"
+                )
+            self._fold(execution_id, [*earlier, *self.events.get(execution_id, ())])
         self.executions |= later
         if events:
             self._forget_oldest(max(events[-1][0], self._changed[-1][0] if self._changed else BlockNumber(0)))
@@ -229,14 +231,19 @@ class History:
         """Undo all events from block `first_removed` on. Raises RewindError if the change log is not deep enough."""
         if first_removed <= self._forgotten_through:
             raise RewindError(f"block {first_removed} is more than {self.rewind_blocks} blocks back")
-        self._ended = [one for one in self._ended if one[0] < first_removed]
+        self._ended = [entry for entry in self._ended if entry[0] < first_removed]
         # Use a dict as an ordered set, because set iteration order differs between processes.
-        changed = {one.execution_id: None for one, block in self._seen.items() if block >= first_removed}
-        self._seen = {one: block for one, block in self._seen.items() if block < first_removed}
+        changed = {
+            started.execution_id: None for started, block in self._seen.items() if block >= first_removed
+        }
+        self._seen = {started: block for started, block in self._seen.items() if block < first_removed}
         while self._changed and self._changed[-1][0] >= first_removed:
             changed[self._changed.pop()[1]] = None
-        for which in reversed(changed):
-            self._fold(which, [one for one in self.events.get(which, ()) if one[0] < first_removed])
+        for execution_id in reversed(changed):
+            self._fold(
+                execution_id,
+                [entry for entry in self.events.get(execution_id, ()) if entry[0] < first_removed],
+            )
 
     @property
     def open_attempts(self) -> Iterator[PhaseStarted]:
@@ -257,71 +264,73 @@ class History:
 
     def trigger_data(self, execution_id: ExecutionId, index: PhaseIndex) -> bytes | None:
         """Return the data with which a trigger source activated the phase, or None if no such event is known."""
-        found = None
+        data = None
         for _, event in self.events.get(execution_id, ()):
             if isinstance(event, ConditionalTriggerActivated) and event.phase_index == index:
-                found = event.data
-        return found
+                data = event.data
+        return data
 
     # ── Internals ──
 
-    def _fold(self, which: ExecutionId, events: list[Logged]) -> None:
+    def _fold(self, execution_id: ExecutionId, events: list[Logged]) -> None:
         """Rebuild an execution's state by replaying its known events."""
-        self.running.pop(which, None)
-        self.unread.pop(which, None)
-        self._set_events(which, events)
+        self.running.pop(execution_id, None)
+        self.unread.pop(execution_id, None)
+        self._set_events(execution_id, events)
         if events and isinstance(events[0][1], WorkflowExecutionStarted):
             execution = None
             for _, event in events:
                 execution = apply(execution, event)
             assert execution is not None
-            self._store(which, execution, events[-1][0])
+            self._store(execution_id, execution, events[-1][0])
             return
-        self.executions.pop(which, None)
-        if events or any(one.execution_id == which for one in self._seen):
-            self.unread[which] = self._open_in(which)
+        self.executions.pop(execution_id, None)
+        if events or any(started.execution_id == execution_id for started in self._seen):
+            self.unread[execution_id] = self._open_in(execution_id)
         if not events:
-            del self.events[which]
+            del self.events[execution_id]
 
-    def _append(self, which: ExecutionId, logged: Logged) -> None:
-        events = self.events.get(which, ())
+    def _append(self, execution_id: ExecutionId, logged: Logged) -> None:
+        events = self.events.get(execution_id, ())
         if isinstance(events, list):
             events.append(logged)
         else:
-            self._set_events(which, [*events, logged])
+            self._set_events(execution_id, [*events, logged])
 
-    def _set_events(self, which: ExecutionId, events: Sequence[Logged]) -> None:
-        for one, sign in ((self.events.get(which), -1), (events, 1)):
-            if isinstance(one, PackedEvents):
-                self._packed_bytes += sign * one.size
-        self.events[which] = events
+    def _set_events(self, execution_id: ExecutionId, events: Sequence[Logged]) -> None:
+        for sequence, sign in ((self.events.get(execution_id), -1), (events, 1)):
+            if isinstance(sequence, PackedEvents):
+                self._packed_bytes += sign * sequence.size
+        self.events[execution_id] = events
 
-    def _store(self, which: ExecutionId, execution: ExecutionState, block: BlockNumber) -> None:
+    def _store(self, execution_id: ExecutionId, execution: ExecutionState, block: BlockNumber) -> None:
         """Store an execution's state, and compress its events if it has ended. `block` is the block of its latest
         event.
         """
-        before = self.executions.get(which)
+        before = self.executions.get(execution_id)
         if execution.status is ExecutionStatus.RUNNING:
-            self.executions[which] = self.running[which] = execution
+            self.executions[execution_id] = self.running[execution_id] = execution
             return
         if not self._packed % SIMILAR:
-            self._like, self._shared = plain(self.events[which])[:MAX_LIKE_BYTES], {}
+            self._like, self._shared = plain(self.events[execution_id])[:MAX_LIKE_BYTES], {}
         self._packed += 1
-        packed = PackedEvents(self.events[which], self._like)
-        self._set_events(which, packed)
-        self.executions[which] = replace(
+        packed = PackedEvents(self.events[execution_id], self._like)
+        self._set_events(execution_id, packed)
+        self.executions[execution_id] = replace(
             execution,
             workflow_id=self._shared.setdefault(execution.workflow_id, execution.workflow_id),
             initiator=self._shared.setdefault(execution.initiator, execution.initiator),
             phases=PackedPhases(packed),
         )
         if before is None or before.status is ExecutionStatus.RUNNING:
-            self.running.pop(which, None)
+            self.running.pop(execution_id, None)
             insort(self._ended, (block, execution.execution_id))
 
-    def _open_in(self, which: ExecutionId) -> dict[PhaseIndex, PhaseStarted]:
-        seen = {one.phase_index: one for one in self._seen if one.execution_id == which}
-        return open_attempts((event for _, event in self.events.get(which, ())), seen)
+    def _open_in(self, execution_id: ExecutionId) -> dict[PhaseIndex, PhaseStarted]:
+        seen = {
+            started.phase_index: started for started in self._seen if started.execution_id == execution_id
+        }
+        return open_attempts((event for _, event in self.events.get(execution_id, ())), seen)
 
     def _forget_oldest(self, newest: BlockNumber) -> None:
         while self._ended and self._ended[0][0] < newest - self.rewind_blocks:
@@ -339,17 +348,17 @@ def open_attempts(
 
     The events belong to one execution and may start at any point in it.
     """
-    found = dict(before)
+    attempts = dict(before)
     for event in events:
         match event:
             case PhaseStarted(phase_index=index):
-                found[index] = event
-            case ConditionalTriggerActivated(phase_index=index, inputs_hash=inputs) if index in found:
-                found[index] = replace(found[index], inputs_hash=inputs, waiting=False)
+                attempts[index] = event
+            case ConditionalTriggerActivated(phase_index=index, inputs_hash=inputs) if index in attempts:
+                attempts[index] = replace(attempts[index], inputs_hash=inputs, waiting=False)
             case PhaseCompleted() | PhaseFailed() | PhaseTimedOut() | PhaseSkipped():
-                found.pop(event.phase_index, None)
+                attempts.pop(event.phase_index, None)
             case WorkflowCompleted() | WorkflowFailed() | WorkflowCancelled():
-                found.clear()
+                attempts.clear()
             case _:
                 pass
-    return found
+    return attempts

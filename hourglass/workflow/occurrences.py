@@ -26,41 +26,41 @@ class NextOccurrence:
     """The time of the next occurrence. None if an occurrence is due now or the schedule has ended."""
 
 
-def due(one: Schedule, next_at: int | None, now: int) -> NextOccurrence:
+def due(schedule: Schedule, next_at: int | None, now: int) -> NextOccurrence:
     """Return the occurrence that is due at `now`, or the next one.
 
     `next_at` is the earliest occurrence that has been neither started nor skipped, or None if the schedule has ended.
     """
-    if one.runs == 0 or next_at is None:
+    if schedule.runs == 0 or next_at is None:
         return NextOccurrence(None)
     if next_at > now:
         return NextOccurrence(None, next_at)
-    if one.catch_up_s == 0:
-        return NextOccurrence(_latest(one, now))
-    if next_at + one.catch_up_s >= now:
+    if schedule.catch_up_s == 0:
+        return NextOccurrence(_latest(schedule, now))
+    if next_at + schedule.catch_up_s >= now:
         return NextOccurrence(next_at)
-    late = following(one, now - one.catch_up_s - 1)
+    late = following(schedule, now - schedule.catch_up_s - 1)
     return NextOccurrence(None, late) if late is None or late > now else NextOccurrence(late)
 
 
-def following(one: Schedule, after: int) -> int | None:
+def following(schedule: Schedule, after: int) -> int | None:
     """Return the first occurrence later than `after`, or None if there is none. Intervals start at `first_at`."""
-    if one.interval_s:
-        passed = 0 if after < one.first_at else (after - one.first_at) // one.interval_s + 1
-        found: int | None = one.first_at + passed * one.interval_s
+    if schedule.interval_s:
+        passed = 0 if after < schedule.first_at else (after - schedule.first_at) // schedule.interval_s + 1
+        occurrence: int | None = schedule.first_at + passed * schedule.interval_s
     else:
-        assert one.cron is not None
-        found = next(_from(one.cron, max(after, one.first_at) // MINUTE_S + 1), None)
-    return None if found is None or (one.ends_at and found >= one.ends_at) else found
+        assert schedule.cron is not None
+        occurrence = next(_from(schedule.cron, max(after, schedule.first_at) // MINUTE_S + 1), None)
+    return None if occurrence is None or (schedule.ends_at and occurrence >= schedule.ends_at) else occurrence
 
 
-def _latest(one: Schedule, now: int) -> int:
+def _latest(schedule: Schedule, now: int) -> int:
     """Return the last occurrence at or before `now`. The caller must ensure that one exists."""
-    until = min(now, one.ends_at - 1) if one.ends_at else now
-    if one.interval_s:
-        return until - (until - one.first_at) % one.interval_s
-    assert one.cron is not None
-    return next(_back_from(one.cron, until // MINUTE_S))
+    until = min(now, schedule.ends_at - 1) if schedule.ends_at else now
+    if schedule.interval_s:
+        return until - (until - schedule.first_at) % schedule.interval_s
+    assert schedule.cron is not None
+    return next(_back_from(schedule.cron, until // MINUTE_S))
 
 
 def _from(cron: Cron, minute: int) -> Iterator[int]:
@@ -69,7 +69,9 @@ def _from(cron: Cron, minute: int) -> Iterator[int]:
     for day in range(first, first + MAX_DAYS + 1):
         if _includes(cron, day):
             earliest = in_day if day == first else 0
-            yield from (_second(day, one) for one in _minutes(cron) if one >= earliest)
+            yield from (
+                _second(day, minute_of_day) for minute_of_day in _minutes(cron) if minute_of_day >= earliest
+            )
 
 
 def _back_from(cron: Cron, minute: int) -> Iterator[int]:
@@ -78,7 +80,11 @@ def _back_from(cron: Cron, minute: int) -> Iterator[int]:
     for day in range(first, -1, -1):
         if _includes(cron, day):
             last = in_day if day == first else MINUTES_OF_DAY
-            yield from (_second(day, one) for one in reversed(_minutes(cron)) if one <= last)
+            yield from (
+                _second(day, minute_of_day)
+                for minute_of_day in reversed(_minutes(cron))
+                if minute_of_day <= last
+            )
 
 
 def _includes(cron: Cron, day: int) -> bool:
@@ -86,8 +92,8 @@ def _includes(cron: Cron, day: int) -> bool:
     is_last = (when + timedelta(days=1)).day == 1
     by_month = cron.days >> when.day & 1 | (is_last and cron.days & 1)
     by_week = cron.weekdays >> when.isoweekday() % 7 & 1
-    named = by_month | by_week if cron.either_day else by_month & by_week
-    return bool(named & cron.months >> when.month)
+    matches_day = by_month | by_week if cron.either_day else by_month & by_week
+    return bool(matches_day & cron.months >> when.month)
 
 
 def _second(day: int, minute: int) -> int:

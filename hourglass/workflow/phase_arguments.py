@@ -46,16 +46,16 @@ def basis_points(threshold: str | int, where: str) -> BasisPoints:
     return BasisPoints(int(points))
 
 
-def seconds(time: Duration, where: str, what: str) -> int:
+def seconds(time: Duration, where: str, label: str) -> int:
     """Convert a duration to whole seconds. Raises DefinitionError if it is malformed or fractional."""
     try:
         length = parse_duration(time)
     except ValueError:
         raise DefinitionError(
-            f'{where}: write {what} as "5m", "1h30m", a timedelta or whole seconds, not {time!r}.'
+            f'{where}: write {label} as "5m", "1h30m", a timedelta or whole seconds, not {time!r}.'
         ) from None
     if length.denominator != 1:
-        raise DefinitionError(f"{where}: {what} must be a whole number of seconds, not {float(length):g}.")
+        raise DefinitionError(f"{where}: {label} must be a whole number of seconds, not {float(length):g}.")
     return int(length)
 
 
@@ -80,18 +80,18 @@ def avs_address(avs: object, where: str) -> Address | None:
     return None if avs is None else address(avs, where, "its AVS")
 
 
-def address(written: object, where: str, what: str) -> Address:
+def address(value: object, where: str, label: str) -> Address:
     """Parse an address. Raises DefinitionError if it is malformed or fails its checksum."""
     try:
-        return address_in(written)
+        return address_in(value)
     except ValueError as error:
-        raise DefinitionError(f"{where}: {what}: {error}.") from error
+        raise DefinitionError(f"{where}: {label}: {error}.") from error
 
 
-def whole(number: object, where: str, what: str) -> int:
+def whole(number: object, where: str, label: str) -> int:
     """Return `number` if it is an int. Raises DefinitionError otherwise, including for floats such as 1e18."""
     if isinstance(number, bool) or not isinstance(number, int):
-        raise DefinitionError(f"{where}: write its {what} as a whole number, not {number!r}.")
+        raise DefinitionError(f"{where}: write its {label} as a whole number, not {number!r}.")
     return number
 
 
@@ -117,10 +117,12 @@ def consumers(deliver_to: object, where: str) -> tuple[Consumer | None, tuple[Co
     if deliver_to is None:
         return None, ()
     given = deliver_to if isinstance(deliver_to, list | tuple) else (deliver_to,)
-    named = {one.chain_id: one for one in (_consumer(one, where) for one in given)}
-    if len(named) < len(given):
+    by_chain = {
+        consumer.chain_id: consumer for consumer in (_consumer(consumer, where) for consumer in given)
+    }
+    if len(by_chain) < len(given):
         raise DefinitionError(f"{where}: `deliver_to` takes one contract on each chain.")
-    return named.pop(None, None), tuple(named.values())
+    return by_chain.pop(None, None), tuple(by_chain.values())
 
 
 def _consumer(given: object, where: str) -> Consumer:
@@ -137,10 +139,10 @@ def _consumer(given: object, where: str) -> Consumer:
     return replace(given, account=address(given.account, where, "`deliver_to`"))
 
 
-def listed(phases: object, where: str, what: str) -> tuple[Any, ...]:
+def listed(phases: object, where: str, label: str) -> tuple[Any, ...]:
     """Convert a list of phases to a tuple. Raises DefinitionError for a string or a non-iterable value."""
     if isinstance(phases, str) or not isinstance(phases, Iterable):
-        raise DefinitionError(f"{where}: write `{what}` as a list, such as `{what}=[observe]`.")
+        raise DefinitionError(f"{where}: write `{label}` as a list, such as `{label}=[observe]`.")
     return tuple(phases)
 
 

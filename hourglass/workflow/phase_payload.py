@@ -113,7 +113,7 @@ class PhasePayload:
             )
         *first, phases, present, results, triggered, trigger, metadata = abi.decode(PAYLOAD_ABI, data[start:])
         definition, execution, phase, name, phase_type, attempt, tick, deadline, operator, payload = first
-        made = cls(
+        decoded = cls(
             definition,
             execution,
             phase,
@@ -128,16 +128,16 @@ class PhasePayload:
             trigger if triggered else None,
             metadata,
         )
-        if made.encode() != data:
+        if decoded.encode() != data:
             raise ValueError("the payload has data for a result or trigger that it marks as missing")
-        return made
+        return decoded
 
 
 def _inputs(
     phases: Iterable[int], present: Iterable[bool], results: Iterable[bytes]
 ) -> Iterable[tuple[PhaseIndex, bytes | None]]:
-    for index, there, result in zip(phases, present, results, strict=True):
-        yield PhaseIndex(index), result if there else None
+    for index, has_result, result in zip(phases, present, results, strict=True):
+        yield PhaseIndex(index), result if has_result else None
 
 
 def is_phase(payload: bytes) -> bool:

@@ -69,26 +69,26 @@ class Cron:
         from cronsim import CronSim, CronSimError
 
         try:
-            found = CronSim(expression, datetime.now(UTC))
+            parsed = CronSim(expression, datetime.now(UTC))
         except CronSimError as error:
             raise DefinitionError(
                 f"{expression!r} is not a cron expression of five fields, such as '0 8 * * 1-5': {error}. "
                 'Write an interval as "5m" or "1h30m".'
             ) from error
         # Accept `L` only on its own: older contracts silently ignore it when it is combined with other days.
-        is_last = found.days == {CronSim.LAST} and set(range(7)) <= found.weekdays
-        named = [*(() if is_last else found.days), *found.weekdays]
-        if len(expression.split()) != 5 or not all(isinstance(day, int) and day >= 0 for day in named):
+        is_last = parsed.days == {CronSim.LAST} and set(range(7)) <= parsed.weekdays
+        day_values = [*(() if is_last else parsed.days), *parsed.weekdays]
+        if len(expression.split()) != 5 or not all(isinstance(day, int) and day >= 0 for day in day_values):
             raise DefinitionError(
                 f"{expression!r}: a schedule supports the five fields of crontab(5), without seconds, W and #, and L "
                 "only for the month's last day: '0 8 L * *'."
             )
-        days = LAST_DAY if is_last else _mask(found.days)
-        weekdays = _mask(day % 7 for day in found.weekdays if isinstance(day, int))
-        either = not found.day_and
+        days = LAST_DAY if is_last else _mask(parsed.days)
+        weekdays = _mask(day % 7 for day in parsed.weekdays if isinstance(day, int))
+        either = not parsed.day_and
         if either and (days == EVERY_DAY or weekdays == EVERY_WEEKDAY):
             days, weekdays, either = EVERY_DAY, EVERY_WEEKDAY, False
-        return cls(_mask(found.minutes), _mask(found.hours), days, _mask(found.months), weekdays, either)
+        return cls(_mask(parsed.minutes), _mask(parsed.hours), days, _mask(parsed.months), weekdays, either)
 
 
 @dataclass(frozen=True, slots=True)
@@ -154,10 +154,10 @@ def _payload(payload: object, where: str) -> bytes:
 
 def seconds_in(time: Duration, where: str) -> int:
     """Convert a duration to whole seconds. Raises DefinitionError if it is invalid or does not fit in a uint32."""
-    found = seconds(time, where, "a time")
-    if not 0 <= found <= LONGEST_S:
-        raise DefinitionError(f"{where}: a time must be 0 to {LONGEST_S} seconds, not {found}.")
-    return found
+    total_s = seconds(time, where, "a time")
+    if not 0 <= total_s <= LONGEST_S:
+        raise DefinitionError(f"{where}: a time must be 0 to {LONGEST_S} seconds, not {total_s}.")
+    return total_s
 
 
 def _moment(when: datetime | None, where: str) -> int:
@@ -179,7 +179,7 @@ def _field(mask: int, first: int, last: int) -> str:
             ranges[-1].append(bit)
         else:
             ranges.append([bit])
-    return ",".join(f"{one[0]}-{one[-1]}" if len(one) > 1 else str(one[0]) for one in ranges)
+    return ",".join(f"{span[0]}-{span[-1]}" if len(span) > 1 else str(span[0]) for span in ranges)
 
 
 def _mask(bits: Iterable[int]) -> int:
@@ -213,20 +213,20 @@ def lasts_until(balance_wei: int, spent: Spent, limit_wei: int, now: int, expect
     recorded. `limit_wei` is the daily spending limit.
     """
     if spent.day_before:
-        a_day = (spent.wei + spent.wei_before) / (now / DAY_S - spent.day_before)
+        daily_wei = (spent.wei + spent.wei_before) / (now / DAY_S - spent.day_before)
     else:
-        a_day = max(expected_wei, spent.wei)
-    a_day = min(a_day, limit_wei)
-    if a_day <= 0 or balance_wei > a_day * MOST_DAYS:
+        daily_wei = max(expected_wei, spent.wei)
+    daily_wei = min(daily_wei, limit_wei)
+    if daily_wei <= 0 or balance_wei > daily_wei * MOST_DAYS:
         return None
-    return now + int(balance_wei / a_day * DAY_S)
+    return now + int(balance_wei / daily_wei * DAY_S)
 
 
-def due_per_day(one: Schedule) -> float:
+def due_per_day(schedule: Schedule) -> float:
     """Return the average number of occurrences per day."""
-    if one.cron is None:
-        return DAY_S / one.interval_s
-    return one.cron.minutes.bit_count() * one.cron.hours.bit_count() * _share_of_days(one.cron)
+    if schedule.cron is None:
+        return DAY_S / schedule.interval_s
+    return schedule.cron.minutes.bit_count() * schedule.cron.hours.bit_count() * _share_of_days(schedule.cron)
 
 
 def _share_of_days(cron: Cron) -> float:

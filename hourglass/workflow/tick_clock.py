@@ -22,8 +22,8 @@ def tick_time(clock: float, newest: ChainTime, known_s: float) -> float:
     `newest` is the head block's timestamp, and `known_s` is the time since the node first saw that block. Their sum
     replaces the local clock if the clock is behind that sum, or more than `LEAD_S` ahead of the block.
     """
-    least = newest + min(max(known_s, 0.0), LEAD_S)
-    return clock if least <= clock <= newest + LEAD_S else least
+    lower_bound = newest + min(max(known_s, 0.0), LEAD_S)
+    return clock if lower_bound <= clock <= newest + LEAD_S else lower_bound
 
 
 @dataclass(slots=True)

@@ -66,17 +66,17 @@ def _is_lost(node: ast.expr, parents: Parents, names: Names) -> bool:
             return _needs_values(names.meaning(called))
         case ast.IfExp(test=test) as choice if test is not node:
             return _is_lost(choice, parents, names)
-        case ast.GeneratorExp() | ast.ListComp() | ast.SetComp() | ast.DictComp() as several:
-            return _is_collection_lost(several, parents, names)
-        case ast.Dict() | ast.List() | ast.Set() | ast.Tuple() as several:
-            return _is_result(several, parents)
+        case ast.GeneratorExp() | ast.ListComp() | ast.SetComp() | ast.DictComp() as collection:
+            return _is_collection_lost(collection, parents, names)
+        case ast.Dict() | ast.List() | ast.Set() | ast.Tuple() as collection:
+            return _is_result(collection, parents)
         case parent:
             return parent is not None and not isinstance(parent, (*MAY_AWAIT, ast.Lambda, ast.NamedExpr))
 
 
-def _is_collection_lost(several: ast.expr, parents: Parents, names: Names) -> bool:
+def _is_collection_lost(collection: ast.expr, parents: Parents, names: Names) -> bool:
     """Return True if a comprehension's coroutines are discarded, returned unawaited, or used as plain values."""
-    match parents.get(several):
+    match parents.get(collection):
         case ast.Expr():
             return True
         case ast.Assign(targets=[ast.Name(id=name)]):
@@ -86,7 +86,7 @@ def _is_collection_lost(several: ast.expr, parents: Parents, names: Names) -> bo
         case ast.Call(func=called):
             return _needs_values(names.meaning(called))
         case _:
-            return _is_result(several, parents)
+            return _is_result(collection, parents)
 
 
 def _needs_values(called: Meaning) -> bool:
@@ -101,19 +101,23 @@ def _uses(name: str, parents: Parents) -> Iterator[ast.Name]:
     )
 
 
-def _is_result(several: ast.expr, parents: Parents) -> bool:
+def _is_result(collection: ast.expr, parents: Parents) -> bool:
     """Return True if an async function returns this collection and its annotation declares no awaitable type."""
-    function = _function_around(several, parents)
-    if not isinstance(parents.get(several), ast.Return) or not isinstance(function, ast.AsyncFunctionDef):
+    function = _function_around(collection, parents)
+    if not isinstance(parents.get(collection), ast.Return) or not isinstance(function, ast.AsyncFunctionDef):
         return False
-    return function.returns is not None and not any(one in ast.unparse(function.returns) for one in AWAITABLE)
+    return function.returns is not None and not any(
+        type_name in ast.unparse(function.returns) for type_name in AWAITABLE
+    )
 
 
 def _function_around(node: ast.AST, parents: Parents) -> ast.AST | None:
-    around = parents.get(node)
-    while around is not None and not isinstance(around, ast.FunctionDef | ast.AsyncFunctionDef | ast.Lambda):
-        around = parents.get(around)
-    return around
+    ancestor = parents.get(node)
+    while ancestor is not None and not isinstance(
+        ancestor, ast.FunctionDef | ast.AsyncFunctionDef | ast.Lambda
+    ):
+        ancestor = parents.get(ancestor)
+    return ancestor
 
 
 ORDERLESS = frozenset(
@@ -134,7 +138,7 @@ def sets_in_order(function: ast.AST, names: Names) -> Iterator[ast.expr]:
     def is_set(node: ast.expr) -> bool:
         return _is_set(node, names, local)
 
-    fine = {
+    order_independent = {
         id(argument)
         for node in ast.walk(function)
         if isinstance(node, ast.Call) and names.meaning(node.func).names & ORDERLESS
@@ -144,16 +148,18 @@ def sets_in_order(function: ast.AST, names: Names) -> Iterator[ast.expr]:
         match node:
             case ast.For(iter=source) if is_set(source):
                 yield source
-            case ast.ListComp(generators=parts) | ast.GeneratorExp(generators=parts) if id(node) not in fine:
-                yield from (one.iter for one in parts if is_set(one.iter))
+            case ast.ListComp(generators=parts) | ast.GeneratorExp(generators=parts) if (
+                id(node) not in order_independent
+            ):
+                yield from (generator.iter for generator in parts if is_set(generator.iter))
             case ast.Call(func=ast.Attribute(value=owner, attr="pop"), args=[]) if is_set(owner):
                 yield node
             case ast.Call(func=ast.Attribute(attr="join"), args=[source]) if is_set(source):
                 yield source
             case ast.Call(args=arguments) if (
-                id(node) not in fine and names.meaning(node.func).names & ORDERED
+                id(node) not in order_independent and names.meaning(node.func).names & ORDERED
             ):
-                yield from (one for one in arguments if is_set(one))
+                yield from (argument for argument in arguments if is_set(argument))
             case ast.Starred(value=source) if is_set(source):
                 yield source
 

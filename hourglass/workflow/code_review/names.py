@@ -36,9 +36,9 @@ class Meaning:
 
     def in_python(self) -> FunctionType | None:
         """Return the underlying function if it is implemented in Python, otherwise None."""
-        found = inspect.unwrap(self.value) if callable(self.value) and not self.is_instance else None
-        found = getattr(found, "__func__", found)
-        return found if isinstance(found, FunctionType) else None
+        resolved = inspect.unwrap(self.value) if callable(self.value) and not self.is_instance else None
+        resolved = getattr(resolved, "__func__", resolved)
+        return resolved if isinstance(resolved, FunctionType) else None
 
 
 UNKNOWN = Meaning("")
@@ -60,8 +60,8 @@ class Names:
         self._own = dict.fromkeys(stored, UNKNOWN) | dict(_imported(self.node))
         self._given = {name: value for name, value in _given(self.node) if stored[name] == 1}
         for argument in _arguments(self.node):
-            of = UNKNOWN if argument.annotation is None else self._annotated(argument.annotation)
-            self._own[argument.arg] = of
+            resolved = UNKNOWN if argument.annotation is None else self._annotated(argument.annotation)
+            self._own[argument.arg] = resolved
             self._given.pop(argument.arg, None)
 
     def meaning(self, expression: ast.AST) -> Meaning:
@@ -118,8 +118,8 @@ class Names:
                 return UNKNOWN
         if isinstance(annotation, ast.Subscript):
             annotation = annotation.value
-        found = self.meaning(annotation)
-        return Meaning(found.text, found.value, True) if isinstance(found.value, type) else UNKNOWN
+        resolved = self.meaning(annotation)
+        return Meaning(resolved.text, resolved.value, True) if isinstance(resolved.value, type) else UNKNOWN
 
 
 def _known(name: str, value: object) -> Meaning:
@@ -170,23 +170,23 @@ def _name_of(value: object) -> str:
     owner = getattr(value, "__self__", None)
     module = getattr(value, "__module__", None) or type(owner).__module__
     # `random.choice` is a bound method of a private `Random` instance in its module.
-    is_of_object = owner is not None and not isinstance(owner, ModuleType | type)
-    name = getattr(value, "__name__" if is_of_object else "__qualname__", "")
+    is_bound_method = owner is not None and not isinstance(owner, ModuleType | type)
+    name = getattr(value, "__name__" if is_bound_method else "__qualname__", "")
     if not isinstance(module, str) or not isinstance(name, str) or not name:
         return ""
     package = OFFERED_BY.get(module, module.partition(".")[0])
     # Use `hasattr` instead of `vars`, because `hourglass` loads its exports lazily.
-    is_offered = hasattr(sys.modules.get(package), name.partition(".")[0])
-    return f"{package if is_offered else module}.{name}"
+    is_exported = hasattr(sys.modules.get(package), name.partition(".")[0])
+    return f"{package if is_exported else module}.{name}"
 
 
 def _stored(node: ast.AST) -> Iterator[str]:
-    for one in ast.walk(node):
-        match one:
+    for child in ast.walk(node):
+        match child:
             case ast.Name(id=name, ctx=ast.Store()):
                 yield name
             case ast.FunctionDef(name=name) | ast.AsyncFunctionDef(name=name) | ast.ClassDef(name=name) if (
-                one is not node
+                child is not node
             ):
                 yield name
             case (
@@ -200,8 +200,8 @@ def _stored(node: ast.AST) -> Iterator[str]:
 
 
 def _given(node: ast.AST) -> Iterator[tuple[str, ast.expr]]:
-    for one in ast.walk(node):
-        match one:
+    for child in ast.walk(node):
+        match child:
             case ast.Assign(targets=[ast.Name(id=name)], value=value):
                 yield name, value
             case ast.withitem(context_expr=value, optional_vars=ast.Name(id=name)):
@@ -209,8 +209,8 @@ def _given(node: ast.AST) -> Iterator[tuple[str, ast.expr]]:
 
 
 def _imported(node: ast.AST) -> Iterator[tuple[str, Meaning]]:
-    for one in ast.walk(node):
-        match one:
+    for child in ast.walk(node):
+        match child:
             case ast.Import(names=names):
                 for alias in names:
                     name = alias.name if alias.asname else alias.name.partition(".")[0]
@@ -222,7 +222,7 @@ def _imported(node: ast.AST) -> Iterator[tuple[str, Meaning]]:
 
 
 def _arguments(node: ast.AST) -> Iterator[ast.arg]:
-    for one in ast.walk(node):
-        if isinstance(one, ast.arguments):
-            yield from (*one.posonlyargs, *one.args, *one.kwonlyargs)
-            yield from (extra for extra in (one.vararg, one.kwarg) if extra is not None)
+    for child in ast.walk(node):
+        if isinstance(child, ast.arguments):
+            yield from (*child.posonlyargs, *child.args, *child.kwonlyargs)
+            yield from (extra for extra in (child.vararg, child.kwarg) if extra is not None)

@@ -79,68 +79,70 @@ class _Visit:
 
 def review_code(workflow: Workflow, read: ReadSource) -> tuple[CodeFinding, ...]:
     """Lint all handlers of a workflow. Return the findings by phase, each phase's sorted by file and line."""
-    sources, found = _Sources(read), []
+    sources, findings = _Sources(read), []
     for phase in workflow.phases:
         observes = PLANS[phase.phase_type].observes
-        starts: list[_Start] = [
+        entry_points: list[_Start] = [
             (phase.handler, not observes, True),
             (phase.watch, False, True),
             (phase.when, True, True),
-            *((one, True, True) for one in event_filters_of(phase.when)),
+            *((event_filter, True, True) for event_filter in event_filters_of(phase.when)),
         ]
         if phase.reducer is not None:
-            starts.append((phase.reducer.reduce, True, False))
-        found += _review(starts, sources, phase.index, _foreign_phases(workflow, phase))
+            entry_points.append((phase.reducer.reduce, True, False))
+        findings += _review(entry_points, sources, phase.index, _foreign_phases(workflow, phase))
     if workflow.task_handler is not None:
-        found += _review([(workflow.task_handler, True, True)], sources, None)
-    return tuple(found)
+        findings += _review([(workflow.task_handler, True, True)], sources, None)
+    return tuple(findings)
 
 
 def _foreign_phases(workflow: Workflow, phase: Phase[Any]) -> frozenset[Phase[Any]]:
     """Return the phases that are not in this phase's `after`, and whose results it therefore cannot read."""
-    after = {one if isinstance(one, str) else one.name for one in phase.settings.after}
-    return frozenset(one for one in workflow.phases if one.name not in after)
+    after = {
+        dependency if isinstance(dependency, str) else dependency.name for dependency in phase.settings.after
+    }
+    return frozenset(candidate for candidate in workflow.phases if candidate.name not in after)
 
 
 def _review(
     starts: list[_Start],
     sources: "_Sources",
     phase: PhaseIndex | None,
-    foreign: frozenset[Phase[Any]] = frozenset(),
+    unreadable_phases: frozenset[Phase[Any]] = frozenset(),
 ) -> list[CodeFinding]:
-    waiting = [
+    pending = [
         _Visit(inspect.unwrap(function), is_deterministic, is_on_loop)
         for function, is_deterministic, is_on_loop in starts
         if isinstance(function, FunctionType)
     ]
-    home = waiting[0].function.__code__.co_filename.rpartition("/")[0] if waiting else ""
+    project_dir = pending[0].function.__code__.co_filename.rpartition("/")[0] if pending else ""
     seen: set[_Visit] = set()
-    found: set[CodeFinding] = set()
-    while waiting:
-        visit = waiting.pop()
-        if visit in seen or not _is_own(visit.function, home):
+    findings: set[CodeFinding] = set()
+    while pending:
+        visit = pending.pop()
+        if visit in seen or not _is_own(visit.function, project_dir):
             continue
         seen.add(visit)
         node = sources.node_of(visit.function)
         if node is None:
             continue
-        reader = _Reader(visit, Names(visit.function, node), node, foreign)
+        reader = _Reader(visit, Names(visit.function, node), node, unreadable_phases)
         reader.read()
-        waiting += reader.reached
+        pending += reader.reached
         file = visit.function.__code__.co_filename
-        for one, rule in reader.found:
-            if not sources.is_silenced(file, one, rule):
-                code = ast.unparse(one)
-                shown = code if len(code) <= LONGEST_SHOWN else code[:LONGEST_SHOWN] + "…"
-                found.add(CodeFinding(file, one.lineno, shown, rule, phase))
-    return sorted(found)
+        for violation, rule in reader.found:
+            if not sources.is_silenced(file, violation, rule):
+                code = ast.unparse(violation)
+                excerpt = code if len(code) <= LONGEST_SHOWN else code[:LONGEST_SHOWN] + "…"
+                findings.add(CodeFinding(file, violation.lineno, excerpt, rule, phase))
+    return sorted(findings)
 
 
-def _is_own(function: FunctionType, home: str) -> bool:
+def _is_own(function: FunctionType, project_dir: str) -> bool:
     """Return True if the function is defined under the workflow's directory and is not library code."""
     file = function.__code__.co_filename
-    is_ours = function.__module__.startswith("hourglass.")
-    return file.startswith(home) and "site-packages" not in file and not is_ours
+    is_hourglass = function.__module__.startswith("hourglass.")
+    return file.startswith(project_dir) and "site-packages" not in file and not is_hourglass
 
 
 @dataclass(slots=True)
@@ -179,10 +181,10 @@ def _functions(tree: ast.AST) -> Iterator[tuple[tuple[int, str], ast.AST]]:
     for node in ast.walk(tree):
         match node:
             case (
-                ast.FunctionDef(name=name, decorator_list=above)
-                | ast.AsyncFunctionDef(name=name, decorator_list=above)
+                ast.FunctionDef(name=name, decorator_list=decorators)
+                | ast.AsyncFunctionDef(name=name, decorator_list=decorators)
             ):
-                yield (min([node.lineno, *(one.lineno for one in above)]), name), node
+                yield (min([node.lineno, *(decorator.lineno for decorator in decorators)]), name), node
             case ast.Lambda():
                 yield (node.lineno, "<lambda>"), node
 
@@ -202,11 +204,11 @@ class _Reader:
     def read(self) -> None:
         """Collect the function's findings, and the other functions that it calls or references."""
         body = self.node.body if isinstance(self.node.body, list) else [self.node.body]  # type: ignore[attr-defined]
-        for one in body:
-            self._go(one, self.visit.is_on_loop)
+        for child in body:
+            self._go(child, self.visit.is_on_loop)
         if self.visit.is_deterministic:
-            self.found += [(one, SET_ORDER) for one in sets_in_order(self.node, self.names)]
-        self.found += [(one, NOT_AWAITED) for one in not_awaited(self.node, self.names)]
+            self.found += [(child, SET_ORDER) for child in sets_in_order(self.node, self.names)]
+        self.found += [(child, NOT_AWAITED) for child in not_awaited(self.node, self.names)]
 
     def _go(self, node: ast.AST, is_on_loop: bool) -> None:
         match node:
@@ -242,7 +244,7 @@ class _Reader:
             rule = INDEXED
         if meaning.names & READS_RESULT and node.args:
             read = self.names.value(node.args[0])
-            rule = NOT_IN_AFTER if any(read is one for one in self.foreign) else rule
+            rule = NOT_IN_AFTER if any(read is phase for phase in self.foreign) else rule
         if rule is not None:
             self.found.append((node, rule))
         self._reach(meaning, is_on_loop)
@@ -255,7 +257,7 @@ class _Reader:
                 called = [owner]
             case other:
                 called = [other]
-        for child in (*called, *node.args, *(one.value for one in node.keywords)):
+        for child in (*called, *node.args, *(keyword.value for keyword in node.keywords)):
             self._go(child, is_on_loop)
 
     def _in_thread(self, node: ast.Call) -> CodeRule | None:
@@ -288,7 +290,9 @@ def _evaluated(node: ast.AST) -> Iterator[ast.AST]:
     for name, value in ast.iter_fields(node):
         if name not in ("annotation", "returns"):
             yield from (
-                one for one in (value if isinstance(value, list) else [value]) if isinstance(one, ast.AST)
+                child
+                for child in (value if isinstance(value, list) else [value])
+                if isinstance(child, ast.AST)
             )
 
 
@@ -300,11 +304,11 @@ def _guesses_indexed(call: ast.Call, names: Names) -> bool:
             | ast.Call(func=ast.Attribute(attr="events"), args=[_, signature, *_])
             | ast.Call(func=ast.Name(id="chain_event"), args=[_, signature, *_])
         ):
-            written = names.value(signature)
+            signature_text = names.value(signature)
         case _:
             return False
     try:
-        return isinstance(written, str) and not event(written).marks_indexed
+        return isinstance(signature_text, str) and not event(signature_text).marks_indexed
     except ValueError:
         return False
 

@@ -65,8 +65,8 @@ NOT_IN_AFTER = CodeRule(
 )
 
 NAMES = frozenset(
-    one.name
-    for one in (
+    rule.name
+    for rule in (
         *(CLOCK, TIME_ZONE, CHANCE, NETWORK, FILES, ENVIRONMENT, HASH, SET_ORDER, OPERATOR),
         *(UNDEFINED, NOT_AWAITED, BLOCKING, INDEXED, NOT_IN_AFTER),
     )
@@ -143,10 +143,10 @@ _HASH = {"builtins.hash", "builtins.id"}
 
 def breaks_agreement(names: Iterable[str], call: ast.Call) -> CodeRule | None:
     """Return the determinism rule that this call violates, or None. `names` are the callee's qualified names."""
-    given = bool(call.args or call.keywords)
-    if (_among(names, _SEEDED | _CONSTANT_TIME) and given) or _among(names, {"random.Random."}):
+    has_arguments = bool(call.args or call.keywords)
+    if (_among(names, _SEEDED | _CONSTANT_TIME) and has_arguments) or _among(names, {"random.Random."}):
         return None  # an unseeded `Random` is reported where it is constructed
-    if _among(names, _NOW_WITHOUT_ARGUMENT) and not given:
+    if _among(names, _NOW_WITHOUT_ARGUMENT) and not has_arguments:
         return CLOCK
     if _among(names, {"datetime.datetime.fromtimestamp"}) and len(call.args) + len(call.keywords) == 1:
         return TIME_ZONE
@@ -171,6 +171,6 @@ def blocks(names: Iterable[str]) -> CodeRule | None:
 def _among(names: Iterable[str], members: set[str]) -> bool:
     """Return True if any name is in `members`. A member that ends with a dot matches as a prefix."""
     return any(
-        name in members or any(one.endswith(".") and name.startswith(one) for one in members)
+        name in members or any(member.endswith(".") and name.startswith(member) for member in members)
         for name in names
     )

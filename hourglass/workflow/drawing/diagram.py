@@ -125,9 +125,9 @@ def _ticks(phase: PhaseDefinition) -> str:
 
 
 def _gate(phase: PhaseDefinition) -> Iterator[str]:
-    by = "a source" if phase.options.trigger_mode is TriggerMode.SOURCE else "its operators"
+    checker = "a source" if phase.options.trigger_mode is TriggerMode.SOURCE else "its operators"
     condition = describe(decode(phase.trigger_condition, phase.dependencies))
-    yield f"when {condition[:1].lower()}{condition[1:]}, checked by {by}"
+    yield f"when {condition[:1].lower()}{condition[1:]}, checked by {checker}"
     if phase.options.skip_if_unmet:
         yield "otherwise skipped"
 
@@ -160,7 +160,7 @@ def _is_plain(character: str) -> bool:
 
 def _mermaid_text(text: str) -> str:
     """Escape special characters as Mermaid entity codes."""
-    return "".join(one if _is_plain(one) else f"#{ord(one)};" for one in text)
+    return "".join(character if _is_plain(character) else f"#{ord(character)};" for character in text)
 
 
 def _yaml_text(text: str) -> str:
@@ -168,5 +168,5 @@ def _yaml_text(text: str) -> str:
     units = text.encode("utf-16-be", "surrogatepass")
     return "".join(
         chr(unit) if unit < 128 and _is_plain(chr(unit)) else f"\\u{unit:04x}"
-        for unit in (int.from_bytes(units[at : at + 2], "big") for at in range(0, len(units), 2))
+        for unit in (int.from_bytes(units[offset : offset + 2], "big") for offset in range(0, len(units), 2))
     )

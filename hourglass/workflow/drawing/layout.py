@@ -79,7 +79,7 @@ def lay_out(drawing: Drawing, sizes: Sequence[tuple[float, float]]) -> Layout:
     tops = [sum(heights[:layer]) + LAYER_GAP * layer for layer in range(len(rows))]
     for row in rows:
         _spread(row, width)
-    boxes = tuple(Box(one.x, tops[one.layer], one.width, one.height) for one in nodes)
+    boxes = tuple(Box(node.x, tops[node.layer], node.width, node.height) for node in nodes)
     routes = tuple(
         (edge, _route(chain, tops, heights)) for edge, chain in zip(drawing.edges, chains, strict=True)
     )
@@ -134,7 +134,7 @@ def _number(row: Iterable[_Item]) -> None:
 
 
 def _mean(neighbours: Sequence[_Item], item: _Item) -> float:
-    places = [one.place for one in neighbours] or [item.place]
+    places = [neighbour.place for neighbour in neighbours] or [item.place]
     return sum(places) / len(places)
 
 

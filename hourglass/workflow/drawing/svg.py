@@ -148,12 +148,14 @@ def _cut(text: str, cells: int, ellipsis: str = ELLIPSIS) -> str:
 
 
 def _cells(text: str) -> int:
-    return sum(2 if unicodedata.east_asian_width(one) in "WF" else 1 for one in text)
+    return sum(2 if unicodedata.east_asian_width(character) in "WF" else 1 for character in text)
 
 
 def _text(text: str) -> str:
     """Escape text as XML character data, replacing characters that XML forbids with U+FFFD."""
-    return escape("".join(one if _is_xml(one) else "\N{REPLACEMENT CHARACTER}" for one in text))
+    return escape(
+        "".join(character if _is_xml(character) else "\N{REPLACEMENT CHARACTER}" for character in text)
+    )
 
 
 def _is_xml(character: str) -> bool:
