@@ -1,11 +1,14 @@
-"""Register, start, wait for and read workflows from a Python program.
+"""A Python client that registers workflows, starts executions and reads their results.
 
-    async with Client("http://127.0.0.1:8545", state_machine, key) as client:
+The client is built on web3.py, which is installed with the `client` extra and imported when a client connects.
+
+Example:
+    ```python
+    async with Client("http://127.0.0.1:8545", state_machine, private_key) as client:
         await client.register(oracle)
         execution = await client.execute(oracle, b"ETH/USD")
-        price = await execution.result(agree)
-
-It stands on web3.py, which comes with the extra `client` and is loaded when a client connects.
+        value = await execution.result(price)
+    ```
 """
 
 from hourglass.client.client import Client

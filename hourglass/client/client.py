@@ -1,4 +1,4 @@
-"""The client that programs open: one state machine, through one AsyncWeb3."""
+"""The `Client` class, which connects an application to one `WorkflowStateMachine` contract through web3.py."""
 
 import asyncio
 import sys
@@ -52,24 +52,47 @@ NOT_OPEN = "The client is not connected: use it in `async with`."
 
 
 class Client:
-    """A program's way to a state machine. Use it in `async with`; it may be shared by tasks of one event loop.
+    """An async client for one `WorkflowStateMachine` contract.
 
-    - `rpc`: the URL of an HTTP or WebSocket endpoint, the path of an IPC socket, or your own `AsyncWeb3`, whose
-      middleware and signer are used;
-    - `state_machine`: the address of the `WorkflowStateMachine`;
-    - `account`: who pays. A private key, an account of eth-account or
-      `hourglass.chain.transactions.account.load_account`, or the address of an account that the `AsyncWeb3` signs for.
-      Without one it is the `AsyncWeb3`'s default account, or the client only reads. Let no other program send with it
-      at the same time;
-    - `confirmations`: how many blocks must stand on a result before it is told. With 0 a reorg may take it back later;
-    - `poll_interval_s`: how often the chain is asked for something new. `results` also wakes with each new block if
-      `rpc` is a WebSocket's URL or a socket's path;
-    - `request_timeout_s`, `transaction_timeout_s`: for one request, and until a transaction is mined;
-    - `max_fee_gwei`: no transaction offers more for its gas;
-    - `aggregators`, `token`: status APIs, and what they want to be shown. They know why a phase has failed, where the
-      chain alone does not. `names`: what to call operators there, by address;
-    - `deliveries`: the address of the contract `Deliveries`, for workflows whose results are delivered to contracts;
-    - `reports`: that of `Reports`, if these are on other chains, too.
+    Use the client as an async context manager. Tasks on the same event loop may share it.
+
+    Args:
+        rpc: An HTTP or WebSocket URL, an IPC socket path, or an `AsyncWeb3` instance, whose middleware and signer are
+            then used.
+        state_machine: The address of the `WorkflowStateMachine` proxy.
+        account: The account that sends and pays for transactions: a private key, an eth-account account, the result of
+            `hourglass.chain.transactions.account.load_account`, or an address that the `AsyncWeb3` signs for. Defaults
+            to the default account of the `AsyncWeb3`; without one, the client is read-only. No other program may send
+            from this account at the same time.
+        confirmations: The number of confirmations that a result needs before it is returned. With 0, a reorg may later
+            remove a result.
+        poll_interval_s: Seconds between polls of the chain. With a WebSocket URL or an IPC path, `results` also wakes
+            on each new block.
+        request_timeout_s: The timeout of one RPC request, in seconds.
+        transaction_timeout_s: Seconds to wait for a transaction to be mined.
+        max_fee_gwei: The maximum fee per gas of any transaction, in gwei.
+        aggregators: URLs of aggregator status APIs. Required by `stream` and `report`. They also improve the
+            explanations of failed phases.
+        token: The bearer token for the aggregator status APIs.
+        names: Display names of operators by address, used in explanations.
+        deliveries: The address of the `Deliveries` contract. Required for workflows that deliver results to consumer
+            contracts.
+        reports: The address of the `Reports` contract. Required for workflows with consumers on other chains.
+
+    Raises:
+        ConfigError: `confirmations` is negative, or the poll interval or a timeout is not positive.
+        ValueError: A contract address is malformed.
+        ChainError: On entering the context, the endpoint is unreachable or has no state machine at this address.
+
+    Example:
+        ```python
+        from hourglass.client import Client
+
+        async with Client("http://127.0.0.1:8545", state_machine, private_key) as client:
+            await client.register(oracle)
+            execution = await client.execute(oracle, b"ETH/USD")
+            print(await execution.result(price, timeout_s=120))
+        ```
     """
 
     def __init__(
@@ -90,7 +113,10 @@ class Client:
         reports: str | None = None,
     ) -> None:
         if confirmations < 0 or min(poll_interval_s, request_timeout_s, transaction_timeout_s) <= 0:
-            raise ConfigError(Reason.INVALID_CONFIG, "Times are above 0, and confirmations at least 0.")
+            raise ConfigError(
+                Reason.INVALID_CONFIG,
+                "The poll interval and the timeouts must be positive, and `confirmations` must be at least 0.",
+            )
         self._rpc = rpc
         self._state_machine = Address.parse(state_machine)
         self._account = account
@@ -108,12 +134,17 @@ class Client:
         self._requests: Web3Requests | None = None
 
     async def __aenter__(self) -> Self:
-        """Connect. Raises ChainError(CHAIN_UNREACHABLE | CONTRACT_MISSING) and ConfigError."""
+        """Connect to the chain.
+
+        Raises:
+            ChainError: The endpoint is unreachable, or the state machine is not deployed at this address.
+            ConfigError: web3.py is not installed, or `account` is invalid.
+        """
         require_web3("The client")
         from hourglass.chain.endpoints.web3_provider import new_heads, open_web3
 
         if not structlog.is_configured():
-            # Its default is standard output, which is the program's own.
+            # structlog writes to stdout by default, which belongs to the application.
             structlog.configure(logger_factory=lambda *_: structlog.PrintLogger(sys.stderr))
         async with AsyncExitStack() as stack:
             requests = await stack.enter_async_context(open_web3(self._rpc, self._request_timeout_s))
@@ -140,7 +171,7 @@ class Client:
 
     @property
     def w3(self) -> "AsyncWeb3[Any]":
-        """The `AsyncWeb3` that it talks through, for anything else on the same chain."""
+        """The underlying `AsyncWeb3` instance, for other calls on the same chain. Raises ConfigError before connecting."""
         if self._requests is None:
             raise ConfigError(Reason.INVALID_CONFIG, NOT_OPEN)
         return self._requests.w3
@@ -148,10 +179,23 @@ class Client:
     async def register(
         self, workflow: Workflow, trigger_sources: Sequence[str] = (), max_fee: str | None = None
     ) -> Registration:
-        """Store a workflow's definition. Sends nothing if it is the newest version of its name already.
+        """Register a workflow, unless the same definition and trigger sources are already its latest version.
 
-        `trigger_sources`: who may open the gates of its conditional phases. `max_fee`: the most to pay the fee vault,
-        in ether or in whole tokens; ConfigError(FEE_NOT_MET) above it.
+        In both cases, this also updates the workflow's consumer contracts and storage settings if they differ.
+
+        Args:
+            workflow: The workflow to register.
+            trigger_sources: Addresses that may trigger the workflow's CONDITIONAL phases.
+            max_fee: The maximum registration fee, in ether or whole tokens, such as "0.01". None sets no limit.
+
+        Returns:
+            The workflow's ID and version, and whether a new version was created.
+
+        Raises:
+            DefinitionError: The workflow is invalid.
+            ConfigError: The client is read-only, the fee exceeds `max_fee`, or the workflow has consumers and the
+                client lacks the `deliveries` or `reports` address.
+            ChainError: An RPC request or a transaction failed.
         """
         chain, sender = self._connection.chain, self._connection.paying
         sources = tuple(map(Address.parse, trigger_sources))
@@ -164,10 +208,21 @@ class Client:
     async def execute(
         self, workflow: Workflow, payload: bytes = b"", creator: str | None = None, max_fee: str | None = None
     ) -> Execution:
-        """Start a run. It is paid for, and mined, when this returns.
+        """Start an execution, pay its fee, and wait until the transaction is mined.
 
-        `creator`: who registered the workflow, if not this account. Raises ConfigError(UNKNOWN_NAME) unless the newest
-        version is exactly this definition.
+        Args:
+            workflow: The workflow to execute. Its definition must match the latest registered version.
+            payload: The execution's input, which handlers read as `ctx.payload`.
+            creator: The address that registered the workflow. Defaults to the client's account.
+            max_fee: The maximum execution fee, in ether or whole tokens, such as "0.01". None sets no limit.
+
+        Returns:
+            A handle for the new execution.
+
+        Raises:
+            ConfigError: The client is read-only, the workflow is not registered, its latest version has a different
+                definition, or the fee exceeds `max_fee`.
+            ChainError: An RPC request or the transaction failed, or an operator set has no valid operator table.
         """
         sender = self._connection.paying
         registered = await self._registered(workflow, creator)
@@ -175,7 +230,18 @@ class Client:
         return Execution(started, workflow, self._connection)
 
     def execution(self, workflow: Workflow, execution_id: str | bytes) -> Execution:
-        """A run that somebody has started, by its id."""
+        """Return a handle for an existing execution, without querying the chain.
+
+        Args:
+            workflow: The workflow that the execution runs.
+            execution_id: The execution ID, as 32 bytes or a hex string.
+
+        Returns:
+            A handle for the execution.
+
+        Raises:
+            ConfigError: The ID is malformed, or the client is not connected.
+        """
         try:
             raw = (
                 bytes.fromhex(execution_id.removeprefix("0x"))
@@ -198,16 +264,33 @@ class Client:
         until_now: bool = False,
         creator: str | None = None,
     ) -> AsyncGenerator[Result[T], None]:
-        """Every new result of a phase, in any execution of this workflow, for ever. None comes twice.
+        """Yield each new result of a phase, across all executions of the workflow.
 
-        - `after`: the cursor of the last result that you have dealt with, or of `cursor`; results since then come
-          first. Without it those count as new that are mined from now on;
-        - `from_start`: without `after`, all results come that there have ever been;
-        - `until_now`: ends with the newest result that there is;
-        - `creator`: who registers the workflow, by default this client's account. All their versions count; without
-          either only those that differ in their time limits.
+        The iterator yields no duplicates, and keeps retrying while the RPC endpoint is down.
 
-        It goes on while the endpoint is down. Raises ConfigError for a cursor that is beyond the newest block.
+        Args:
+            workflow: The workflow to follow.
+            phase: The phase whose results to yield. Results of its fallbacks are included.
+            after: A cursor from `Result.cursor` or `Client.cursor` to resume from. By default, only results mined from
+                now on are yielded.
+            from_start: Start at the state machine's first block. Ignored if `after` is given.
+            until_now: Stop at the latest confirmed block instead of waiting for new results.
+            creator: The address that registers the workflow. Defaults to the client's account. Results from all of this
+                creator's versions are yielded. Workflows of other creators are also included if their definitions match
+                `workflow` apart from timeouts and attempt counts.
+
+        Yields:
+            Each result with its execution, initiator and cursor.
+
+        Raises:
+            ConfigError: The cursor is malformed or beyond the head block, or the phase belongs to another workflow.
+
+        Example:
+            ```python
+            async for result in client.results(oracle, price, after=saved_cursor):
+                print(result.value)
+                saved_cursor = result.cursor
+            ```
         """
         if after is None and from_start:
             cursor = Cursor(await self._connection.until(self._connection.chain.start_block))
@@ -228,11 +311,29 @@ class Client:
         payload: bytes = b"",
         creator: str | None = None,
     ) -> AsyncGenerator[Streamed[T], None]:
-        """Each new value of a phase with `keep="latest"`, as soon as an aggregator tells it, for ever.
+        """Yield the values of a stream (a phase with `keep="latest"`) as aggregators publish them.
 
-        No aggregator is trusted: each value is checked against the stake that has signed it. One that lies or is down
-        is passed over, as long as another one tells. `payload`: what the executions are started with. `creator`: who
-        registered the workflow, if not this account. Raises ConfigError without `aggregators`.
+        Aggregators are not trusted: the client verifies that a stake quorum signed each value. One honest, reachable
+        aggregator is enough. A slow consumer skips to the latest value.
+
+        Args:
+            workflow: The workflow. Its definition must match the latest registered version.
+            phase: The stream's phase.
+            payload: The payload with which the stream's executions are started.
+            creator: The address that registered the workflow. Defaults to the client's account.
+
+        Yields:
+            Each verified value with its timestamp and proof.
+
+        Raises:
+            ConfigError: The client has no `aggregators`, the phase is not a stream, the payload exceeds 4,000 bytes, or
+                the workflow does not match the latest registered version.
+
+        Example:
+            ```python
+            async for update in client.stream(ticker, price, payload=b"ETH/USD"):
+                print(update.time, update.value)
+            ```
         """
         registered = await self._registered(workflow, creator)
         value_type: Any = phase.value_type
@@ -245,13 +346,27 @@ class Client:
                 yield Streamed(value_type.decode(signed.value), at, signed.count, proof.encode())
 
     async def report(self, execution: Execution, phase: Phase[Any], chain_id: int) -> SignedReport:
-        """What brings a phase's result to its contract on another chain, if aggregators there don't: operators sign it.
+        """Request a signed cross-chain report of a phase's result, in order to relay it yourself.
 
-        Whoever calls `RemoteDeliveries.deliver(*report)` on that chain pays for it. Raises ConfigError without
-        `aggregators` and `deliveries`, for a phase without a result, and if operators don't sign.
+        Use this if no aggregator relays to the destination chain. Any account may then call
+        `RemoteDeliveries.deliver(*report)` on that chain and pay the gas.
+
+        Args:
+            execution: The execution that produced the result.
+            phase: The phase whose result to report.
+            chain_id: The ID of the destination chain.
+
+        Returns:
+            The report and its certificate.
+
+        Raises:
+            ConfigError: The client lacks `aggregators` or `deliveries`, the phase has no result, or no aggregator
+                collected enough signatures.
         """
         if self._deliveries is None:
-            raise ConfigError(Reason.INVALID_CONFIG, "Name the contract Deliveries in `deliveries`.")
+            raise ConfigError(
+                Reason.INVALID_CONFIG, "Pass the address of the Deliveries contract as `deliveries`."
+            )
         deliveries = EvmDeliveries(self._connection.chain, self._deliveries)
         index = index_of(execution.workflow, phase)
         result = await deliveries.result_of(execution.id, index)
@@ -262,7 +377,21 @@ class Client:
         return await asyncio.to_thread(signed_report, *asked)
 
     async def cursor(self, workflow: Workflow, phase: Phase[Any]) -> str:
-        """The place behind all results that a phase has now. Store it before you first call `results`."""
+        """Return a cursor positioned after all current results of a phase.
+
+        Store the cursor before the first call to `results`, so that a restart cannot miss a result.
+
+        Args:
+            workflow: The workflow to follow.
+            phase: The phase whose results to follow.
+
+        Returns:
+            An opaque string to pass to `results` as `after`.
+
+        Raises:
+            ConfigError: The phase belongs to another workflow.
+            ChainError: An RPC request failed.
+        """
         return str(await newest(self._connection, workflow, phase))
 
     @property
@@ -278,19 +407,24 @@ class Client:
             detail = f"{by} has registered no workflow {workflow.name!r}."
             raise ConfigError(Reason.UNKNOWN_NAME, detail)
         if found.definition_hash != definition_hash(workflow.compile()):
-            detail = f"Version {found.version} of {workflow.name!r} is another definition: register this one."
+            detail = (
+                f"Version {found.version} of {workflow.name!r} has a different definition: register the "
+                "workflow first."
+            )
             raise ConfigError(Reason.UNKNOWN_NAME, detail)
         return found
 
 
 async def _open(requests: Requests, state_machine: Address) -> EvmChain:
-    """Whatever chain it is. Raises ChainError(CONTRACT_MISSING) without a state machine."""
+    """Connect to the state machine on the endpoint's chain. Raises ChainError(CONTRACT_MISSING) if it is absent."""
     try:
         chain_id = ChainId(int(await requests.request("eth_chainId"), 16))
     except (RpcRefusedError, TypeError, ValueError) as error:
-        raise ChainError(Reason.ENDPOINT_REFUSED, f"{masked(requests.url)} tells no chain id.") from error
+        raise ChainError(
+            Reason.ENDPOINT_REFUSED, f"{masked(requests.url)} did not return a valid chain ID."
+        ) from error
     chain = EvmChain(requests, chain_id, state_machine, load_contract("WorkflowStateMachine"))
     if not await chain.start_block():
-        detail = f"{state_machine} on chain {chain_id} was never set up: name the proxy."
+        detail = f"{state_machine} on chain {chain_id} is not initialized: use the address of the proxy."
         raise ChainError(Reason.CONTRACT_MISSING, detail)
     return chain

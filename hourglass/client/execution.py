@@ -1,4 +1,4 @@
-"""One run of a workflow: start it, wait for its results and its end, open its gates, cancel it."""
+"""The client's handle for one execution: waits for results, triggers phases and cancels the execution."""
 
 import asyncio
 from collections.abc import Awaitable, Callable
@@ -29,15 +29,23 @@ from hourglass.workflow.identifiers import ExecutionId, PhaseIndex
 
 T = TypeVar("T")
 UNKNOWN_S = 30.0
-"""How long an execution may be unknown before it counts as none: endpoints may lag, and reorgs mine it again."""
+"""Seconds to wait for an unknown execution to appear. The endpoint may lag, or a reorg may mine it again later."""
 
 EXPLAINING_S = 5.0
-"""The most that an explanation may take, beyond any other time limit."""
+"""The timeout for explaining a failure, in seconds. It is added to the caller's own timeout."""
 
 
 @dataclass(slots=True, eq=False)
 class Execution:
-    """A handle, which may be dropped and made again from the id: `client.execution(workflow, id)`."""
+    """A handle for one execution of a workflow.
+
+    `Client.execute` returns a handle, and `Client.execution` recreates one from the ID. `str(execution)` is the ID in
+    hexadecimal.
+
+    Attributes:
+        id: The 32-byte execution ID.
+        workflow: The workflow that the execution runs.
+    """
 
     id: ExecutionId
     workflow: Workflow
@@ -48,10 +56,21 @@ class Execution:
         return f"0x{self.id.hex()}"
 
     async def result(self, phase: Phase[T], timeout_s: float | None = None) -> T:
-        """Wait for a phase's certified result; a fallback's, if one stood in for it.
+        """Wait for a phase's certified result.
 
-        Raises NoResultError if the phase ended without one, ExecutionError if the execution failed or was cancelled
-        before, and TimeoutError, each with the sentence that `hourglass why` gives.
+        Args:
+            phase: A phase of this execution's workflow.
+            timeout_s: The maximum number of seconds to wait. None waits indefinitely.
+
+        Returns:
+            The decoded result of the phase, or of its fallback if the phase failed.
+
+        Raises:
+            NoResultError: The phase ended without a result.
+            ExecutionError: The execution failed or was cancelled first. The message explains why.
+            TimeoutError: The timeout elapsed. The message explains what the execution is waiting for.
+            ConfigError: The phase belongs to another workflow, or the execution does not exist or runs a different
+                version.
         """
         index = index_of(self.workflow, phase)
         definition = self.workflow.compile()
@@ -59,21 +78,49 @@ class Execution:
         return phase.result_type.decode(data)
 
     async def ended(self, timeout_s: float | None = None) -> ExecutionStatus:
-        """Wait for its end: COMPLETED, FAILED or CANCELLED. Raises TimeoutError as `result` does."""
+        """Wait until the execution ends.
+
+        Args:
+            timeout_s: The maximum number of seconds to wait. None waits indefinitely.
+
+        Returns:
+            The final status: COMPLETED, FAILED or CANCELLED.
+
+        Raises:
+            TimeoutError: The timeout elapsed. The message explains what the execution is waiting for.
+            ConfigError: The execution does not exist.
+        """
         return (await self._until(self._end, timeout_s)).status
 
     async def trigger(self, phase: Phase[Any], data: bytes = b"") -> None:
-        """Open the gate of a phase that waits for a source. Raises RevertedError if the contract refuses."""
+        """Trigger a CONDITIONAL phase with `triggered_by="source"`. The client's account must be a trigger source.
+
+        Args:
+            phase: The waiting phase.
+            data: The data against which the contract checks the condition. The handler reads it as `ctx.trigger_data`.
+
+        Raises:
+            RevertedError: The contract rejected the trigger.
+            ConfigError: The client is read-only, or the phase belongs to another workflow.
+        """
         await self._connection.paying.send(Trigger(self.id, index_of(self.workflow, phase), data))
 
     async def cancel(self) -> None:
-        """End it; only its initiator can. Raises RevertedError if the contract refuses."""
+        """Cancel the execution. Only the account that started it may do so.
+
+        Raises:
+            RevertedError: The contract rejected the cancellation.
+            ConfigError: The client is read-only.
+        """
         await self._connection.paying.send(CancelExecution(self.id))
 
     async def why(self) -> str:
-        """The sentence that `hourglass why` gives: what it stalls on, or has failed for.
+        """Explain what the execution is waiting for, or why it failed, like `hourglass why`.
 
-        Without an aggregator it says what the chain knows. Never raises: a question less is no failure.
+        Without `aggregators`, the explanation uses on-chain data only.
+
+        Returns:
+            The explanation. If the chain cannot be read, the text says so and no exception is raised.
         """
         return (await self._explained()).sentence
 
@@ -86,14 +133,16 @@ class Execution:
         except TimeoutError as error:
             if not limit.expired():
                 raise
-            raise TimeoutError(f"Execution {self} goes on after {timeout_s} s. {await self.why()}") from error
+            raise TimeoutError(
+                f"Execution {self} is still running after {timeout_s} s. {await self.why()}"
+            ) from error
 
     async def _end(self) -> ExecutionView | None:
         return if_ended(await self._view())
 
     async def _result(self, definition: WorkflowDefinition, index: PhaseIndex) -> bytes | None:
-        """None while it may still come."""
-        # Before the phase: what has ended by then has a result by then.
+        """Return the phase's raw result, or None if the phase may still produce one."""
+        # Read the execution before the phase, so that the phase's state is at least as recent.
         execution = await self._view()
         if execution is None:
             return None
@@ -103,7 +152,7 @@ class Execution:
             if execution.status is ExecutionStatus.RUNNING and index not in execution.resolved:
                 return None
             if phase.status in OPEN and index in execution.resolved:
-                # An earlier state than the execution's: while anvil mines a block, it may answer as of either.
+                # The phase's state is older than the execution's: while anvil mines a block, it may serve either state.
                 return None
             has_failed = phase.status in (PhaseStatus.TIMED_OUT, PhaseStatus.FAILED)
             if has_failed and fallback is not None:
@@ -116,7 +165,7 @@ class Execution:
             raise NoResultError(f"Phase {name!r} of execution {self} ended without a result.")
         found = await result_of(self._connection.confirmed, self.id, index, phase)
         if found is None:
-            detail = f"The endpoint does not have the event with the result of phase {index} of {self}."
+            detail = f"The RPC endpoint did not return the event with the result of phase {index} of {self}."
             raise ChainError(Reason.ENDPOINT_REFUSED, detail)
         return found
 
@@ -134,7 +183,10 @@ class Execution:
             return Explanation(f"Why is unknown: {str(error) or 'the chain does not answer in time.'}", None)
 
     async def _view(self) -> ExecutionView | None:
-        """None while its start is not confirmed. Raises ConfigError(UNKNOWN_NAME) if it never was."""
+        """Return the execution's state, or None if its start is not confirmed yet.
+
+        Raises ConfigError(UNKNOWN_NAME) if the execution stays unknown for `UNKNOWN_EXECUTION_GRACE_S` seconds.
+        """
         view = await self._connection.confirmed.execution(self.id)
         if view is not None or await self._connection.chain.execution(self.id) is not None:
             self._unknown_since = None
@@ -149,20 +201,23 @@ class Execution:
     async def _phase(self, definition: WorkflowDefinition, index: PhaseIndex) -> PhaseView:
         view = await self._connection.confirmed.phase(self.id, index)
         if view is None:
-            raise ChainError(Reason.ENDPOINT_REFUSED, f"It knows execution {self} and not its phase {index}.")
+            raise ChainError(
+                Reason.ENDPOINT_REFUSED,
+                f"The RPC endpoint returned execution {self} but not its phase {index}.",
+            )
         if view.definition_hash != definition_hash(definition):
-            detail = f"Execution {self} runs another version than this {definition.name!r}."
+            detail = f"Execution {self} runs a different version of workflow {definition.name!r}."
             raise ConfigError(Reason.UNKNOWN_NAME, detail)
         return view
 
 
 def if_ended(view: ExecutionView | None) -> ExecutionView | None:
-    """None as long as it is unknown or runs."""
+    """Return the view if the execution has ended, or None if it is unknown or still running."""
     return None if view is None or view.status is ExecutionStatus.RUNNING else view
 
 
 async def until_ended(connection: Connection, execution_id: ExecutionId) -> ExecutionView:
-    """Wait for an execution's end, also while the endpoint is down."""
+    """Wait until an execution ends, retrying while the RPC endpoint is down."""
 
     async def read() -> ExecutionView | None:
         return if_ended(await connection.confirmed.execution(execution_id))
@@ -178,8 +233,11 @@ async def start(
     max_fee: str | None = None,
     tell: Tell = ignore_fee,
 ) -> ExecutionId:
-    """Start a run. Raises ConfigError(FEE_NOT_MET) above `max_fee`, and ChainError, also if nobody could certify its
-    results now (TABLE_DISABLED)."""
+    """Pay the fee, start an execution and return its ID.
+
+    Raises ConfigError(FEE_NOT_MET) if the fee exceeds `max_fee`. Raises ChainError if a request fails, or with
+    TABLE_DISABLED if an operator table cannot currently certify results.
+    """
     await require_valid_tables(chain, workflow)
     vault, value_wei = await FeeVault.find(chain), 0
     if vault is not None:
@@ -192,7 +250,7 @@ async def start(
 
 
 def index_of(workflow: Workflow, phase: Phase[Any]) -> PhaseIndex:
-    """Raises ConfigError(UNKNOWN_NAME) for a phase of another workflow."""
+    """Return the phase's index. Raises ConfigError(UNKNOWN_NAME) if the phase belongs to another workflow."""
     if not any(phase is one for one in workflow.phases):
         raise ConfigError(Reason.UNKNOWN_NAME, f"{phase.name!r} is not a phase of {workflow.name!r}.")
     return phase.index

@@ -1,4 +1,4 @@
-"""Follows a phase's results over all executions, through outages, restarts and reorgs."""
+"""Subscribes to a phase's results across all executions, and handles outages, restarts and reorgs."""
 
 import asyncio
 from collections.abc import AsyncGenerator
@@ -26,12 +26,14 @@ from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId, Ph
 
 T = TypeVar("T")
 MOST_CONTRADICTIONS = 30
-"""How often an endpoint may contradict its own event before it is an error. One that lags does so a few times."""
+"""How many times contract state may disagree with an event before this is an error. A lagging endpoint causes a few
+mismatches.
+"""
 
 BEHIND_S = 10.0
-"""How long an endpoint may be behind a cursor before the cursor counts as another chain's."""
+"""Seconds to wait for an endpoint to catch up with a cursor, before assuming that the cursor is from another chain."""
 MOST_KNOWN = 10_000
-"""Executions whose workflow is remembered, so that results of other phases cost no requests."""
+"""The size of the cache of relevant phases per execution, which avoids RPC requests for other phases' results."""
 UNKNOWN_TIME = datetime.fromtimestamp(0, UTC)
 
 log = Logger()
@@ -39,29 +41,37 @@ log = Logger()
 
 @dataclass(frozen=True, slots=True)
 class Result(Generic[T]):
-    """A phase's certified result in one execution."""
+    """A phase's certified result in one execution, as yielded by `Client.results`.
+
+    Attributes:
+        value: The decoded result.
+        execution: A handle for the execution that produced the result.
+        block: The number of the block that contains the result.
+    """
 
     value: T
     execution: Execution
     payload: bytes
-    """What the execution was started with."""
+    """The payload with which the execution was started."""
     initiator: Address
-    """Who started it. Everybody may: check this or the payload before you act on the value."""
+    """The account that started the execution. Anyone can start one, so check the initiator or the payload before acting
+    on the value.
+    """
     block: BlockNumber
     replaces: bool
-    """This execution had another result, which was told and then taken back by a reorg."""
+    """True if this result replaces one of the same execution that was yielded earlier and then reorged out."""
     cursor: str
-    """Give it to `results` as `after`, and it goes on behind this result."""
+    """Pass this to `Client.results` as `after` to resume after this result."""
     time: datetime = UNKNOWN_TIME
-    """When its block was made."""
+    """The timestamp of the block that contains the result."""
 
     def __str__(self) -> str:
-        """Time, value, payload and execution, in one line."""
+        """Format the time, value, payload and execution ID as one line."""
         return f"{self.time:%Y-%m-%d %H:%M:%S} UTC  {self.value!r}  for {self.payload!r}  {self.execution}"
 
 
 async def newest(connection: Connection, workflow: Workflow, phase: Phase[Any]) -> Cursor:
-    """The place behind every result that the phase has now."""
+    """Return a cursor positioned after all current results of the phase."""
     indices = workflow.compile().stand_ins(index_of(workflow, phase))
     head, depth = await _head_and_depth(connection)
     cursor = Cursor(BlockNumber(max(0, head - depth)), depth)
@@ -73,7 +83,7 @@ async def newest(connection: Connection, workflow: Workflow, phase: Phase[Any]) 
 
 
 async def _head_and_depth(connection: Connection) -> tuple[BlockNumber, int]:
-    """Return the confirmed head, and the depth that no reorg reaches."""
+    """Return the latest confirmed block number, and the depth in blocks that is safe from reorgs."""
     head = await connection.confirmed.head()
     return head.number, SETTLED.blocks(await measure_block_s(connection.confirmed, head))
 
@@ -86,9 +96,9 @@ async def follow(
     creator: Address | None = None,
     until_now: bool = False,
 ) -> AsyncGenerator[Result[T], None]:
-    """Every result that the cursor does not have, as soon as it is confirmed: for ever, or up to the newest block.
+    """Yield each confirmed result after `cursor`, indefinitely or, with `until_now`, up to the head block.
 
-    Raises ConfigError(INVALID_CONFIG) for a cursor that is beyond the newest block.
+    Raises ConfigError(INVALID_CONFIG) if the cursor is beyond the head block.
     """
     await _reach(connection, cursor)
     _, cursor.settled_depth = await connection.until(lambda: _head_and_depth(connection))
@@ -121,7 +131,7 @@ async def follow(
                         try:
                             value = phase.result_type.decode(done.result)
                         except ValueError as error:
-                            # Operators that run other code may certify anything; the next results are fine.
+                            # Operators running different code may certify undecodable bytes. Skip only this result.
                             log.warning(
                                 "result skipped", execution=f"0x{done.execution_id.hex()}", error=str(error)
                             )
@@ -141,7 +151,7 @@ async def follow(
 
 
 async def _reach(connection: Connection, cursor: Cursor) -> None:
-    """Wait for an endpoint that is a little behind the cursor."""
+    """Wait for the endpoint to reach the cursor's block. Raises ConfigError(INVALID_CONFIG) on timeout."""
     clock = asyncio.get_running_loop().time
     since = clock()
     while (head := (await connection.until(connection.confirmed.head)).number) < cursor.first:
@@ -157,9 +167,9 @@ async def _reach(connection: Connection, cursor: Cursor) -> None:
 async def _standing(
     connection: Connection, logged: LoggedEvent, done: PhaseCompleted
 ) -> tuple[ExecutionView, Block] | None:
-    """The execution and the block, once the contract's state agrees with the event. None if a reorg has replaced it.
+    """Wait until contract state confirms the event, and return its execution and block, or None after a reorg.
 
-    Raises ChainError(ENDPOINTS_DISAGREE) if they never agree.
+    Raises ChainError(ENDPOINTS_DISAGREE) if the state keeps contradicting the event.
     """
     chain, contradictions = connection.confirmed, 0
 
@@ -175,7 +185,10 @@ async def _standing(
             return ((execution, block),)
         contradictions += 1
         if contradictions > MOST_CONTRADICTIONS:
-            detail = f"The result in an event of execution 0x{done.execution_id.hex()} is not the contract's."
+            detail = (
+                f"The result in an event of execution 0x{done.execution_id.hex()} does not match the contract's "
+                "state."
+            )
             raise ChainError(Reason.ENDPOINTS_DISAGREE, detail)
         return None
 
@@ -185,10 +198,10 @@ async def _standing(
 
 @dataclass(frozen=True, slots=True)
 class Versions:
-    """A phase in all versions of a workflow.
+    """Locates a phase in other registered versions of a workflow.
 
-    Anybody may register a workflow of the same name. So versions that differ in more than time limits only count if
-    the creator is known.
+    Anyone can register a workflow with the same name. A definition that differs in more than timeouts and attempt
+    counts therefore matches only if it has the expected creator.
     """
 
     definition: WorkflowDefinition
@@ -196,7 +209,7 @@ class Versions:
     creator: Address | None
 
     def indices(self, registered: RegisteredWorkflow) -> tuple[PhaseIndex, ...]:
-        """The phase and its fallbacks in this workflow; none if it is no version."""
+        """Return the indices of the phase and its fallbacks in `registered`, or () if that workflow does not match."""
         found = registered.definition
         if _without_times(found) == _without_times(self.definition):
             return found.stand_ins(self.index)

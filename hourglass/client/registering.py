@@ -1,4 +1,4 @@
-"""Stores a workflow's definition on-chain, unless it is there already."""
+"""Registers a workflow definition on-chain, unless it is already the latest version."""
 
 from collections.abc import Iterable
 from dataclasses import dataclass
@@ -26,16 +26,23 @@ from hourglass.workflow.identifiers import Address, WorkflowId
 
 @dataclass(frozen=True, slots=True)
 class Registration:
-    """A workflow as it stands on-chain."""
+    """The outcome of `Client.register`.
+
+    Attributes:
+        workflow_id: The 32-byte ID of this version of the workflow.
+        version: The version number among the creator's workflows with this name.
+        definition_hash: The hash of the registered definition.
+        gas_used: The gas used by the transactions that registered and configured the workflow.
+    """
 
     workflow_id: WorkflowId
     version: int
     definition_hash: bytes
     is_new: bool
-    """False: this definition was the newest version already."""
+    """True if a new version was created. False if the definition was already the latest version."""
     gas_used: int
     fee: str = ""
-    """The fee with its currency; empty where there is no fee vault."""
+    """The fee paid, with its currency. Empty if no version was created or the network has no fee vault."""
 
 
 async def register(
@@ -50,12 +57,15 @@ async def register(
     reports: EvmReports | None = None,
     other_chains: Iterable[int] = (),
 ) -> Registration:
-    """Make it the newest version of its name, if it is not; with `again` in any case. Pays the fee vault's price.
+    """Register the definition and pay the fee, unless it is already the latest version and `again` is False.
 
-    `deliveries`, `reports`: where the consumers that the definition names are told to, on this chain and on others.
-    `other_chains`: those whose consumers are removed if the definition names none. Raises ConfigError(FEE_NOT_MET)
-    above `max_fee`, ConfigError(CONTRACT_OUTDATED), ConfigError(INVALID_CONFIG) for consumers without the contract, and
-    ChainError.
+    Consumers on the source chain are configured in `deliveries`, and consumers on destination chains in `reports`. For
+    the chains in `other_chains`, existing consumers that the definition does not list are removed.
+
+    Raises:
+        ConfigError: The fee exceeds `max_fee` (FEE_NOT_MET), the contract is too old (CONTRACT_OUTDATED), or the
+            definition has consumers and `deliveries` or `reports` is missing (INVALID_CONFIG).
+        ChainError: An RPC request or a transaction failed.
     """
     if definition.consumers and deliveries is None:
         detail = f"Results of {definition.name!r} are to be delivered: name the contract Deliveries."

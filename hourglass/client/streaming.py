@@ -1,7 +1,7 @@
-"""Follows a stream's values, from whichever aggregator tells them first, and believes none of them.
+"""Subscribes to a stream on all aggregators at once and verifies every value, so that no aggregator is trusted.
 
-Each value comes with its proof, which is checked against the chain: who had stake when the execution started, and what
-share of it has to sign.
+Each value comes with a proof, which is checked against the operator table and threshold that the contract pinned for
+the execution.
 """
 
 import asyncio
@@ -31,41 +31,47 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 RETRY_S = 1.0
-"""Until an aggregator is asked again that has hung up, or has no value yet."""
+"""Seconds to wait before reconnecting to an aggregator that disconnected or has no value yet."""
 SILENCE_S = 45.0
-"""An aggregator that says nothing for so long is gone: it says at least that it has nothing new."""
+"""The read timeout. Aggregators send keep-alives, so a longer silence means that the connection is dead."""
 MAX_LINE_BYTES = 256 * 1024
-"""The longest line of an aggregator's answer."""
+"""The maximum length of a line in an aggregator's event stream."""
 DATA = b"data:"
-"""Before what an event says."""
+"""The prefix of a data line in a server-sent event."""
 LEAD_S = 60
-"""How far a value's time may be ahead of the clock, as in `StreamFeed`."""
+"""The maximum number of seconds that a value's timestamp may be in the future. `StreamFeed` uses the same limit."""
 MOST_KNOWN = 64
-"""Executions of which it is remembered who signs."""
+"""The number of phase attempts whose signing parameters are cached."""
 
 log = Logger()
 
 
 @dataclass(frozen=True, slots=True)
 class Streamed(Generic[T]):
-    """One value of a stream. A quorum of stake has signed it for its time."""
+    """One verified value of a stream, as yielded by `Client.stream`.
+
+    A stake quorum signed the value together with its timestamp.
+
+    Attributes:
+        value: The decoded value.
+    """
 
     value: T
     time: datetime
-    """The second that it is of."""
+    """The time at which the value's tick was due."""
     count: int
-    """How many values its execution has had with this one, at least."""
+    """A lower bound on the number of values that the execution has produced, including this value."""
     proof: bytes
-    """What a contract takes: `StreamFeed.update(proof)`."""
+    """The proof to pass to `StreamFeed.update` to publish the value on-chain."""
 
     def __str__(self) -> str:
-        """Time and value, in one line."""
+        """Format the time and value as one line."""
         return f"{self.time:%Y-%m-%d %H:%M:%S} UTC  {self.value!r}"
 
 
 @dataclass(slots=True)
 class StreamChecks:
-    """Checks proofs of one phase's values by the chain alone."""
+    """Verifies the proofs of one stream's values, using only on-chain data."""
 
     chain: EvmChain
     registered: RegisteredWorkflow
@@ -76,7 +82,7 @@ class StreamChecks:
     )
 
     async def check(self, proof: StreamProof) -> None:
-        """Raises RefusedError(CERTIFICATE_REJECTED) for a value that the operators have not signed, and ChainError."""
+        """Verify a proof. Raises RefusedError(CERTIFICATE_REJECTED) if it is invalid, or ChainError if a read fails."""
         chain, workflow, index = self.chain, self.registered, self.phase_index
         named = chain.chain_id, chain.state_machine, workflow.creator, workflow.definition.name
         source = StreamSource(*named, index, self.payload, workflow.operator_set(index))
@@ -91,10 +97,11 @@ class StreamChecks:
         await self._check_time(proof.signed.time, view)
 
     async def _check_time(self, signed_at: ChainTime, view: PhaseView) -> None:
-        """Reject a time after the attempt's deadline, or in the future.
+        """Reject a timestamp that is after the attempt's deadline or in the future.
 
-        The state machine pins a table only if it lasts until the deadline, so operators who have left cannot sign a
-        current value in an old execution. Readers take only later values, so a future time would block honest ones.
+        The state machine pins an operator table only if it is valid until the deadline, so former operators cannot sign
+        a current value in an old execution. Readers accept only increasing timestamps, so a future timestamp would
+        block honest values.
         """
         if signed_at > view.deadline:
             detail = f"Its time {signed_at} is after its execution's deadline, {view.deadline}."
@@ -104,7 +111,7 @@ class StreamChecks:
             raise RefusedError(Reason.CERTIFICATE_REJECTED, f"Its time {signed_at} is in the future.")
 
     async def _view(self, execution: ExecutionId, attempt: Attempt) -> PhaseView:
-        """The attempt as the contract has pinned it: nothing in it changes."""
+        """Return the attempt's pinned parameters. They never change, so they are cached."""
         which = execution, attempt
         if which not in self._views:
             view = await self.chain.phase(execution, self.phase_index)
@@ -116,19 +123,19 @@ class StreamChecks:
 
 @dataclass(slots=True)
 class _Newest:
-    """The newest value that any aggregator has told, as far as it is proven."""
+    """The latest verified value from any aggregator, shared between the reader tasks and the consumer."""
 
     proof: StreamProof | None = None
     news: asyncio.Event = field(default_factory=asyncio.Event)
     failure: BaseException | None = None
-    """What ended a reader that should never end."""
+    """The exception that terminated a reader task, if any."""
 
     @property
     def time(self) -> int:
         return 0 if self.proof is None else self.proof.signed.time
 
     def ended(self, reader: "asyncio.Task[None]") -> None:
-        """Wake the caller, which raises the reader's error."""
+        """Record a reader task's exception and wake the consumer, which re-raises it."""
         if not reader.cancelled():
             self.failure = reader.exception()
             self.news.set()
@@ -137,12 +144,12 @@ class _Newest:
 async def proofs(
     connection: Connection, registered: RegisteredWorkflow, phase_index: PhaseIndex, payload: bytes
 ) -> AsyncGenerator[StreamProof, None]:
-    """Each new value's proof, which has been checked, for ever. A slow caller gets the latest one.
+    """Yield the verified proof of each new value, indefinitely. A slow consumer skips to the latest value.
 
-    Reads from all aggregators at once: one that holds values back changes nothing.
-    Raises ConfigError(INVALID_CONFIG) without an aggregator, or for a phase that does not keep the latest value.
+    All aggregators are read concurrently, so one that withholds values has no effect. Raises
+    ConfigError(INVALID_CONFIG) if there is no aggregator, the phase is not a stream, or the payload is too long.
     """
-    # It takes a tenth of a second, and most programs follow no stream.
+    # Imported lazily: aiohttp takes about 0.1 s to import, and most programs use no streams.
     import aiohttp
 
     definition, urls = registered.definition.phases[phase_index], connection.sources.aggregators
@@ -185,7 +192,7 @@ async def proofs(
 async def _read(
     session: "ClientSession", url: str, asked: dict[str, str], checks: StreamChecks, newest: _Newest
 ) -> None:
-    """One aggregator's values, for ever."""
+    """Read and verify values from one aggregator, reconnecting indefinitely."""
     from aiohttp import ClientError
 
     told = ""
@@ -211,9 +218,9 @@ async def _read(
 
 
 def _proof_in(event: bytes) -> StreamProof:
-    """Raises ValueError and RecursionError for what is none."""
+    """Parse the proof from an event's JSON data. Raises ValueError or RecursionError if the data is malformed."""
     match json.loads(event):
         case {"proof": str(proof)}:
             return StreamProof.decode(bytes.fromhex(proof.removeprefix("0x")))
         case _:
-            raise ValueError("it tells no proof")
+            raise ValueError("the event contains no proof")

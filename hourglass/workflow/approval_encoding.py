@@ -1,7 +1,7 @@
-"""The two encodings of an approval that `TriggerConditions` accepts. Pure.
+"""The two approval encodings that the `TriggerConditions` contract accepts.
 
-A key approves with its 65-byte signature r ‖ s ‖ v. A contract account (ERC-1271) approves with
-`abi.encode(address account, bytes signature)`, whose length is a multiple of 32, so the two never collide.
+An externally owned account approves with its 65-byte signature (r, s, v). A contract account (ERC-1271) approves with
+`abi.encode(address account, bytes signature)`, whose length is a multiple of 32, so the two forms cannot be confused.
 """
 
 from hourglass.workflow import abi
@@ -10,19 +10,27 @@ from hourglass.workflow.identifiers import WORD_BYTES, Address, address_in
 SIGNATURE_BYTES = 65
 MAX_CONTRACT_SIGNATURE_BYTES = 2_048
 APPROVAL_GAS = 500_000
-"""The gas that a contract account gets to check one approval."""
+"""The gas limit for a contract account's check of one approval."""
 ERC1271_SELECTOR = bytes.fromhex("1626ba7e")
-"""The selector of `isValidSignature(bytes32,bytes)`, and the value with which it accepts."""
+"""The selector of `isValidSignature(bytes32,bytes)`, which is also the value it returns for a valid signature."""
 V_OFFSET = 27
 CURVE_ORDER = 0xFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFEBAAEDCE6AF48A03BBFD25E8CD0364141
 CONTRACT_APPROVAL = ("address", "bytes")
 
 
 def contract_approval(account: Address | str, signature: bytes = b"") -> bytes:
-    """Encode the approval of a contract account (ERC-1271), such as a Safe, for `watch` to return.
+    """Encode the approval of an ERC-1271 contract account, such as a Safe, for a `watch` function to return.
 
-    `signature` is passed to the account's `isValidSignature`; leave it empty if the account approved on-chain.
-    Raises ValueError if it is longer than 2,048 bytes.
+    Args:
+        account: The address of the contract account.
+        signature: The signature passed to the account's `isValidSignature`. Leave it empty if the account approved
+            on-chain.
+
+    Returns:
+        The encoded approval.
+
+    Raises:
+        ValueError: The address is invalid, or the signature is longer than 2,048 bytes.
     """
     if len(signature) > MAX_CONTRACT_SIGNATURE_BYTES:
         raise ValueError(

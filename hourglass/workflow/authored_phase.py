@@ -1,6 +1,6 @@
-"""A phase as its author wrote it: handler, settings and types; and conditions that its code gives.
+"""The `Phase` object that decorators return, and support for trigger conditions computed by code.
 
-For these the definition only has a placeholder.
+A definition cannot contain code, so it stores a placeholder for such a condition.
 """
 
 import inspect
@@ -28,7 +28,7 @@ When = Callable[[Context], "Condition | Phase[bool] | Awaitable[Condition | Phas
 
 @dataclass(frozen=True, slots=True)
 class PhaseSettings:
-    """Settings of all phases, checked as far as possible without the other phases."""
+    """The options common to all phase types. Checks that involve other phases happen at compile time."""
 
     operator_set: int
     threshold: BasisPoints
@@ -45,12 +45,26 @@ class PhaseSettings:
 
 @dataclass(frozen=True, slots=True, eq=False, kw_only=True)
 class Phase(PhaseReference[T]):
-    """A phase as its author wrote it: a definition, a handler, and the type of its result."""
+    """A phase of a workflow, as returned by the `Workflow` decorators.
+
+    Pass a phase to `after`, `Context.result` or `Execution.result`. The type parameter is the type of its result.
+
+    Attributes:
+        phase_type: The phase type, such as IMMEDIATE.
+        handler: The decorated async function.
+        settings: The options common to all phase types, such as the operator set, threshold and timeout.
+        reducer: The reducer that combines observations or results, or None if the phase has no reducer.
+        watch: The function that supplies the value or approvals for the trigger condition, or None.
+        metadata: The metadata stored in the phase's on-chain definition.
+        trigger_condition: The encoded trigger condition. Empty unless the phase is CONDITIONAL.
+        trigger_mode: Whether operators or a trigger source check the condition.
+        skip_if_unmet: True if the phase is skipped when its condition does not hold by the deadline.
+    """
 
     phase_type: PhaseType
     handler: Handler[Any]
     value_type: ValueType[Any]
-    """The type that the handler returns, and that a reducer takes and returns."""
+    """The codec for the type that the handler returns, which is also the reducer's input and output type."""
     settings: PhaseSettings
     reducer: Reducer[Any] | None = None
     watch: Watch | None = None
@@ -59,19 +73,20 @@ class Phase(PhaseReference[T]):
     trigger_mode: TriggerMode = TriggerMode.OPERATORS
     skip_if_unmet: bool = False
     look_every_s: int | None = None
-    """How often operators check its condition; None: as often as they are asked."""
+    """Seconds between operators' checks of the condition. None checks on every request from an aggregator."""
     when: When | None = None
-    """The function that gives the condition if the definition can't hold it; `trigger_condition` is then a
-    placeholder."""
+    """The function that computes the condition, if a definition cannot express it. `trigger_condition` is then a
+    placeholder.
+    """
 
 
 LEAST_LOOK_S = 1
 MOST_LOOK_S = 3_600
-"""The longest pause. With longer ones operators would rarely find the condition true at the same time."""
+"""The maximum `look_every`. With longer intervals, operators would rarely see the condition hold at the same time."""
 
 
 def look_every_s(given: Duration | None, mode: TriggerMode, timeout_s: int, where: str) -> int | None:
-    """Whole seconds; None: as often as they are asked. Raises DefinitionError."""
+    """Validate the `look_every` option and return it in seconds, or None if unset. Raises DefinitionError."""
     if given is None:
         return None
     if mode is TriggerMode.SOURCE:
@@ -94,18 +109,17 @@ MAX_KEPT = 1_024
 
 @dataclass(frozen=True, slots=True)
 class FixedCondition:
-    """A condition that is the same in every execution, but filters events' arguments, which no definition can
-    express."""
+    """A constant condition wrapped as a `when` function, because a definition cannot express its `where` filters."""
 
     condition: Condition
 
     def __call__(self, _: Context) -> Condition:
-        """The condition."""
+        """Return the wrapped condition."""
         return self.condition
 
 
 def event_filters_of(when: object) -> tuple[Callable[..., object], ...]:
-    """The `where` functions of a condition that is the same in every execution."""
+    """Return the `where` functions of a `FixedCondition`, or an empty tuple for any other value."""
     if not isinstance(when, FixedCondition):
         return ()
     events = (leaf for leaf in leaves_of(when.condition) if isinstance(leaf, FilteredEvent))
@@ -114,20 +128,20 @@ def event_filters_of(when: object) -> tuple[Callable[..., object], ...]:
 
 @dataclass(slots=True)
 class LatestConditions:
-    """The latest conditions from functions, with their `where` functions.
+    """A cache of the conditions that `when` functions returned, including their `where` filters.
 
-    An event may come weeks later, when the endpoint may no longer have the chain state that the function read.
+    An event may arrive weeks later, when the RPC endpoint may have pruned the state that `when` read.
     """
 
     _kept: BoundedCache[tuple[object, ...], Condition] = field(default_factory=lambda: BoundedCache(MAX_KEPT))
 
     def keep(self, phase: Phase[Any], context: Context, given: Condition) -> Condition:
-        """Remember the condition for this attempt of the phase, and return it."""
+        """Cache the condition for this phase attempt, and return it."""
         self._kept[_attempt(phase, context)] = given
         return given
 
     def last(self, phase: Phase[Any], context: Context) -> Condition | None:
-        """The condition for this attempt; None if it is no longer known."""
+        """Return the cached condition for this phase attempt, or None if it is not cached."""
         return self._kept.get(_attempt(phase, context))
 
 
@@ -139,7 +153,7 @@ def _attempt(phase: Phase[Any], context: Context) -> tuple[object, ...]:
 
 
 async def condition_from_code(phase: Phase[Any], context: Context) -> object:
-    """The condition from the phase's `when`. Raises whatever that raises."""
-    assert phase.when is not None, "its definition has the condition"
+    """Call the phase's `when` function and return its result, awaiting it if necessary. Exceptions propagate."""
+    assert phase.when is not None, "the phase has a static condition"
     given = phase.when(context)
     return await given if inspect.isawaitable(given) else given

@@ -1,4 +1,4 @@
-"""The `Workflow` class, with which AVS developers write workflows: one decorated handler per phase."""
+"""The `Workflow` class, whose decorators turn async handlers into the phases of a workflow."""
 
 import inspect
 from collections.abc import Callable, Mapping, Sequence
@@ -48,11 +48,11 @@ from hourglass.workflow.value_codecs import INT, ValueType, value_type_of
 
 T = TypeVar("T")
 KEPT = ("all", "latest")
-"""What a CONTINUOUS phase's result may hold of its values."""
+"""The valid values of a CONTINUOUS phase's `keep` option."""
 
 
 class Shared(TypedDict, total=False):
-    """Options of every phase. See `Workflow`."""
+    """Keyword options accepted by every phase, including `Workflow.combine`. See `Workflow` for their meaning."""
 
     avs: Address | str | None
     required_stake: int
@@ -63,7 +63,7 @@ class Shared(TypedDict, total=False):
 
 
 class Common(Shared, total=False):
-    """Options of every decorator. See `Workflow`."""
+    """Keyword options accepted by every phase decorator. See `Workflow` for their meaning."""
 
     after: Sequence[Phase[Any] | str]
     name: str | None
@@ -71,45 +71,83 @@ class Common(Shared, total=False):
 
 @dataclass(slots=True)
 class Workflow(AutomaticStarts):
-    """A workflow under construction. Phases are numbered in the order in which they are written.
+    """A workflow: a named graph of phases, each executed by an operator set and certified by a stake quorum.
 
-    Every decorator takes:
+    Add phases with the decorators. Phases are numbered in the order in which they are defined. A handler is an async
+    function that takes a `Context` and is annotated to return `int`, `bool`, `str`, `bytes`, `list[int]`, `list[str]`
+    or `list[bytes]`. Invalid options raise `DefinitionError`, either at the decorator or in `compile`.
 
-    - `operator_set`: the number of the operator set, within the AVS, that works this phase;
-    - `threshold`: the stake that must sign, as "66.67%" or in basis points (6667); CONTINUOUS and CONDITIONAL phases
-      also take "none": any positive stake;
-    - `timeout`: seconds, "1h30m" or a timedelta, from the phase's start to its deadline on the chain's clock;
-    - `after`: the phases that must end first, as the decorated handlers or their names;
-    - `avs`: another AVS's address, if its operator set works the phase;
-    - `required_stake`: the least stake weight that the operator set must hold when the phase starts;
-    - `attempts`: how often the phase may start, each time with its whole timeout;
-    - `on_failure`: what follows then: "fail" the execution, "continue" without the phase's result, or the phase
-      (itself or its name) that stands in for it;
-    - `stored`: "bytes", or "hash" if no contract reads the result from the state machine: then that stores only the
-      hash of a result beyond 32 bytes, for far less gas. Operators, later phases, programs and consumers get the bytes
-      all the same. "hash" is the default with `deliver_to`;
-    - `deliver_to`: the address of a contract that acts on the result, once for each execution; or a `Consumer`, which
-      says how much gas it may use, and on which chain it is; or a list of them, one for each chain;
-    - `name`: otherwise the handler's own.
+    Every phase decorator accepts these options:
 
-    `timeout`: an overall limit for every execution, none unless given.
+    - `operator_set` (required): the number of the AVS's operator set that executes the phase.
+    - `threshold` (required): the share of stake that must sign, as "66.67%" or in basis points (6667). CONTINUOUS and
+      CONDITIONAL phases also accept "none", which means any positive stake.
+    - `timeout` (required): the block time from the phase's start to its deadline, as seconds, a string such as "1h30m",
+      or a timedelta.
+    - `after`: the phases that must end before this phase starts, as `Phase` objects or names.
+    - `avs`: the address of the AVS that owns the operator set. Defaults to the state machine's AVS.
+    - `required_stake`: the minimum total stake weight that the operator set must have when the phase starts.
+    - `attempts`: the maximum number of attempts, each with the full timeout. Defaults to 1.
+    - `on_failure`: what happens when the last attempt fails. "fail" (the default) fails the execution, "continue"
+      continues without a result, and a phase or phase name starts that phase as a fallback.
+    - `stored`: "bytes" or "hash". With "hash", the state machine stores only the hash of a result longer than 32 bytes,
+      which saves gas, but contracts cannot read the result from it. Operators, later phases, clients and consumers
+      still receive the full result. Defaults to "hash" with `deliver_to`, and otherwise to "bytes".
+    - `deliver_to`: the consumer contract to call with the result, once per execution. Pass an address, a `Consumer` to
+      set the gas limit or destination chain, or a list with one entry per chain.
+    - `name`: the phase's name. Defaults to the handler's name.
 
-    Raises DefinitionError, at the decorator where it can be known there, else in `compile`.
+    Attributes:
+        name: The workflow's name, 1 to 64 bytes. Registering a new definition under the same name creates a new
+            version.
+        timeout: The time limit for a whole execution. The default, 0, sets no limit.
+        phases: The phases, in definition order.
+
+    Example:
+        ```python
+        from hourglass import Context, Workflow, stake_weighted_median
+
+        oracle = Workflow("oracle")
+
+
+        @oracle.coordination(operator_set=1, threshold="67%", timeout="1m", reduce=stake_weighted_median)
+        async def price(ctx: Context) -> int:
+            return await fetch_price(ctx.payload.decode())
+
+
+        @oracle.immediate(operator_set=1, threshold="67%", timeout="1m", after=[price])
+        async def is_high(ctx: Context) -> bool:
+            return ctx.result(price) > 5_000
+        ```
     """
 
     name: str
     timeout: Duration = 0
     phases: list[Phase[Any]] = field(default_factory=list)
     task_handler: TaskHandler | None = None
-    """Runs plain TaskMailbox tasks. Not part of the definition: the mailbox does not know workflows."""
+    """The handler for TaskMailbox tasks, set by `task`. It is not part of the on-chain definition."""
 
     def task(self, handler: TaskHandler) -> TaskHandler:
-        """Decorates the handler of the AVS's plain tasks: it must return the same bytes on every operator.
+        """Register the decorated function as the handler for the AVS's TaskMailbox tasks.
 
-        Raises DefinitionError for a second handler, or one that is not `async def`.
+        Args:
+            handler: An async function that takes a `TaskContext` and returns the same bytes on every operator.
+
+        Returns:
+            The handler, unchanged.
+
+        Raises:
+            DefinitionError: The workflow already has a task handler, or the handler is not `async def`.
+
+        Example:
+            ```python
+            @workflow.task
+            async def digest(task: TaskContext) -> bytes:
+                return hashlib.sha256(task.payload).digest()
+            ```
         """
         if self.task_handler is not None:
-            raise DefinitionError(f"workflow {self.name!r}: it already has a handler of plain tasks.")
+            raise DefinitionError(f"workflow {self.name!r}: it already has a handler for TaskMailbox tasks.")
         if not inspect.iscoroutinefunction(handler):
             raise DefinitionError(f"workflow {self.name!r}: write its task handler as `async def`.")
         self.task_handler = handler
@@ -124,7 +162,28 @@ class Workflow(AutomaticStarts):
         metadata: bytes = b"",
         **common: Unpack[Common],
     ) -> Callable[[Handler[T]], Phase[T]]:
-        """A phase with a deterministic handler: honest operators compute and sign the same bytes."""
+        """Add an IMMEDIATE phase, in which every operator runs a deterministic handler and signs the result.
+
+        Args:
+            operator_set: The number of the operator set that executes the phase.
+            threshold: The share of stake that must sign, such as "67%".
+            timeout: The time limit of each attempt, such as "1m".
+            metadata: Up to 1,024 bytes to store in the phase's on-chain definition.
+            **common: The other phase options listed under `Workflow`.
+
+        Returns:
+            A decorator that adds the handler to the workflow and returns its `Phase`.
+
+        Raises:
+            DefinitionError: An option or the handler's signature is invalid.
+
+        Example:
+            ```python
+            @workflow.immediate(operator_set=1, threshold="67%", timeout="1m")
+            async def digest(ctx: Context) -> bytes:
+                return hashlib.sha256(ctx.payload).digest()
+            ```
+        """
 
         def decorate(handler: Handler[T]) -> Phase[T]:
             made = _phase(PhaseType.IMMEDIATE, handler, operator_set, threshold, timeout, common)
@@ -141,7 +200,31 @@ class Workflow(AutomaticStarts):
         reduce: Reducer[T],
         **common: Unpack[Common],
     ) -> Callable[[Handler[T]], Phase[T]]:
-        """A phase whose handler makes an observation: operators agree on `reduce` of a quorum's observations."""
+        """Add a COORDINATION phase, in which operators make their own observations and agree on one value.
+
+        The handler may be nondeterministic, for example by calling an external API. The leader proposes observations
+        from a stake quorum, and each operator applies `reduce` to them and signs the outcome.
+
+        Args:
+            operator_set: The number of the operator set that executes the phase.
+            threshold: The share of stake that must sign, such as "67%".
+            timeout: The time limit of each attempt, such as "1m".
+            reduce: The reducer that combines the observations into the result.
+            **common: The other phase options listed under `Workflow`.
+
+        Returns:
+            A decorator that adds the handler to the workflow and returns its `Phase`.
+
+        Raises:
+            DefinitionError: An option or the handler's signature is invalid.
+
+        Example:
+            ```python
+            @workflow.coordination(operator_set=1, threshold="67%", timeout="1m", reduce=stake_weighted_median)
+            async def price(ctx: Context) -> int:
+                return await fetch_price("ETH/USD")
+            ```
+        """
         _check_reducer(reduce)
 
         def decorate(handler: Handler[T]) -> Phase[T]:
@@ -217,16 +300,36 @@ class Workflow(AutomaticStarts):
         deliver_when: UpdateRule | None = None,
         **common: Unpack[Common],
     ) -> Callable[[Handler[Any]], Phase[Any]]:
-        """A phase that observes repeatedly: `updates` ticks, the first at once, the others each `interval`.
+        """Add a CONTINUOUS phase, in which operators observe and agree on a value at a fixed interval.
 
-        At each tick operators agree as in a COORDINATION phase; the result is the series. `updates=0`: until the
-        timeout. A handler that raises `EarlyStop(value)` asks to end the series with this tick. The default of `reduce`
-        is the stake-weighted median.
+        Each repetition is a tick, and is decided like a COORDINATION phase. The first tick is due when the phase
+        starts. The handler can raise `EarlyStop` to end a series early.
 
-        `keep="latest"` makes it a stream: it has as many ticks as the timeout holds, also one each second for a day.
-        Programs and contracts take each value while it is new; the result is a `Latest`, with the last one only.
-        Its `deliver_to` names feeds (`StreamFeed`), which get a value as `deliver_when` says:
-        `moved_by("0.5%", or_older_than="1h")`.
+        Args:
+            operator_set: The number of the operator set that executes the phase.
+            threshold: The share of stake that must sign, such as "67%", or "none" for any positive stake.
+            timeout: The time limit of each attempt. All ticks must fit within it.
+            interval: The time between ticks, such as "30s".
+            updates: The number of ticks, at most 168. The default, 0, ticks until the timeout. Must be 0 for a stream.
+            reduce: The reducer that combines each tick's observations.
+            keep: With "all", the result is a `Series` of every certified value. With "latest", the phase is a stream:
+                it is not limited to 168 ticks, clients and contracts can use each value immediately, and the result is
+                a `Latest`. A stream cannot have `after`.
+            deliver_when: When to update the `StreamFeed` contracts in a stream's `deliver_to`. See `moved_by`.
+            **common: The other phase options listed under `Workflow`.
+
+        Returns:
+            A decorator that adds the handler to the workflow and returns its `Phase`.
+
+        Raises:
+            DefinitionError: An option or the handler's signature is invalid.
+
+        Example:
+            ```python
+            @workflow.continuous(operator_set=1, threshold="67%", timeout="10m", interval="1m", updates=5)
+            async def prices(ctx: Context) -> int:
+                return await fetch_price("ETH/USD")
+            ```
         """
         _check_reducer(reduce)
 
@@ -264,19 +367,44 @@ class Workflow(AutomaticStarts):
         metadata: bytes = b"",
         **common: Unpack[Common],
     ) -> Callable[[Handler[T]], Phase[T]]:
-        """A phase whose deterministic handler runs once the condition `when` holds: a condition, or a phase in `after`
-        that returned True.
+        """Add a CONDITIONAL phase, which runs a deterministic handler once a trigger condition holds.
 
-        `triggered_by="operators"`: each operator watches the condition and signs only if it holds. The value to compare
-        comes from `watch`, an async function of the Context that returns the value (or a MULTI_SIG's approvals), else
-        from the result of the first phase in `after`. Operators check every `look_every`, such as "5s" or a timedelta,
-        by default every 2 to 15 s. `triggered_by="source"`: an authorised source calls `trigger` on the contract, which
-        checks its data. With `skip_if_unmet` the workflow goes on without the phase if the condition does not hold by
-        the deadline.
+        Args:
+            operator_set: The number of the operator set that executes the phase.
+            threshold: The share of stake that must sign, such as "67%", or "none" for any positive stake.
+            timeout: The time limit of each attempt, including the wait for the condition.
+            when: The trigger condition, or a `bool` phase in `after` that must return True. With
+                `triggered_by="operators"`, it may also be a deterministic function (sync or async) that returns a
+                condition for each execution: `lambda ctx: at_time(ctx.result(unlock_time))`.
+            triggered_by: With "operators", each operator checks the condition and signs only if it holds. With
+                "source", an authorized trigger source calls `trigger` on the contract, which checks the condition.
+            watch: An async function that takes the `Context` and returns the value or the approvals that the condition
+                checks. Without it, operators use the result of the first phase in `after`.
+            look_every: The interval between operators' checks, from 1 second to 1 hour and within the timeout. By
+                default they check every 2 to 15 seconds.
+            skip_if_unmet: Skip the phase instead of failing it if the condition does not hold by the deadline.
+            metadata: Up to 1,024 bytes to store in the phase's on-chain definition.
+            **common: The other phase options listed under `Workflow`.
 
-        `when` may also be a deterministic function of the Context, plain or async, that returns the condition, so that
-        each execution has its own: `when=lambda ctx: at_time(ctx.result(proposal))`. It needs
-        `triggered_by="operators"`.
+        Returns:
+            A decorator that adds the handler to the workflow and returns its `Phase`.
+
+        Raises:
+            DefinitionError: An option, the condition or the handler's signature is invalid.
+
+        Example:
+            ```python
+            @workflow.conditional(
+                operator_set=1,
+                threshold="67%",
+                timeout="1m",
+                after=[price],
+                when=result_above(price, 5_000),
+                skip_if_unmet=True,
+            )
+            async def alert(ctx: Context) -> str:
+                return f"price is {ctx.result(price)}"
+            ```
         """
         modes = {"operators": TriggerMode.OPERATORS, "source": TriggerMode.SOURCE}
 
@@ -315,7 +443,28 @@ class Workflow(AutomaticStarts):
         metadata: bytes = b"",
         **common: Unpack[Common],
     ) -> Callable[[Handler[T]], Phase[T]]:
-        """A phase whose deterministic handler combines the results of the phases in `after`."""
+        """Add an AGGREGATION phase, whose deterministic handler combines the results of the phases in `after`.
+
+        Args:
+            operator_set: The number of the operator set that executes the phase.
+            threshold: The share of stake that must sign, such as "67%".
+            timeout: The time limit of each attempt, such as "1m".
+            metadata: Up to 1,024 bytes to store in the phase's on-chain definition.
+            **common: The other phase options listed under `Workflow`. `after` is required.
+
+        Returns:
+            A decorator that adds the handler to the workflow and returns its `Phase`.
+
+        Raises:
+            DefinitionError: `after` is empty, or an option or the handler's signature is invalid.
+
+        Example:
+            ```python
+            @workflow.aggregation(operator_set=1, threshold="67%", timeout="1m", after=[bid, ask])
+            async def spread(ctx: Context) -> int:
+                return ctx.result(ask) - ctx.result(bid)
+            ```
+        """
 
         def decorate(handler: Handler[T]) -> Phase[T]:
             made = _phase(PhaseType.AGGREGATION, handler, operator_set, threshold, timeout, common)
@@ -336,10 +485,32 @@ class Workflow(AutomaticStarts):
         timeout: Duration,
         **shared: Unpack[Shared],
     ) -> Phase[T]:
-        """An AGGREGATION phase without a handler: applies `reduce` to the results of the phases `of`, each with weight
-        1.
+        """Add an AGGREGATION phase that applies a reducer to other phases' results, without a handler.
 
-        Phases without a result are left out; if none has one, the handler fails.
+        Each result has weight 1. Phases without a result are ignored. With a built-in reducer, the phase fails if none
+        of them has a result.
+
+        Args:
+            name: The name of the new phase.
+            of: The phases to combine, which must all have the same result type.
+            reduce: The reducer to apply.
+            operator_set: The number of the operator set that executes the phase.
+            threshold: The share of stake that must sign, such as "67%".
+            timeout: The time limit of each attempt, such as "1m".
+            **shared: The other phase options listed under `Workflow`, except `after`.
+
+        Returns:
+            The new phase.
+
+        Raises:
+            DefinitionError: `of` is empty or mixes result types, or an option is invalid.
+
+        Example:
+            ```python
+            middle = workflow.combine(
+                "middle", of=[bid, ask], reduce=mean, operator_set=1, threshold="67%", timeout="1m"
+            )
+            ```
         """
         _check_reducer(reduce)
         phases = listed(of, f"phase {name!r}", "of")
@@ -365,11 +536,20 @@ class Workflow(AutomaticStarts):
         return self._add(replace(made, reducer=reduce, metadata=abi.encode(["string"], [reduce.name])))
 
     def with_operator_sets(self, sets: Mapping[int, int], avs: Address | str | None = None) -> "Workflow":
-        """The same workflow for other operator sets: with `{1: 11}`, set 11 replaces set 1.
+        """Return a copy of the workflow that uses different operator sets.
 
-        Call it below the last phase. The name stays the same, so registering it creates the workflow's next version.
-        `avs`: the AVS of these sets, by default the state machine's own. Raises DefinitionError for a set that no phase
-        uses.
+        Call this after defining the last phase. The copy keeps the name, so registering it creates the workflow's next
+        version.
+
+        Args:
+            sets: Maps old operator set numbers to new ones. For example, `{1: 11}` replaces set 1 with set 11.
+            avs: The AVS that owns these sets. Defaults to the state machine's AVS.
+
+        Returns:
+            The new workflow.
+
+        Raises:
+            DefinitionError: No phase uses one of the old sets, or an argument is invalid.
         """
         where = f"workflow {self.name!r}"
         owner = avs_address(avs, where)
@@ -380,7 +560,7 @@ class Workflow(AutomaticStarts):
         copies: dict[object, Phase[Any]] = {}
 
         def copied(other: Any) -> Any:
-            """Phases refer to phases of their own workflow, by name or as objects."""
+            """Map a reference to an original phase to its copy. Names are returned unchanged."""
             return copies.get(other, other) if isinstance(other, Phase) else other
 
         for phase in self.phases:
@@ -405,15 +585,22 @@ class Workflow(AutomaticStarts):
 
     @property
     def has_only_tasks(self) -> bool:
-        """Whether it only handles plain tasks, and so has no definition."""
+        """True if the workflow has a TaskMailbox task handler but no phases, and therefore no on-chain definition."""
         return self.task_handler is not None and not self.phases
 
     def compile(self) -> WorkflowDefinition:
-        """The definition for the contract. Raises DefinitionError if it can never run."""
+        """Validate the workflow and build its on-chain definition.
+
+        Returns:
+            The definition to register with the state machine.
+
+        Raises:
+            DefinitionError: The workflow has no phases, is invalid, or could never complete.
+        """
         if self.has_only_tasks:
             raise DefinitionError(
-                f"workflow {self.name!r} has only a handler of plain tasks and no phase: agents serve "
-                "it without registration, and it can't be executed."
+                f"workflow {self.name!r} has only a handler for TaskMailbox tasks and no phases: agents serve it "
+                "without registration, and it can't be executed."
             )
         return compile_workflow(self.name, seconds(self.timeout, "the workflow", "its timeout"), self.phases)
 
@@ -452,7 +639,7 @@ def _phase(
         required_stake=whole(common.get("required_stake", 0), where, "required stake"),
         attempts=whole(common.get("attempts", 1), where, "attempts"),
         on_failure=common.get("on_failure", "fail"),
-        # A consumer gets the bytes with the call, and need not read them from storage.
+        # Default to storing the hash if there is a consumer, which receives the result in calldata.
         hash_only=hash_only(common.get("stored", "hash" if own or elsewhere else "bytes"), where),
         consumer=own,
         remote_consumers=elsewhere,
@@ -469,7 +656,7 @@ def _phase(
 
 
 def _defined(when: Condition | Phase[bool] | When) -> tuple[Condition, When | None]:
-    """The condition in the definition, and the function that gives the real one if the definition can't hold it."""
+    """Split `when` into the condition stored on-chain and, if that is a placeholder, the function that computes it."""
     if callable(when):
         return DecidedByCode(), when
     condition = condition_of(when)
@@ -494,18 +681,18 @@ def _check_stream(phase: Phase[Any], deliver_when: object) -> None:
     where, settings = f"phase {phase.name!r}", phase.settings
     if settings.after:
         raise DefinitionError(
-            f'{where}: a phase with keep="latest" can\'t wait for others, since its values prove themselves by the '
-            "payload alone: leave out `after`."
+            f'{where}: a phase with keep="latest" can\'t wait for others, because its proofs commit only to the '
+            "payload: remove `after`."
         )
     if deliver_when is None and not settings.consumer and not settings.remote_consumers:
         return
     if not isinstance(deliver_when, UpdateRule):
         raise DefinitionError(
-            f"{where}: say when its feeds get a value, since each costs gas: "
+            f"{where}: set when its feeds are updated, because each update costs gas: "
             '`deliver_when=moved_by("0.5%", or_older_than="1h")`.'
         )
     if phase.value_type != INT:
-        raise DefinitionError(f"{where}: a feed takes prices: have the handler return an int.")
+        raise DefinitionError(f"{where}: a feed takes prices, so the handler must return an int.")
 
 
 def _check_reducer(rule: object) -> None:

@@ -1,6 +1,7 @@
-"""`ctx.chain`: reads from the chain, all as of one block.
+"""Implements `ctx.chain`, through which handlers read chain state at one fixed block.
 
-A handler's process sends them to its agent, which has the endpoint (`RemoteChainSource`, `answered`).
+The handler process has no RPC endpoint. It forwards reads to its agent through `RemoteChainSource`, and the agent
+serves them with `serve_chain_read`.
 """
 
 from collections.abc import Awaitable, Callable, Sequence
@@ -17,28 +18,44 @@ from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber, Cha
 
 @dataclass(frozen=True, slots=True)
 class SeenEvent:
-    """An event of any contract, and its position on the chain."""
+    """An event log of any contract, with its position on the chain.
+
+    Attributes:
+        emitter: The address of the contract that emitted the log.
+        topics: The log's topics, 32 bytes each.
+        data: The ABI-encoded arguments that are not indexed.
+        block: The number of the block that contains the log.
+        transaction_hash: The hash of the transaction that emitted the log.
+    """
 
     emitter: Address
     topics: tuple[bytes, ...]
     data: bytes
     block: BlockNumber
     log_index: int
-    """Its index among the events of its block, from 0."""
+    """The log's zero-based index within its block."""
     transaction_hash: bytes
     signature: str = field(default="", compare=False)
-    """The event's signature, if `ctx.chain.events` was given one."""
+    """The event signature that was passed to `ctx.chain.events`, or an empty string."""
 
     def args(self, event: str = "") -> tuple[Any, ...]:
-        """Its arguments, decoded by its signature: "Transfer(address,address,uint256)". As `StartingEvent.args`.
+        """Decode the event's arguments.
 
-        After `ctx.chain.events` the signature may be omitted.
+        Args:
+            event: The event signature, such as "Transfer(address,address,uint256)". Mark parameters `indexed` unless
+                the indexed ones come first. Optional for logs from `ctx.chain.events`.
+
+        Returns:
+            The arguments in declaration order. Indexed strings, bytes, arrays and tuples are returned as hashes.
+
+        Raises:
+            ValueError: The signature is invalid or does not match the log.
         """
         return abi_signatures.event(event or self.signature).args(self.topics, self.data)
 
 
 def pack_event(event: SeenEvent) -> tuple[Any, ...]:
-    """An event's fields in order, to send it to a handler's process."""
+    """Convert an event to a tuple for sending to a handler process."""
     return (
         bytes(event.emitter),
         event.topics,
@@ -50,7 +67,7 @@ def pack_event(event: SeenEvent) -> tuple[Any, ...]:
 
 
 def unpack_event(sent: Sequence[Any]) -> SeenEvent:
-    """The event from its sent fields."""
+    """Rebuild an event from the output of `pack_event`."""
     emitter, topics, *others = sent
     return SeenEvent(Address(emitter), tuple(topics), *others)
 
@@ -59,66 +76,80 @@ T = TypeVar("T")
 
 
 class ContractError(Exception):
-    """The contract refuses the call, or there is none at this address.
+    """A contract call reverted or returned unexpected data, or there is no contract at the address.
 
-    All operators get the same answer, so a handler may catch it and continue.
+    The outcome is the same for every operator that reads the same block, so a handler may catch this error and
+    continue.
     """
 
 
 class ChainReadError(HandlerError):
-    """The operator's agent could not read: its endpoint failed, or the handler read too much.
+    """The operator's agent could not read the chain: its RPC endpoint failed, or the handler exceeded a read limit.
 
-    A deterministic handler fails even if it catches this error: other operators may have read the value, and would sign
-    another result. A handler that observes may catch it and use another source.
+    A deterministic handler fails even if it catches this error, because other operators may have read the value and
+    would sign a different result. A handler that makes an observation may catch it and use another data source.
     """
 
 
 class ChainSource(Protocol):
-    """Reads the chain as of one block. Raises ContractError and ChainReadError."""
+    """A backend that reads chain state at one block. Its methods raise ContractError or ChainReadError."""
 
     async def call(self, to: Address, data: bytes) -> bytes:
-        """A contract's answer; empty if there is no contract."""
+        """Call a contract and return the raw return data, which is empty if there is no contract."""
         ...
 
     async def balance(self, account: Address) -> int:
-        """An account's ether, in wei."""
+        """Return an account's balance in wei."""
         ...
 
     async def logs(
         self, emitter: Address, topics: Sequence[bytes | None], blocks: int
     ) -> tuple[SeenEvent, ...]:
-        """The contract's logs in this many blocks up to the current one; a None topic matches any."""
+        """Return the contract's logs from the last `blocks` blocks. A topic of None matches any value."""
         ...
 
     async def blocks_within(self, seconds: int) -> int:
-        """The number of blocks up to the current one that are at most this much older."""
+        """Return the number of blocks, including the pinned block, that are at most `seconds` older than it."""
         ...
 
 
 @dataclass(frozen=True, slots=True)
 class ChainReader:
-    """The chain as of one block.
+    """Read-only access to chain state at one block, available to handlers as `ctx.chain`.
 
-    In IMMEDIATE, CONDITIONAL and AGGREGATION phases all operators use the same block; in COORDINATION and CONTINUOUS
-    phases each uses the newest that it knew when the handler was called.
+    In IMMEDIATE, CONDITIONAL and AGGREGATION phases, all operators read the same block. In COORDINATION and CONTINUOUS
+    phases, each operator reads the head block that it knew when the handler was called.
     """
 
     block: BlockNumber
-    """The block's number."""
+    """The number of the block that is read."""
     time: ChainTime
     """The block's timestamp, in Unix seconds."""
     source: ChainSource = field(repr=False)
     failures: list[ChainReadError] = field(default_factory=list, repr=False, compare=False)
-    """The reads that failed for this operator."""
+    """The errors of reads that failed on this operator, recorded even if the handler caught them."""
 
     async def call(self, contract: Address | bytes | str, function: str, *arguments: Any) -> Any:
-        """Call a contract: `await ctx.chain.call(TOKEN, "balanceOf(address)(uint256)", holder)`.
+        """Call a contract function with `eth_call`.
 
-        Write the function in Foundry's notation: name, argument types, return types. One return value comes as it is,
-        several as a tuple, an address as text with its checksum.
+        Args:
+            contract: The contract's address.
+            function: The signature in Foundry's notation: name, parameter types and return types.
+            *arguments: The function's arguments.
 
-        Raises ContractError if the contract refuses or lacks the function, and ValueError for an invalid function,
-        address or argument.
+        Returns:
+            The return value, or a tuple if there are several. Addresses are checksummed strings. If the signature has
+                no return types, the raw bytes are returned.
+
+        Raises:
+            ContractError: The call reverted, or its return data does not match the signature.
+            ChainReadError: The agent could not perform the read.
+            ValueError: The address, the signature or an argument is invalid.
+
+        Example:
+            ```python
+            balance = await ctx.chain.call(token, "balanceOf(address)(uint256)", holder)
+            ```
         """
         to, asked = address_in(contract), abi_signatures.function(function)
         data = await self._noting(self.source.call(to, asked.calldata(arguments)))
@@ -129,7 +160,18 @@ class ChainReader:
             raise ContractError(f"{to} answers {asked.signature} with {what}") from error
 
     async def balance(self, account: Address | bytes | str) -> int:
-        """An account's ether, in wei. Raises ValueError for an invalid address."""
+        """Read an account's ether balance.
+
+        Args:
+            account: The account's address.
+
+        Returns:
+            The balance in wei.
+
+        Raises:
+            ChainReadError: The agent could not perform the read.
+            ValueError: The address is invalid.
+        """
         return await self._noting(self.source.balance(address_in(account)))
 
     async def events(
@@ -140,13 +182,31 @@ class ChainReader:
         since: int | None = None,
         within: int | str | timedelta | None = None,
     ) -> tuple[SeenEvent, ...]:
-        """A contract's recent events up to the current block, in the chain's order.
+        """Read a contract's recent events, up to and including the reader's block.
 
-        Give either `within`, a duration such as 3600 or "1h", or `since`, a number of blocks. A duration
-        means the same on every chain, and block timestamps decide it, so all operators read the same blocks.
+        Pass exactly one of `since` and `within`.
 
-        `filters`: values of the event's indexed arguments in order, None for any. The first arguments count as indexed
-        unless some are marked: "Paid(uint256,address indexed)". Raises ValueError as `call` does.
+        Args:
+            contract: The contract's address.
+            event: The event signature. Mark parameters `indexed` unless the indexed ones come first, as in
+                "Paid(uint256,address indexed)".
+            *filters: Values that the indexed parameters must have, in order. None matches any value.
+            since: The number of recent blocks to search. This is a count, not a block number.
+            within: The period to search, such as 3600 or "1h". It is measured in block timestamps, so it is independent
+                of the chain's block time and of operators' clocks.
+
+        Returns:
+            The matching events, oldest first.
+
+        Raises:
+            ChainReadError: The agent could not perform the read.
+            ValueError: The address, the signature, a filter or the range is invalid.
+
+        Example:
+            ```python
+            transfers = await ctx.chain.events(token, "Transfer(address,address,uint256)", within="1h")
+            volume = sum(transfer.args()[2] for transfer in transfers)
+            ```
         """
         emitter, asked = address_in(contract), abi_signatures.event(event)
         if (since is None) == (within is None):
@@ -179,21 +239,21 @@ class RemoteChainSource:
     ask: AnswerQuestions
 
     async def call(self, to: Address, data: bytes) -> bytes:
-        """See `ChainSource`."""
+        """Forward a contract call to the agent."""
         return bytes(await self._asked("call", bytes(to), data))
 
     async def balance(self, account: Address) -> int:
-        """See `ChainSource`."""
+        """Forward a balance query to the agent."""
         return int.from_bytes(await self._asked("balance", bytes(account)), "big")
 
     async def logs(
         self, emitter: Address, topics: Sequence[bytes | None], blocks: int
     ) -> tuple[SeenEvent, ...]:
-        """See `ChainSource`."""
+        """Forward a log query to the agent."""
         return tuple(map(unpack_event, await self._asked("logs", bytes(emitter), list(topics), blocks)))
 
     async def blocks_within(self, seconds: int) -> int:
-        """See `ChainSource`."""
+        """Request the number of blocks in the last `seconds` seconds from the agent."""
         return int(await self._asked("blocks_within", seconds))
 
     async def _asked(self, *question: Any) -> Any:
@@ -205,11 +265,11 @@ class RemoteChainSource:
             case {"reason": str(code), "detail": str(detail)}:
                 raise ChainReadError(reason_by_code(code) or Reason.HANDLER_FAILED, detail)
             case other:
-                raise TypeError(f"{other!r} is not an answer to a chain read")
+                raise TypeError(f"{other!r} is not a valid response to a chain read")
 
 
 async def answered(source: ChainSource, question: Sequence[Any]) -> dict[str, Any]:
-    """The answer to one read."""
+    """Serve one chain read request from a handler process, encoding the value or the error as the response."""
     try:
         return {"value": await _value(source, question)}
     except ContractError as error:

@@ -1,4 +1,4 @@
-"""The inputs of a handler: `Context` for phases, `TaskContext` for plain tasks."""
+"""The inputs passed to handlers: `Context` for phases and `TaskContext` for TaskMailbox tasks."""
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
@@ -18,10 +18,13 @@ class NoResultError(LookupError):
 
 
 class EarlyStop(Exception):
-    """Raise it in a CONTINUOUS phase's handler to end the series with this tick, whose value is `value`.
+    """Raise this in a CONTINUOUS phase's handler to end the series at the current tick.
 
-    The series ends only if operators with a quorum of stake do so at the same tick; otherwise `value` counts as an
-    ordinary observation.
+    The series ends only if a stake quorum raises it at the same tick. Otherwise `value` counts as an ordinary
+    observation.
+
+    Args:
+        value: The operator's observation for this tick.
     """
 
     def __init__(self, value: object) -> None:
@@ -31,22 +34,43 @@ class EarlyStop(Exception):
 
 @dataclass(frozen=True, slots=True, eq=False, kw_only=True)
 class PhaseReference(Generic[T]):
-    """A phase's name and type of result, with which its result can be read."""
+    """A typed reference to a phase, used to look up and decode its result.
+
+    Attributes:
+        name: The phase's name, unique within its workflow.
+        index: The phase's zero-based position in its workflow.
+    """
 
     name: str
     index: PhaseIndex
     result_type: ValueType[T]
-    """The type of the result on-chain; for a CONTINUOUS phase, the series of its handler's values."""
+    """The codec of the on-chain result. For a CONTINUOUS phase, the result is a `Series` or a `Latest`."""
     workflow: str = ""
-    """The name of its workflow."""
+    """The name of the workflow that contains the phase."""
 
 
 @dataclass(frozen=True, slots=True)
 class Context:
     """The inputs of one handler call.
 
-    In an IMMEDIATE, CONDITIONAL or AGGREGATION phase the handler must compute the same bytes on every operator, only
-    from these inputs. In a COORDINATION or CONTINUOUS phase it makes an observation, which may differ.
+    In an IMMEDIATE, CONDITIONAL or AGGREGATION phase, the handler must be deterministic: it must compute the same
+    result on every operator from these inputs alone. In a COORDINATION or CONTINUOUS phase, the handler returns an
+    observation, which may differ between operators.
+
+    Attributes:
+        workflow_name: The name of the workflow.
+        execution_id: The 32-byte ID of the execution.
+        phase_index: The zero-based index of the phase.
+        attempt: The number of the current attempt, starting at 1.
+
+    Example:
+        ```python
+        @workflow.immediate(operator_set=1, threshold="67%", timeout="1m", after=[price])
+        async def holdings(ctx: Context) -> int:
+            holder = ctx.payload.decode()
+            balance = await ctx.chain.call(token, "balanceOf(address)(uint256)", holder)
+            return balance * ctx.result(price)
+        ```
     """
 
     workflow_name: str
@@ -54,29 +78,33 @@ class Context:
     phase_index: PhaseIndex
     attempt: Attempt
     tick: Tick
-    """Counts from 1 in CONTINUOUS phases; 0 in all others."""
+    """The current tick of a CONTINUOUS phase, starting at 1. Always 0 in other phases."""
     payload: bytes
-    """The data with which the execution was started."""
+    """The payload with which the execution was started."""
     results: Mapping[PhaseIndex, bytes | None]
-    """Raw results of the phases in `after`, None for those without one. `result` returns them decoded."""
+    """The raw results of the phases in `after` by index, with None for a missing result. Use `result` to decode them.
+    """
     trigger_data: bytes | None
-    """The data with which a source triggered a CONDITIONAL phase."""
+    """The data with which a trigger source activated this CONDITIONAL phase, or None."""
     operator: Address
-    """The operator that runs this handler. A deterministic result must not depend on it."""
+    """The address of the operator running the handler. A deterministic result must not depend on it."""
     deadline: ChainTime
-    """The phase's deadline, or the time when the tick counts as missed."""
+    """The phase's deadline in Unix seconds or, for a tick, the time at which the tick counts as missed."""
     awaited_event: SeenEvent | None = None
-    """The event of `awaited`, or None."""
+    """The same event as `awaited`, or None if there is no such event."""
     phases: Sequence[PhaseReference[Any]] = field(default=(), repr=False, compare=False)
-    """The workflow's phases, to reject those of other workflows; empty if unknown."""
+    """The workflow's phases, used to reject references to other workflows' phases. Empty if unknown."""
     reader: ChainReader | None = field(default=None, repr=False, compare=False)
-    """The source of `chain`."""
+    """The reader that `chain` returns, or None if chain reads are unavailable."""
 
     @property
     def event(self) -> StartingEvent:
-        """The event that started the execution. Every operator has verified it on the chain.
+        """The contract event that started the execution. Every operator has verified it on-chain.
 
-        Raises LookupError if the execution was started otherwise.
+        Decode it with `ctx.event.args(signature)`. See `Workflow.on_event`.
+
+        Raises:
+            LookupError: The execution was not started by an event.
         """
         found = event_in(self.payload)
         if found is None:
@@ -85,32 +113,44 @@ class Context:
 
     @property
     def awaited(self) -> SeenEvent:
-        """The event that fulfilled a CONDITIONAL phase's condition: the first that its operators waited for.
+        """The contract event that satisfied a CONDITIONAL phase's condition. If there are several, this is the first.
 
-        Raises LookupError if the condition needed no event.
+        Raises:
+            LookupError: The condition held without an event, or the handler runs in a gRPC performer.
         """
         if self.awaited_event is None:
             raise LookupError(
-                "this phase's condition held without an event, or this is a gRPC performer, which gets none"
+                "this phase's condition held without an event, or this is a gRPC performer, which receives no "
+                "events"
             )
         return self.awaited_event
 
     @property
     def chain(self) -> ChainReader:
-        """The chain as of one block, the same for all operators where they must agree, otherwise the newest.
+        """A `ChainReader` for reading chain state. In deterministic phases, all operators read the same block.
 
-        Raises ChainReadError if it is not available: in a gRPC performer, in another process, and in a test without
-        played contracts.
+        Raises:
+            ChainReadError: Chain reads are unavailable: in a gRPC performer, in a context that was sent to another
+                process, or in a test without mock contracts.
         """
         if self.reader is None:
             raise ChainReadError(Reason.NO_CHAIN)
         return self.reader
 
     def result(self, phase: PhaseReference[T]) -> T:
-        """The certified result of a phase in `after`, or of its fallback.
+        """Return the certified result of an earlier phase.
 
-        Also the result of another workflow's phase, if that started the execution (see `Workflow.after`). Raises
-        KeyError for any other phase, NoResultError for one that ended without a result.
+        Args:
+            phase: A phase in `after`, or the phase of another workflow whose result started this execution (see
+                `Workflow.after`).
+
+        Returns:
+            The decoded result of the phase, or of its fallback if the phase failed.
+
+        Raises:
+            NoResultError: The phase ended without a result.
+            KeyError: The phase is not in `after` and did not start this execution.
+            TypeError: `phase` is a name instead of a `Phase`.
         """
         raw = self._raw(phase)
         if raw is None:
@@ -118,12 +158,22 @@ class Context:
         return phase.result_type.decode(raw)
 
     def has_result(self, phase: PhaseReference[T]) -> bool:
-        """Whether the phase ended with a result. Raises KeyError for a phase that is not in `after`."""
+        """Check whether an earlier phase produced a result.
+
+        Args:
+            phase: A phase in `after`.
+
+        Returns:
+            False if the phase was skipped or failed with `on_failure="continue"`, otherwise True.
+
+        Raises:
+            KeyError: The phase is not in `after`.
+        """
         return self._raw(phase) is not None
 
     def __reduce__(self) -> tuple[Any, ...]:
-        # A handler may send its context to another process, but phases hold functions that can't be pickled, and reads
-        # work only here.
+        # A handler may send its context to another process. Omit the phases, whose functions cannot be pickled, and the
+        # reader, which works only in this process.
         left_out = ("phases", "reader")
         return Context, tuple(getattr(self, one) for one in self.__slots__ if one not in left_out)
 
@@ -142,7 +192,7 @@ class Context:
         return self.results[phase.index]
 
     def _starting_result(self, phase: PhaseReference[T]) -> bytes | None:
-        """The result of another workflow's phase; None if that did not start the execution."""
+        """Return the result of another workflow's phase if that result started this execution, otherwise None."""
         event = event_in(self.payload)
         if event is None or not is_result(event.topics):
             return None
@@ -151,13 +201,14 @@ class Context:
 
 @dataclass(frozen=True, slots=True)
 class ContextAhead(Context):
-    """The inputs of a handler whose phase the chain has yet to start, so that neither chain nor deadline can be read.
+    """The context for speculative execution, before the phase has started on-chain.
 
-    Code that tries is run again once the phase has started, also if it catches the error.
+    Reading `chain` or `deadline` raises ChainReadError. The handler is then run again after the phase has started, even
+    if it caught the error.
     """
 
     wanted: list[ChainReadError] = field(default_factory=list, repr=False, compare=False)
-    """What it has tried to read."""
+    """The errors raised for the handler's attempts to read `chain` or `deadline`."""
 
     def __getattribute__(self, name: str) -> Any:
         if name in ("chain", "deadline"):
@@ -174,23 +225,23 @@ class ContextAhead(Context):
 
 
 def _is_same(phase: PhaseReference[Any], own: PhaseReference[Any]) -> bool:
-    # Compared by name: a file that another module also imports is loaded twice, with different objects.
+    # Compare by name, not identity: a workflow file that another module also imports is loaded twice.
     named = phase.workflow, phase.index, phase.name, phase.result_type
     return named == (own.workflow, own.index, own.name, own.result_type)
 
 
 @dataclass(frozen=True, slots=True)
 class TaskContext:
-    """A TaskMailbox task. Its handler must compute the same bytes on every operator, only from these inputs."""
+    """The inputs of a TaskMailbox task. The handler must compute the same bytes on every operator from these alone."""
 
     task_hash: ExecutionId
-    """32 bytes that bind chain, mailbox, operator set and payload."""
+    """The 32-byte task hash, which commits to the chain, mailbox, operator set and payload."""
     payload: bytes
-    """The payload of `createTask`, unchanged."""
+    """The payload that was passed to `createTask`."""
     operator: Address
-    """The operator that runs this handler. The result must not depend on it."""
+    """The address of the operator running the handler. The result must not depend on it."""
     deadline: ChainTime
-    """The mailbox accepts no result after it."""
+    """The Unix time after which the mailbox rejects the result."""
 
 
 TaskHandler = Callable[[TaskContext], Awaitable[bytes]]

@@ -1,4 +1,4 @@
-"""A workflow as the contract stores it, in plain values. `validation` has the rules."""
+"""Workflow definitions as the contract stores them. The `validation` module checks them."""
 
 from dataclasses import dataclass, field, replace
 from enum import IntEnum
@@ -15,84 +15,96 @@ from hourglass.workflow.phases import PhaseType
 
 
 class FailurePolicy(IntEnum):
-    """What happens when a phase has used all attempts or can't start. The numbers are the contract's."""
+    """The action taken when a phase has used all its attempts or cannot start. The values match the contract's enum."""
 
     FAIL_EXECUTION = 0
     CONTINUE = 1
-    """Its dependents continue without its result."""
+    """The phase's dependents continue without its result."""
     FALLBACK = 2
-    """Another phase replaces it."""
+    """A fallback phase runs in place of the failed phase."""
 
 
 NO_FALLBACK = PhaseIndex(0)
-"""The value of `fallback_phase` without a fallback."""
+"""The value of `fallback_phase` for a phase that has no fallback."""
 
 
 class TriggerMode(IntEnum):
-    """The party that decides whether a conditional phase's condition holds. The numbers are the contract's."""
+    """The party that checks a CONDITIONAL phase's condition. The values match the contract's enum."""
 
     OPERATORS = 0
-    """Operators watch it, and sign only if it holds."""
+    """Each operator checks the condition and signs only if it holds."""
     SOURCE = 1
-    """An authorised source calls `trigger`, and the contract checks its data."""
+    """An authorized trigger source calls `trigger`, and the contract checks the condition against the submitted data.
+    """
 
 
 @dataclass(frozen=True, slots=True)
 class PhaseOptions:
-    """The contract's `PhaseOptions`: everything beyond the plain definition. The default is all zero."""
+    """The contract's `PhaseOptions` struct: optional settings of a phase. All fields default to zero."""
 
     avs: Address | None = None
-    """The AVS of the phase's operator set; None: the state machine's own."""
+    """The AVS that owns the phase's operator set, or None for the state machine's AVS."""
     max_attempts: int = 0
-    """0 counts as 1."""
+    """The maximum number of attempts. 0 is treated as 1."""
     on_failure: FailurePolicy = FailurePolicy.FAIL_EXECUTION
     fallback_phase: PhaseIndex = NO_FALLBACK
-    """The fallback's index with FALLBACK, otherwise 0."""
+    """The index of the fallback phase if `on_failure` is FALLBACK, otherwise 0."""
     trigger_mode: TriggerMode = TriggerMode.OPERATORS
     skip_if_unmet: bool = False
 
     @property
     def attempts(self) -> int:
-        """How often the phase may start."""
+        """The effective maximum number of attempts, which is at least 1."""
         return max(1, self.max_attempts)
 
 
 MOST_CONFIRMATIONS = 2**24 - 1
-"""The contract's 24 bits."""
+"""The largest number of confirmations that fits in the contract's 24-bit field."""
 UNTIL_FINALIZED = MOST_CONFIRMATIONS
 """The value of a consumer's `confirmations` that requires the result's block to be finalized."""
 USUAL_CONSUMER_GAS = 500_000
-"""Enough for three new storage slots and some arithmetic."""
+"""A consumer's default gas limit: enough to write three new storage slots and do some arithmetic."""
 
 
 @dataclass(frozen=True, slots=True)
 class Consumer:
-    """A contract that is called with a phase's results."""
+    """A consumer contract that is called with a phase's result. Pass it as the `deliver_to` option of a phase.
+
+    Attributes:
+        account: The contract's address, as an `Address` or a hex string.
+
+    Example:
+        ```python
+        consumers = [Consumer(feed, gas_limit=200_000), Consumer(feed_on_base, chain_id=8453)]
+        ```
+    """
 
     account: Address
     gas_limit: int = USUAL_CONSUMER_GAS
-    """The most gas that a call may use. Whoever delivers pays it."""
+    """The gas limit of each call to the consumer. The account that submits the delivery pays for the gas."""
     chain_id: int | None = None
-    """The chain on which the contract is; None: the workflow's own."""
+    """The ID of the destination chain, or None for the workflow's own chain."""
     confirmations: int | None = None
-    """The confirmations that a result needs before it is reported to the consumer's chain, where a reorg cannot undo
-    it. None: its block must be finalized, except on a local network, which does not wait."""
+    """For a consumer on another chain, the confirmations that a result needs before it is reported there, because a
+    delivery cannot be undone after a source chain reorg. None waits for finality, except on a local network.
+    """
 
 
 KEEPS_LATEST = "keep=latest "
-"""Stands before the reducer's name in the metadata of a phase that keeps the latest value. The contract does not read
-the name, and sees one update: the result holds one value."""
+"""The prefix of the reducer name that marks a CONTINUOUS phase's metadata as a stream. The contract ignores the name
+and sees `updates` = 1, because the result holds one value.
+"""
 
 
 def marks_stream(metadata: bytes) -> bool:
-    """Does a CONTINUOUS phase's metadata say that it keeps the latest value?"""
+    """Return True if a CONTINUOUS phase's metadata marks the phase as a stream (`keep="latest"`)."""
     updates, reducer = metadata[WORD_BYTES : 2 * WORD_BYTES], metadata[4 * WORD_BYTES :]
     return int.from_bytes(updates, "big") == 1 and reducer.startswith(KEEPS_LATEST.encode())
 
 
 @dataclass(frozen=True, slots=True)
 class PhaseDefinition:
-    """The contract's `PhaseDefinition` with the same fields in the same order, and its options."""
+    """The contract's `PhaseDefinition` struct, with fields in the same order, followed by the phase's options."""
 
     name: str
     phase_type: PhaseType
@@ -105,53 +117,55 @@ class PhaseDefinition:
     consensus_threshold: BasisPoints
     options: PhaseOptions = field(default_factory=PhaseOptions)
     hash_only: bool = field(default=False, compare=False)
-    """Whether the contract stores only the hash of a result above 32 bytes. Not compared, since the definition hash
-    leaves it out: the contract learns it by a separate call."""
+    """True if the contract stores only the hash of a result longer than 32 bytes. Excluded from equality, because it is
+    set by a separate call and is not part of the definition hash.
+    """
     consumer: Consumer | None = field(default=None, compare=False)
-    """The contract that acts on the result. Not compared, since it is stored in Deliveries, not in the state
-    machine."""
+    """The consumer contract on the source chain. Excluded from equality, because `Deliveries` stores it."""
     remote_consumers: tuple[Consumer, ...] = field(default=(), compare=False)
-    """The contracts on other chains that do, one on each. Not compared either: they are stored in Reports."""
+    """The consumer contracts on destination chains, one per chain. Excluded from equality, because `Reports` stores
+    them.
+    """
 
     @property
     def fallback(self) -> PhaseIndex | None:
-        """The phase that stands in for it, if it has one."""
+        """The index of this phase's fallback, or None if it has no fallback."""
         return self.options.fallback_phase if self.options.on_failure is FailurePolicy.FALLBACK else None
 
     @property
     def is_stream(self) -> bool:
-        """Whether it is a CONTINUOUS phase that keeps the latest value."""
+        """True if this is a CONTINUOUS phase with `keep="latest"`."""
         return self.phase_type is PhaseType.CONTINUOUS and marks_stream(self.metadata)
 
 
 @dataclass(frozen=True, slots=True)
 class WorkflowDefinition:
-    """A name and its phases: an author compiles it, and a creator registers it."""
+    """A compiled workflow: the name, phases and timeout that are registered with the state machine."""
 
     name: str
     phases: tuple[PhaseDefinition, ...]
     execution_timeout_s: int = 0
-    """The overall time limit of an execution; 0: none."""
+    """The time limit of a whole execution in seconds, or 0 for no limit."""
 
     @property
     def fallbacks(self) -> frozenset[PhaseIndex]:
-        """The phases that start only as another one's fallback."""
+        """The indices of the phases that run only as another phase's fallback."""
         return frozenset(one for phase in self.phases if (one := phase.fallback) is not None)
 
     @property
     def first_phases(self) -> frozenset[PhaseIndex]:
-        """The phases that start with an execution."""
+        """The indices of the phases that start as soon as an execution starts."""
         roots = (PhaseIndex(index) for index, phase in enumerate(self.phases) if not phase.dependencies)
         return frozenset(roots) - self.fallbacks
 
     @property
     def hash_only_phases(self) -> frozenset[PhaseIndex]:
-        """The phases whose results above 32 bytes are stored as a hash."""
+        """The indices of the phases whose results are stored as a hash if longer than 32 bytes."""
         return frozenset(PhaseIndex(index) for index, phase in enumerate(self.phases) if phase.hash_only)
 
     @property
     def consumers(self) -> dict[PhaseIndex, Consumer]:
-        """The consumers by phase."""
+        """The consumer contracts on the source chain, by phase index."""
         return {
             PhaseIndex(index): phase.consumer
             for index, phase in enumerate(self.phases)
@@ -169,7 +183,7 @@ class WorkflowDefinition:
 
     @property
     def is_sequence(self) -> bool:
-        """Whether each phase waits for the one before, so that no two can be open at once."""
+        """True if the phases form a linear chain, so that no two phases can be active at once."""
         ended: set[int] = set()
         while len(ended) < len(self.phases):
             ready = [
@@ -183,47 +197,48 @@ class WorkflowDefinition:
         return True
 
     def stand_ins(self, index: PhaseIndex) -> tuple[PhaseIndex, ...]:
-        """The phase and its chain of fallbacks."""
+        """Return the phase's index followed by the indices of its chain of fallbacks."""
         fallback = self.phases[index].fallback
         return (index,) if fallback is None else (index, *self.stand_ins(fallback))
 
     def with_hash_only(self, hash_only: frozenset[PhaseIndex]) -> "WorkflowDefinition":
-        """The same definition with these `hash_only_phases`."""
+        """Return a copy in which exactly the given phases are stored by hash."""
         phases = (replace(phase, hash_only=index in hash_only) for index, phase in enumerate(self.phases))
         return replace(self, phases=tuple(phases))
 
     @property
     def is_plain(self) -> bool:
-        """Whether it needs no options, so that `registerWorkflow` can register it."""
+        """True if the definition has no options or overall timeout, so that `registerWorkflow` can register it."""
         return self.execution_timeout_s == 0 and all(phase.options == PhaseOptions() for phase in self.phases)
 
 
 @dataclass(frozen=True, slots=True)
 class RegisteredWorkflow:
-    """A definition as it stands on-chain."""
+    """A workflow version as registered on-chain."""
 
     workflow_id: WorkflowId
     creator: Address
     version: int
     definition_hash: bytes
     avs: Address
-    """The AVS of operator sets for which a phase names no AVS."""
+    """The default AVS, used for phases that do not specify one."""
     authorized_triggers: tuple[Address, ...]
-    """Accounts that may trigger its conditional phases, besides the contract's own sources."""
+    """Accounts that may trigger this workflow's CONDITIONAL phases, in addition to the contract-wide trigger sources.
+    """
     definition: WorkflowDefinition
 
     def operator_set(self, phase_index: PhaseIndex) -> OperatorSetId:
-        """The phase's operator set."""
+        """Return the ID of the operator set that executes the phase."""
         phase = self.definition.phases[phase_index]
         return OperatorSetId(phase.options.avs or self.avs, phase.operator_set_id)
 
 
 MAX_PAYLOAD_BYTES = 8_192
 MAX_STORED_RESULT_BYTES = 4_096
-"""A longer result is stored as its hash; the event has its bytes."""
+"""A longer result is stored as a hash, and its bytes are available from the `PhaseCompleted` event."""
 MAX_RESULT_BYTES = 16_384
-"""Messages of 1 MiB must fit 63 dependencies' results, a payload and a trigger's data."""
+"""A 1 MiB message must hold the results of 63 dependencies, a payload and trigger data."""
 MAX_OBSERVATION_BYTES = 896
-"""Messages of 1 MiB must fit a proposal with 1,024 observations."""
+"""A 1 MiB message must hold a proposal with 1,024 observations."""
 MAX_TRIGGER_DATA_BYTES = 4_096
 MAX_PHASES = 64

@@ -1,7 +1,7 @@
-"""Warns of valid definitions that are probably mistakes.
+"""Warnings for workflow definitions that are valid but probably wrong.
 
-Each rule checks one thing, and says what would happen and when. `certificate.operator_set_checks` has the rules that
-need the chain.
+Each rule checks one problem and describes its consequence. Checks that need chain state are in
+`certificate.operator_set_checks`.
 """
 
 import inspect
@@ -40,9 +40,9 @@ from hourglass.workflow.trigger_encoding import decode
 from hourglass.workflow.value_codecs import BOOL, INT
 
 ROUNDS = 2
-"""The rounds that should fit at least: a failed first proposer costs one."""
+"""The minimum number of rounds that should fit in a phase, so that it survives an offline first leader."""
 SLOW_BLOCK_S = 12
-"""How long Ethereum's blocks take. Most other chains are faster."""
+"""Ethereum's block time in seconds. Most other chains are faster."""
 READS = "result"
 ASKS_APPROVAL = "approved_by"
 ASKS = frozenset({"has_result", "NoResultError"})
@@ -52,11 +52,11 @@ class Severity(Enum):
     """How serious a finding is."""
 
     ERROR = "error"
-    """The contract would refuse it, or it could not run."""
+    """The contract would reject the workflow, or the workflow could not run."""
     WARNING = "warning"
-    """It would run, but may be a mistake."""
+    """The workflow would run, but probably not as intended."""
     FINE = "fine"
-    """It was checked, and is right."""
+    """The check passed."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,14 +65,14 @@ class Finding:
 
     severity: Severity
     rule: str
-    """The contract's custom error if it would refuse, otherwise this project's name for the rule."""
+    """The name of the contract's custom error if the contract would revert, otherwise the name of the lint rule."""
     text: str
     phase: PhaseIndex | None = None
-    """None: the whole workflow."""
+    """The phase that the finding concerns, or None for the whole workflow."""
 
 
 def review(workflow: Workflow, definition: WorkflowDefinition) -> tuple[Finding, ...]:
-    """Warnings about a workflow, which compiles to this definition."""
+    """Return the warnings for a workflow, given its compiled definition."""
     found = [*_overall(definition)]
     for phase, defined in zip(workflow.phases, definition.phases, strict=True):
         for rule, texts in (
@@ -156,12 +156,12 @@ def _any_stake(phase: PhaseDefinition) -> Iterator[str]:
 
 def _reducer_any_stake(phase: Phase[Any]) -> Iterator[str]:
     tolerance = stake_tolerance(phase)
-    # `_any_stake` already warns about a phase without a threshold.
+    # A threshold of "none" is already reported by the `any_stake` rule.
     if tolerance is not None and tolerance.moved_by is MovedBy.ANY_STAKE and phase.settings.threshold:
         yield tolerance.text
 
 
-# ── Results that are not there, or not what is compared ───────────────────────────────────────────────
+# ── Missing results and mismatched types ──
 
 
 def _missing_results(
@@ -184,7 +184,7 @@ def _missing_results(
 
 
 def _sure_results(phase: Phase[Any], defined: PhaseDefinition) -> frozenset[PhaseIndex]:
-    """The phases that must have a result if the phase's condition holds."""
+    """Return the dependencies that are guaranteed to have a result when the phase's condition holds."""
     if not defined.trigger_condition or phase.when is not None or phase.watch is not None:
         return frozenset()
     return _implied(decode(defined.trigger_condition, defined.dependencies))
@@ -210,7 +210,7 @@ def _may_lack_result(definition: WorkflowDefinition, index: PhaseIndex) -> bool:
 
 
 def _names_in(function: Callable[..., Any]) -> set[str]:
-    """All names in its code, and in the functions of its own module that it uses."""
+    """Return all names used by a function and, transitively, by the functions of the same module that it references."""
     names: set[str] = set()
     seen: set[CodeType] = set()
     waiting: list[object] = [inspect.unwrap(function)]
@@ -234,13 +234,13 @@ def _names_in(function: Callable[..., Any]) -> set[str]:
 
 
 def _names_of(code: CodeType) -> set[str]:
-    """The names in this code and its nested functions."""
+    """Return the names used by a code object and its nested functions."""
     inner = (one for one in code.co_consts if isinstance(one, CodeType))
     return set(code.co_names).union(*map(_names_of, inner))
 
 
 def _never_one_word(phase: Phase[Any], defined: PhaseDefinition, workflow: Workflow) -> Iterator[str]:
-    """A condition compares an int256, which is exactly one word."""
+    """Warn if a condition compares a number with a result that is not an int or a bool, and so can never hold."""
     for leaf in conditions_of(defined):
         match leaf:
             case ResultCompare(index):
@@ -257,21 +257,23 @@ def _never_one_word(phase: Phase[Any], defined: PhaseDefinition, workflow: Workf
 
 
 def _skipped_if_late(phase: Phase[Any], defined: PhaseDefinition, workflow: Workflow) -> Iterator[str]:
-    """The contract only knows which result is compared if the condition names it."""
+    """Warn if a slow handler would cause a skip, because the contract cannot tell which result is being compared."""
     if not defined.options.skip_if_unmet or not _takes_result(phase, defined):
         return
     if any(isinstance(leaf, PriceThreshold | OracleValue) for leaf in conditions_of(defined)):
         name = workflow.phases[defined.dependencies[0]].name
         yield (
-            f"Its condition compares a value that operators take from {name!r}, so the contract can't "
-            "tell an unfulfilled condition from a slow handler, and skips the phase in both cases. "
-            f"Compare the result itself, with `result_above({name}, …)` for example: then the "
-            "contract decides at once."
+            f"Its condition compares a value that operators take from {name!r}, so the contract can't distinguish "
+            "an unmet condition from a slow handler, and skips the phase in both cases. Compare the result "
+            f"directly, for example with `result_above({name}, …)`, so that the contract decides at once."
         )
 
 
 def _unmarked_events(phase: Phase[Any]) -> Iterator[str]:
-    """The events without marked arguments of which a `where` gets some. Calls in the handlers' code are found there."""
+    """Warn about `where` filters whose event signature does not show which parameters are indexed.
+
+    Event signatures inside handlers are checked by `code_review`.
+    """
     leaves = leaves_of(phase.when.condition) if isinstance(phase.when, FixedCondition) else ()
     for one in leaves:
         if isinstance(one, FilteredEvent) and not event(one.signature).marks_indexed:
@@ -288,7 +290,7 @@ def _unfit_reducer(phase: Phase[Any]) -> Iterator[str]:
 
 
 def _takes_result(phase: Phase[Any], defined: PhaseDefinition) -> bool:
-    """Whether the condition compares the result of the first phase in `after`."""
+    """Return True if the condition takes its value from the result of the first phase in `after`."""
     by_operators = defined.options.trigger_mode is TriggerMode.OPERATORS
     return by_operators and phase.watch is None and bool(defined.dependencies)
 
@@ -303,13 +305,13 @@ def _unwatched_approvals(phase: Phase[Any], defined: PhaseDefinition) -> Iterato
         )
     elif any(isinstance(one, MultiSig) for one in conditions_of(defined)):
         yield (
-            "Its condition asks for approvals, and operators get them from `watch` alone: give it one that returns "
-            'them, or let a source bring them with triggered_by="source".'
+            "Its condition requires approvals, which operators get only from `watch`: add a `watch` that returns "
+            'them, or use triggered_by="source" to let a trigger source submit them.'
         )
 
 
 def conditions_of(phase: PhaseDefinition) -> Iterator[Condition]:
-    """The leaf conditions of its trigger condition; none without a condition."""
+    """Yield the leaves of the phase's trigger condition, if it has one."""
     if phase.trigger_condition:
         yield from leaves_of(decode(phase.trigger_condition, phase.dependencies))
 
@@ -323,14 +325,13 @@ SAMPLES: dict[str, tuple[Any, Any]] = {
     "list[bytes]": ([b"\x01"], [b"\x02"]),
     "list[str]": (["a"], ["b"]),
 }
-"""Two values of each type."""
+"""Two sample values of each result type, used to test reducers."""
 
 
 def unfit(phase: Phase[Any]) -> str | None:
-    """Why the phase's reducer can't work with the handler's type, tried with sample values; None if it can or there is
-    no reducer.
+    """Run the phase's reducer on sample values, and return the type error, or None if the types are compatible.
 
-    A reducer that finds no agreement among the samples is fine.
+    A phase without a reducer passes, and so does a reducer that merely finds no agreement among the samples.
     """
     if phase.reducer is None:
         return None
@@ -343,7 +344,7 @@ def unfit(phase: Phase[Any]) -> str | None:
             return f"{type(error).__name__}: {error}"
         except HandlerError as error:
             return error.detail.removesuffix(".")
-        except Exception:  # errors for too few or different values
+        except Exception:  # the reducer rejected the values, not their type
             continue
     return None
 
@@ -351,6 +352,6 @@ def unfit(phase: Phase[Any]) -> str | None:
 def _samples(phase: Phase[Any]) -> tuple[Any, Any]:
     if phase.value_type.name in SAMPLES:
         return SAMPLES[phase.value_type.name]
-    # It combines series.
+    # The phase combines series, so build sample series from a dependency's samples.
     (one, other) = next(_samples(part) for part in phase.settings.after if isinstance(part, Phase))
     return Series(1, {Tick(1): one}), Series(1, {Tick(1): other})

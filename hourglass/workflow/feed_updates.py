@@ -1,4 +1,4 @@
-"""When a stream's value is worth the gas that it takes to bring it to a feed."""
+"""Deviation and heartbeat rules that decide when a stream's value is pushed to a price feed."""
 
 from dataclasses import dataclass
 
@@ -8,38 +8,38 @@ from hourglass.workflow.phase_arguments import PERCENT, Duration, basis_points, 
 from hourglass.workflow.streams import StreamValue
 
 WHOLE = 10_000
-"""Basis points."""
+"""100% in basis points."""
 LONGEST_HEARTBEAT_S = 7 * 86_400
 
 
 @dataclass(frozen=True, slots=True)
 class Answer:
-    """A price, and the second that it is of."""
+    """A price and its timestamp."""
 
     price: int
     time: int
-    """0: there is none yet."""
+    """The price's Unix timestamp, or 0 if the feed has no price yet."""
 
 
 NO_ANSWER = Answer(0, 0)
 
 
 def answer_in(signed: StreamValue) -> Answer:
-    """The price that a feed reads in a stream's value."""
+    """Decode a stream value as the signed integer price that a feed would read."""
     return Answer(int.from_bytes(signed.value, "big", signed=True), signed.time)
 
 
 @dataclass(frozen=True, slots=True)
 class UpdateRule:
-    """When a feed gets a new price."""
+    """A deviation threshold and a heartbeat that determine when a feed is updated."""
 
     deviation: BasisPoints
-    """How far the price has to be from the feed's."""
+    """The minimum change from the feed's price that triggers an update, in basis points."""
     heartbeat_s: int
-    """How old the feed's may become."""
+    """The age in seconds at which the feed's price is updated even if it has not changed."""
 
     def is_due(self, new: Answer, known: Answer) -> bool:
-        """Whether the feed is to get the new price."""
+        """Return True if the feed, which currently holds `known`, should be updated to `new`."""
         if new.time <= known.time:
             return False
         moved = abs(new.price - known.price)
@@ -48,10 +48,22 @@ class UpdateRule:
 
 
 def moved_by(share: str, *, or_older_than: Duration) -> UpdateRule:
-    """The `deliver_when` of a stream: its feeds get a price that is `share` away from theirs, such as "0.5%", and any
-    price once theirs is as old as `or_older_than`, such as "1h".
+    """Create the `deliver_when` rule of a stream from a deviation threshold and a heartbeat.
 
-    Raises DefinitionError.
+    Args:
+        share: Update a feed when the price differs from the feed's price by at least this percentage, such as "0.5%".
+        or_older_than: Also update a feed when its price reaches this age, from 1 second to 7 days.
+
+    Returns:
+        The update rule.
+
+    Raises:
+        DefinitionError: An argument is malformed or out of range.
+
+    Example:
+        ```python
+        rule = moved_by("0.5%", or_older_than="1h")
+        ```
     """
     if not PERCENT.fullmatch(str(share)):
         raise DefinitionError(f'moved_by: write the share as "0.5%", not {share!r}.')

@@ -1,8 +1,8 @@
-"""A Merkle root of the observed values, and proofs for OpenZeppelin's `MerkleProof.verify`.
+"""A reducer that computes a Merkle root of the observations, and proofs for OpenZeppelin's `MerkleProof.verify`.
 
-The tree is OpenZeppelin's StandardMerkleTree (npm @openzeppelin/merkle-tree): leaves are hashed twice, so that no inner
-node can pass for one, and sorted; pairs are hashed smaller first, so that a proof needs no sides. For `abi.encode`d
-rows, the roots equal that library's.
+The tree is OpenZeppelin's StandardMerkleTree (npm @openzeppelin/merkle-tree). Leaves are hashed twice, so that an inner
+node cannot pose as a leaf, and are then sorted. Each pair is hashed in ascending order, so proofs need no left or right
+flags. For ABI-encoded values, the roots match that library's.
 """
 
 from collections.abc import Iterable, Sequence
@@ -13,26 +13,45 @@ from hourglass.workflow.reducers import Weighed, any_stake_can, built_in, with_s
 
 @built_in("merkle_root", any_stake_can("add a leaf"))
 def merkle_root(observations: Sequence[Weighed[bytes]]) -> bytes:
-    """The root of all values, 32 bytes. One liar can add one leaf.
+    """Return the 32-byte Merkle root of all observed values. Each Byzantine operator can add one leaf.
 
-    A value that two operators observed is in the tree twice; its proof is valid all the same.
+    A value that two operators observed appears in the tree twice, and its proof is still valid.
     """
     return merkle_root_of(observation.value for observation in with_stake(observations))
 
 
 def merkle_root_of(values: Iterable[bytes]) -> bytes:
-    """The root of these values, in any order. Raises ValueError if there are none."""
+    """Compute the root that the `merkle_root` reducer produces for these values.
+
+    Args:
+        values: The leaf values, in any order.
+
+    Returns:
+        The 32-byte root.
+
+    Raises:
+        ValueError: `values` is empty.
+    """
     return _tree(values)[0]
 
 
 def merkle_proof(values: Iterable[bytes], value: bytes) -> tuple[bytes, ...]:
-    """The proof that `value` is under `merkle_root_of(values)`: siblings from its leaf up, each 32 bytes.
+    """Build a Merkle proof that `value` is included in `merkle_root_of(values)`.
 
-    On-chain: `MerkleProof.verify(proof, root, keccak256(bytes.concat(keccak256(value))))`. Raises ValueError if `value`
-    is not one of the values.
+    Verify it on-chain with `MerkleProof.verify(proof, root, keccak256(bytes.concat(keccak256(value))))`.
+
+    Args:
+        values: All leaf values, in any order.
+        value: The value to prove.
+
+    Returns:
+        The 32-byte sibling hashes, from the leaf up to the root.
+
+    Raises:
+        ValueError: `value` is not in `values`.
     """
     tree = _tree(values)
-    # The second half of the tree are its leaves.
+    # The leaves occupy the second half of the list.
     try:
         at = tree.index(_leaf(value), len(tree) // 2)
     except ValueError as error:
@@ -50,7 +69,7 @@ def _leaf(value: bytes) -> bytes:
 
 
 def _tree(values: Iterable[bytes]) -> list[bytes]:
-    """The complete binary tree as a heap: node i has the children 2i + 1 and 2i + 2, and the leaves come last."""
+    """Build the tree in heap layout: node i has the children 2i + 1 and 2i + 2, and the leaves come last."""
     leaves = sorted(map(_leaf, values), reverse=True)
     if not leaves:
         raise ValueError("a Merkle tree needs a value")

@@ -1,7 +1,8 @@
-"""Reducers turn operators' observations into one agreed value. `merkle` and `votes` have more.
+"""Reducers combine operators' observations into one agreed value. See also the `merkle` and `votes` modules.
 
-All are exact, with integers. Observations without stake never count, not even in counts of operators: without
-stake, one person could pose as any number of operators. If no observation has stake, each raises ValueError.
+All built-in reducers use exact integer arithmetic. They ignore observations without stake, even when counting
+operators, because such operators cost nothing to create (a Sybil attack). They raise ValueError if no observation has
+stake.
 """
 
 from collections.abc import Callable, Hashable, Sequence
@@ -21,7 +22,12 @@ ALL_BPS = 10_000
 
 @dataclass(frozen=True)  # without slots, so that authors may write Weighed[int](…)
 class Weighed(Generic[T]):
-    """One operator's observation and its stake."""
+    """One operator's observation, weighted by the operator's stake.
+
+    Attributes:
+        value: The observed value.
+        weight: The operator's stake weight.
+    """
 
     value: T
     weight: StakeWeight
@@ -53,19 +59,31 @@ def any_stake_can(weakness: str) -> Tolerance:
 
 @dataclass(frozen=True)  # without slots, so that authors may write Reducer[int](…)
 class Reducer(Generic[T]):
-    """A named rule that gives every operator the same value for the same observations.
+    """A named, deterministic function that combines observations into one value. Create one with `@reducer`.
 
-    `reduce` gets the observations in any order, and must depend on nothing but their values and stakes: no order, time,
-    randomness or external data. A malicious aggregator can choose *which* quorum of observations to propose, and a
-    malicious operator can observe anything: the rule must tolerate both. Observations of another type have been
-    removed, so there may be none. It may raise ValueError if no value can be agreed on.
+    The function must depend only on the observations' values and weights, not on their order, the time, randomness or
+    external data. It should tolerate a Byzantine aggregator, which chooses the quorum of observations to propose, and
+    Byzantine operators, which can report any value.
+
+    Attributes:
+        reduce: The function. Observations of the wrong type are removed first, so its input may be empty. It may raise
+            ValueError if the observations do not determine a value.
+
+    Raises:
+        DefinitionError: The name is empty.
+
+    Example:
+        ```python
+        observations = [Weighed(100, 5), Weighed(101, 3), Weighed(900, 1)]
+        assert stake_weighted_median.reduce(observations) == 100
+        ```
     """
 
     name: str
-    """Stored in the phase's metadata on-chain, so that agents notice a different rule."""
+    """The reducer's name, stored in the phase's on-chain metadata so that agents detect a mismatch."""
     reduce: Callable[[Sequence[Weighed[T]]], T]
     tolerance: Tolerance | None = field(default=None, kw_only=True, repr=False, compare=False)
-    """The Byzantine stake that a built-in reducer withstands; None for your own."""
+    """The Byzantine stake that a built-in reducer tolerates. None for a custom reducer."""
 
     def __post_init__(self) -> None:
         if not self.name:
@@ -73,7 +91,25 @@ class Reducer(Generic[T]):
 
 
 def reducer(name: str) -> Callable[[Callable[[Sequence[Weighed[T]]], T]], Reducer[T]]:
-    """Make a function a reducer. The name states the rule and its version."""
+    """Turn the decorated function into a custom `Reducer`.
+
+    Args:
+        name: The name to store on-chain. Include a version, and change it whenever the function's behavior changes.
+
+    Returns:
+        A decorator for a deterministic function that takes a sequence of `Weighed` observations.
+
+    Raises:
+        DefinitionError: The name is empty.
+
+    Example:
+        ```python
+        @reducer("upper_median/1")
+        def upper_median(observations: Sequence[Weighed[int]]) -> int:
+            values = sorted(observation.value for observation in with_stake(observations))
+            return values[len(values) // 2]
+        ```
+    """
 
     def wrap(function: Callable[[Sequence[Weighed[T]]], T]) -> Reducer[T]:
         return Reducer(name, function)
@@ -82,24 +118,37 @@ def reducer(name: str) -> Callable[[Callable[[Sequence[Weighed[T]]], T]], Reduce
 
 
 def built_in(name: str, tolerance: Tolerance) -> Callable[[Callable[[Sequence[Weighed[T]]], T]], Reducer[T]]:
-    """Make a function a reducer with a stated tolerance, which the test suite checks from both sides."""
+    """Turn the decorated function into a built-in reducer. The test suite checks that `tolerance` is a tight bound."""
     return lambda function: Reducer(name, function, tolerance=tolerance)
 
 
 def with_stake(observations: Sequence[Weighed[T]]) -> list[Weighed[T]]:
-    """The observations with stake. Raises ValueError if there are none."""
+    """Filter out observations from operators without stake.
+
+    Args:
+        observations: The observations passed to a reducer.
+
+    Returns:
+        The observations with a positive weight, in their original order.
+
+    Raises:
+        ValueError: No observation has stake.
+    """
     backed = [observation for observation in observations if observation.weight > 0]
     if not backed:
         raise ValueError("no observations with stake")
     return backed
 
 
-# ── What most of them say ─────────────────────────────────────────────────────────────────────────────
+# ── Agreement on a value ──
 
 
 @built_in("identical", Tolerance(Fraction(1)))
 def identical(observations: Sequence[Weighed[Any]]) -> Any:
-    """The value, if all observed the same; otherwise ValueError. One liar can prevent a result."""
+    """Return the value that all operators observed, or raise ValueError if the observations differ.
+
+    One Byzantine operator can prevent a result.
+    """
     ranked = _stake_by_value(observations)
     if len(ranked) != 1:
         raise ValueError(f"{len(ranked)} different observations")
@@ -108,9 +157,9 @@ def identical(observations: Sequence[Weighed[Any]]) -> Any:
 
 @built_in("mode", any_stake_can("choose the result if the honest values all differ and each has less stake"))
 def mode(observations: Sequence[Weighed[Any]]) -> Any:
-    """The value with the most stake; if several have the same, the smallest.
+    """Return the value with the most stake, breaking ties in favor of the smallest value.
 
-    A few liars can decide it if the others' values differ. To prevent that, use `majority`.
+    A small Byzantine stake can decide the result if the honest values differ. Use `majority` to prevent that.
     """
     ranked = _stake_by_value(observations)
     most = max(stake for _, stake in ranked)
@@ -119,9 +168,9 @@ def mode(observations: Sequence[Weighed[Any]]) -> Any:
 
 @built_in("majority", Tolerance(Fraction(1, 2)))
 def majority(observations: Sequence[Weighed[Any]]) -> Any:
-    """The value with more than half of the observing stake; ValueError if there is none.
+    """Return the value that has more than half of the observing stake, or raise ValueError if there is none.
 
-    Holders of less than half of that stake can prevent a result, but never cause one that nobody else observed.
+    Less than half of that stake can prevent a result, but cannot produce a value that no honest operator observed.
     """
     ranked = _stake_by_value(observations)
     total = sum(stake for _, stake in ranked)
@@ -144,15 +193,15 @@ def _key(value: object) -> Hashable:
     return tuple(value) if isinstance(value, list) else value
 
 
-# ── By order ──────────────────────────────────────────────────────────────────────────────────────────
+# ── Order statistics ──
 
 
 @built_in("median", any_stake_can("choose the result by splitting into many operators"))
 def median(observations: Sequence[Weighed[int]]) -> int:
-    """The middle value by count; of two middle ones the lower, so that somebody observed it.
+    """Return the median by operator count. For an even count, return the lower of the two middle values.
 
-    Fewer than half of the observers cannot move it outside the range of the others' values. It counts operators, not
-    stake: many small ones outvote a large one. To count stake, use `stake_weighted_median`.
+    Fewer than half of the operators cannot move the result outside the range of the honest values. Stake is ignored, so
+    many small operators outvote a large one. Use `stake_weighted_median` to weight by stake.
     """
     values = sorted(observation.value for observation in with_stake(observations))
     return values[(len(values) - 1) // 2]
@@ -160,9 +209,9 @@ def median(observations: Sequence[Weighed[int]]) -> int:
 
 @built_in("stake_weighted_median", Tolerance(Fraction(1, 2)))
 def stake_weighted_median(observations: Sequence[Weighed[int]]) -> int:
-    """The lowest value at which at least half of the observing stake is reached.
+    """Return the lowest value at which the cumulative stake reaches half of the observing stake.
 
-    Holders of less than half of that stake cannot move it outside the range of the others' values.
+    Less than half of that stake cannot move the result outside the range of the honest values.
     """
     ordered = sorted(with_stake(observations), key=lambda observation: observation.value)
     total = sum(observation.weight for observation in ordered)
@@ -176,47 +225,50 @@ def stake_weighted_median(observations: Sequence[Weighed[int]]) -> int:
 
 @built_in("minimum", any_stake_can("lower the result without limit"))
 def minimum(observations: Sequence[Weighed[Any]]) -> Any:
-    """The smallest value. One liar can lower it at will, but not raise it above the others' smallest."""
+    """Return the smallest value. One Byzantine operator can lower it arbitrarily, but cannot raise it."""
     return min(observation.value for observation in with_stake(observations))
 
 
 @built_in("maximum", any_stake_can("raise the result without limit"))
 def maximum(observations: Sequence[Weighed[Any]]) -> Any:
-    """The largest value. One liar can raise it at will, but not lower it below the others' largest."""
+    """Return the largest value. One Byzantine operator can raise it arbitrarily, but cannot lower it."""
     return max(observation.value for observation in with_stake(observations))
 
 
-# ── By calculation ────────────────────────────────────────────────────────────────────────────────────
+# ── Sums and means ──
 
 
 @built_in("sum", any_stake_can("move the result without limit"))
 def total(observations: Sequence[Weighed[int]]) -> int:
-    """The sum of all values, regardless of stake. Raises ValueError outside int256. One liar can move it at will."""
+    """Return the unweighted sum of all values, or raise ValueError if it does not fit in an int256.
+
+    One Byzantine operator can move the result arbitrarily.
+    """
     return _checked(sum(observation.value for observation in with_stake(observations)))
 
 
 @built_in("mean", any_stake_can("move the result without limit"))
 def mean(observations: Sequence[Weighed[int]]) -> int:
-    """The mean, where each observation counts once, rounded down. One liar can move it at will."""
+    """Return the unweighted mean, rounded down. One Byzantine operator can move it arbitrarily."""
     values = [observation.value for observation in with_stake(observations)]
     return _checked(sum(values) // len(values))
 
 
 @built_in("stake_weighted_mean", any_stake_can("move the result with an extreme value"))
 def stake_weighted_mean(observations: Sequence[Weighed[int]]) -> int:
-    """The mean weighted by stake, rounded down. One liar can move it at will."""
+    """Return the stake-weighted mean, rounded down. One Byzantine operator can move it arbitrarily."""
     return _checked(_weighted_mean(with_stake(observations)))
 
 
 @built_in("trimmed_mean", Tolerance(Fraction(1, THIRDS)))
 def trimmed_mean(observations: Sequence[Weighed[int]]) -> int:
-    """The stake-weighted mean of the middle third, rounded down: a third of the observing stake is cut from each end.
+    """Discard the lowest and highest thirds of the stake, and return the weighted mean of the rest, rounded down.
 
-    If a cut divides an observation, the stake inside counts. Holders of at most a third of that stake cannot move the
-    mean outside the range of the others' values.
+    An observation that straddles a cut counts with the part of its stake inside the middle third. Up to a third of the
+    observing stake cannot move the result outside the range of the honest values.
     """
     ordered = sorted(with_stake(observations), key=lambda observation: observation.value)
-    # Stake is counted in thirds, so that both cuts are whole numbers.
+    # Stake is multiplied by three, so that both cuts fall on integers.
     cut = sum(observation.weight for observation in ordered)
     middle: list[Weighed[int]] = []
     begins = 0
@@ -240,29 +292,34 @@ def _checked(result: int) -> int:
     return result
 
 
-# ── Of lists ──────────────────────────────────────────────────────────────────────────────────────────
+# ── Lists ──
 
 
 @built_in("union", any_stake_can("add items"))
 def union(observations: Sequence[Weighed[list[Any]]]) -> list[Any]:
-    """Everything that any operator observed, sorted, each item once. One liar can add items, but not remove any."""
+    """Return the sorted, distinct items that any operator observed.
+
+    One Byzantine operator can add items, but cannot remove any.
+    """
     return sorted(set().union(*_sets(observations)))
 
 
 @built_in("intersection", any_stake_can("remove items"))
 def intersection(observations: Sequence[Weighed[list[Any]]]) -> list[Any]:
-    """Everything that all operators observed, sorted, each item once; perhaps empty. One liar can remove items, but not
-    add any."""
+    """Return the sorted, distinct items that every operator observed, which may be none.
+
+    One Byzantine operator can remove items, but cannot add any.
+    """
     first, *others = _sets(observations)
     return sorted(first.intersection(*others))
 
 
 @built_in("concatenation", any_stake_can("add anything"))
 def concatenation(observations: Sequence[Weighed[Any]]) -> Any:
-    """All lists, all bytes or all texts, joined in the order of their encoding, with duplicates.
+    """Concatenate all observed lists, byte strings or strings, keeping duplicates.
 
-    Each value keeps its own order inside. The values are sorted by the bytes that operators signed: lists are
-    ABI-encoded, so shorter ones come first, and negative integers after all others. One liar can add anything.
+    Observations are ordered by their signed encoding, and each keeps its internal order. Lists are ABI-encoded, so
+    shorter lists come first and negative integers sort last. One Byzantine operator can add arbitrary content.
     """
     values = sorted((observation.value for observation in with_stake(observations)), key=encoded)
     if not isinstance(values[0], list | bytes | str):

@@ -1,7 +1,7 @@
-"""The result of a CONTINUOUS phase: a series of ticks, with their schedule, encoding and end.
+"""The tick schedule, metadata and result encoding of CONTINUOUS phases.
 
-A tick is due at a fixed distance from the phase's start, whenever earlier ticks were certified, so a schedule never
-drifts. `hourglass.workflow.tick_clock` tells what time it is.
+Each tick is due at a fixed offset from the phase's start, regardless of when earlier ticks were certified, so the
+schedule never drifts. `hourglass.workflow.tick_clock` provides the current time.
 """
 
 import re
@@ -24,31 +24,40 @@ from hourglass.workflow.value_codecs import ValueType
 
 T = TypeVar("T")
 MAX_TICKS = 168
-"""A week of hours; 168 integers just fit into a result."""
+"""The maximum length of a series: one week of hourly ticks. A series of 168 integers just fits in a result."""
 SERIES_ABI = ("uint32", "uint32", "bool", "uint256", "bytes[]")
-"""Ticks, count, stopped, the bitmap of certified ticks (tick t is bit t - 1), and their values in order."""
+"""The ABI types of a series: tick count, certified count, stopped flag, bitmap of certified ticks (tick t is bit t -
+1), and the certified values in order.
+"""
 
 MAX_STREAM_TICKS = 7 * 24 * 3_600
-"""A week of seconds, for phases that keep the latest value only."""
+"""The maximum number of ticks of a stream: one per second for a week."""
 
 DEFAULT_REDUCER = stake_weighted_median.name
-"""Omitted from the metadata, so that interval and updates alone are complete."""
+"""The default reducer's name, which is omitted from the metadata of a series."""
 DELIVERS = re.compile(r"deliver=([0-9]{1,5}),([0-9]{1,6}) ")
-"""Follows `KEEPS_LATEST` if the stream has a `deliver_when`: basis points, and seconds."""
+"""Matches a stream's `deliver_when` rule in its metadata: the deviation in basis points and the heartbeat in seconds.
+"""
 
 
 @dataclass(frozen=True)  # without slots, so that authors may write Series[int](…)
 class Series(Generic[T]):
-    """The result of a CONTINUOUS phase: the number of ticks, and the values of certified ones.
+    """The result of a CONTINUOUS phase: the values of its certified ticks.
 
-    Iterating gives (tick, value) in order. Raises ValueError for ticks out of range, or a stop at a tick without value.
+    Iterating over a series yields `(tick, value)` pairs in tick order.
+
+    Attributes:
+        ticks: The number of ticks, including missed ticks.
+
+    Raises:
+        ValueError: A tick is out of range, or the series is stopped at a tick without a value.
     """
 
     ticks: int
     values: Mapping[Tick, T] = field(hash=False)
-    """Values by tick, in order. A tick up to `ticks` that is missing here was missed."""
+    """The certified values by tick number, in order. Missed ticks are absent."""
     stopped: bool = False
-    """Whether the operators ended it early, at its last tick."""
+    """True if the operators ended the series early with `EarlyStop`."""
 
     def __post_init__(self) -> None:
         if type(self.ticks) is not int or not 0 <= self.ticks <= MAX_TICKS:
@@ -74,7 +83,7 @@ class Series(Generic[T]):
 
     @property
     def missed(self) -> tuple[Tick, ...]:
-        """The ticks without a value."""
+        """The numbers of the ticks that were not certified."""
         return tuple(Tick(tick) for tick in range(1, self.ticks + 1) if tick not in self.values)
 
     @property
@@ -84,14 +93,14 @@ class Series(Generic[T]):
 
 
 def encode_series(series: Series[bytes]) -> bytes:
-    """`abi.encode` of a series of encoded values, as `SERIES_ABI` says."""
+    """ABI-encode a series whose values are already encoded, using `SERIES_ABI`."""
     certified = sum(1 << (tick - 1) for tick in series.values)
     values = list(series.values.values())
     return abi.encode(SERIES_ABI, [series.ticks, series.count, series.stopped, certified, values])
 
 
 def decode_series(data: bytes) -> Series[bytes]:
-    """The series in these bytes. Raises ValueError for bytes that `encode_series` never gives."""
+    """Decode a series, leaving its values encoded. Raises ValueError if the encoding is invalid."""
     ticks, count, stopped, certified, values = abi.decode(SERIES_ABI, data)
     present = [Tick(bit + 1) for bit in range(certified.bit_length()) if certified >> bit & 1]
     if not count == len(present) == len(values):
@@ -100,7 +109,7 @@ def decode_series(data: bytes) -> Series[bytes]:
 
 
 def series_of(inner: ValueType[T]) -> ValueType[Series[T]]:
-    """The codec for series of this type of value, on `encode_series`."""
+    """Return the codec for a series whose values use the codec `inner`."""
 
     def to_bytes(series: Series[T]) -> bytes:
         raw = {tick: inner.encode(value) for tick, value in series}
@@ -115,24 +124,24 @@ def series_of(inner: ValueType[T]) -> ValueType[Series[T]]:
     return ValueType(Series, layout, to_bytes, from_bytes)
 
 
-# ── One tick ──────────────────────────────────────────────────────────────────────────────────────────
+# ── Tick values ──
 
 
 @dataclass(frozen=True, slots=True)
 class TickValue:
-    """An operator's observation at a tick, and a tick's certified value."""
+    """The value of one tick with its stop flag, either as an operator's observation or as the certified value."""
 
     stop: bool
-    """Whether the operator wants, or the quorum decided, to end the series here."""
+    """True if the operator votes, or the quorum decided, to end the series at this tick."""
     value: bytes
 
     def encode(self) -> bytes:
-        """One byte, 0 or 1, then the value."""
+        """Encode as the stop flag (one byte, 0 or 1) followed by the value."""
         return bytes([self.stop]) + self.value
 
     @classmethod
     def decode(cls, data: bytes) -> "TickValue":
-        """Raises ValueError for bytes that `encode` never gives."""
+        """Decode a tick value. Raises ValueError if the first byte is not 0 or 1."""
         if not data or data[0] > 1:
             raise ValueError("a tick's value must begin with 0 or 1")
         return cls(data[0] == 1, data[1:])
@@ -141,7 +150,7 @@ class TickValue:
 def decode_observations(
     observations: Iterable[tuple[bytes, StakeWeight]], phase_type: PhaseType, value_type: ValueType[T]
 ) -> list[Weighed[T]]:
-    """Observations as a reducer takes them. One that is not a value of this type can't be counted, and is left out."""
+    """Decode raw observations for a reducer, dropping any that are not valid values of `value_type`."""
     found = []
     for raw, weight in observations:
         try:
@@ -152,21 +161,21 @@ def decode_observations(
     return found
 
 
-# ── When ──────────────────────────────────────────────────────────────────────────────────────────────
+# ── Tick schedules ──
 
 
 @dataclass(frozen=True, slots=True)
 class ContinuousPlan:
-    """A CONTINUOUS phase's metadata."""
+    """The decoded metadata of a CONTINUOUS phase."""
 
     interval_s: int
     updates: int
-    """0: until the timeout. 1 if it keeps the latest value: so many are in its result."""
+    """The number of ticks, or 0 to tick until the timeout. Always 1 for a stream, whose result holds one value."""
     reducer: str
     keeps_latest: bool = False
-    """Whether it has ticks until the timeout, and only the latest value stays."""
+    """True for a stream, which ticks until the timeout and keeps only the latest value."""
     deliver_when: UpdateRule | None = None
-    """When a stream's feeds get a value."""
+    """The rule for updating a stream's feeds, or None."""
 
 
 def encode_continuous(
@@ -176,7 +185,10 @@ def encode_continuous(
     keeps_latest: bool = False,
     deliver_when: UpdateRule | None = None,
 ) -> bytes:
-    """abi.encode(interval, updates), and the reducer's name unless it is the default. Raises ValueError."""
+    """Encode a CONTINUOUS phase's metadata: the interval, the number of updates and the reducer's name.
+
+    A series omits the default reducer's name. Raises ValueError if an argument is invalid.
+    """
     if keeps_latest:
         if updates:
             raise ValueError("a phase that keeps the latest value has updates until its timeout")
@@ -192,7 +204,7 @@ def encode_continuous(
 
 
 def decode_continuous(metadata: bytes) -> ContinuousPlan:
-    """The plan in a CONTINUOUS phase's metadata. Raises ValueError for bytes that `encode_continuous` never gives."""
+    """Decode a CONTINUOUS phase's metadata. Raises ValueError if the encoding is invalid."""
     if len(metadata) == 2 * abi.WORD:
         interval_s, updates = abi.decode(["uint256", "uint256"], metadata)
         return ContinuousPlan(interval_s, updates, DEFAULT_REDUCER)
@@ -210,20 +222,20 @@ def decode_continuous(metadata: bytes) -> ContinuousPlan:
 
 @dataclass(frozen=True, slots=True)
 class TickSchedule:
-    """When the ticks of a phase attempt are due, by the chain's clock. Ticks count from 1; the first is due at once.
+    """The tick times of one phase attempt, in Unix seconds. Ticks are numbered from 1, and the first is due at once.
 
-    A tick's window goes from its due second to its closing second, exclusive. Windows follow each other without a gap.
-    Raises ValueError for an empty interval, or more updates than a series can hold.
+    A tick's window runs from its due time up to, but excluding, its closing time. Consecutive windows have no gaps.
+    Raises ValueError if the interval is below one second or `updates` is out of range.
     """
 
     started_at: int
     interval_s: int
     updates: int
-    """0: as many as fit before the deadline."""
+    """The number of ticks, or 0 for as many as fit before the deadline."""
     deadline: int
-    """The attempt's deadline. If the execution ends earlier, the remaining ticks are lost."""
+    """The attempt's deadline. If the execution ends earlier, the remaining ticks do not run."""
     keeps_latest: bool = False
-    """Whether only the latest value stays."""
+    """True for a stream, which keeps only the latest value."""
 
     def __post_init__(self) -> None:
         if self.interval_s < 1:
@@ -233,7 +245,7 @@ class TickSchedule:
 
     @property
     def ticks(self) -> int:
-        """The number of ticks."""
+        """The number of ticks in this attempt."""
         length_s = self.deadline - self.started_at
         if self.keeps_latest:
             length_s -= min(END_S, length_s // END_SHARE)
@@ -243,13 +255,13 @@ class TickSchedule:
 
     @property
     def largest_value(self) -> int:
-        """The most bytes of one tick's value."""
+        """The maximum size of one tick's value, in bytes."""
         if self.keeps_latest:
             return LARGEST_VALUE
         return min(largest_value(self.ticks), MAX_OBSERVATION_BYTES - 1)
 
     def certified_value(self, data: bytes) -> "CertifiedValue":
-        """A tick's signed value in these bytes. Raises ValueError if no phase with this schedule has such a one."""
+        """Decode a tick's signed value. Raises ValueError if it is malformed or too large for this schedule."""
         if self.keeps_latest:
             return StreamValue.decode(data)
         value, most = TickValue.decode(data), self.largest_value
@@ -260,19 +272,19 @@ class TickSchedule:
         return value
 
     def result(self, certified: Mapping[Tick, "CertifiedValue"], last: Tick) -> bytes:
-        """What operators sign at the end, from the certified values up to the last tick."""
+        """Encode the phase's final result from the values certified up to tick `last`."""
         if self.keeps_latest:
             return latest_result(certified, last)
         return encode_series(series_of_ticks(certified, last))
 
     def due(self, tick: int) -> ChainTime:
-        """The first second in which operators observe for this tick."""
+        """Return the time at which operators start observing for this tick."""
         return ChainTime(self.started_at + (tick - 1) * self.interval_s)
 
     def closes(self, tick: int) -> ChainTime:
-        """The first second in which it counts as missed, unless it is certified.
+        """Return the time at which this tick counts as missed unless it has been certified.
 
-        The last tick leaves half of the remaining time to certify the series.
+        The last tick leaves at least half of the time until the deadline for certifying the series.
         """
         if tick < self.ticks:
             return self.due(tick + 1)
@@ -281,30 +293,30 @@ class TickSchedule:
 
     @property
     def over_at(self) -> ChainTime:
-        """The end of the last tick's window; without ticks, the start."""
+        """The time at which the last tick's window closes, or the start time if there are no ticks."""
         return self.closes(self.ticks) if self.ticks else ChainTime(self.started_at)
 
     def tick_at(self, now: float) -> Tick:
-        """The latest tick that is due; 0 before the first."""
+        """Return the latest tick that is due at `now`, or 0 before the first tick."""
         return Tick(max(0, min(self.ticks, int((now - self.started_at) // self.interval_s) + 1)))
 
     def next_change(self, now: float) -> ChainTime | None:
-        """When the next tick is due, or the last one over; None after that."""
+        """Return the time at which the next tick is due or the last tick closes, or None if it has closed."""
         tick = self.tick_at(now)
         if tick < self.ticks:
             return self.due(tick + 1)
         return self.over_at if now < self.over_at else None
 
     def signable_since(self, tick: int) -> ChainTime:
-        """The newest block's earliest time at which any operator may have signed this tick."""
+        """Return the earliest head block timestamp at which an operator could have signed this tick."""
         return ChainTime(max(self.started_at, self.due(tick) - LEAD_S - TOLERANCE_S))
 
 
 @lru_cache(1_024)
 def tick_schedule_of(metadata: bytes, started_at: int, deadline: int) -> TickSchedule:
-    """The tick schedule of an attempt, from its metadata, which the contract has checked.
+    """Build an attempt's tick schedule from the phase's metadata.
 
-    Raises ValueError for metadata that the contract would refuse.
+    Raises ValueError for malformed metadata, which the contract rejects at registration.
     """
     interval_s, updates = abi.decode(["uint256", "uint256"], metadata[: 2 * abi.WORD])
     if marks_stream(metadata):
@@ -313,11 +325,11 @@ def tick_schedule_of(metadata: bytes, started_at: int, deadline: int) -> TickSch
 
 
 CertifiedValue = TickValue | StreamValue
-"""What a quorum signs at a tick."""
+"""The value that a quorum signs for one tick of a series or a stream."""
 
 
 def certified_value(data: bytes) -> CertifiedValue:
-    """The same, for whoever only reads it: its first byte tells which it is. Raises ValueError."""
+    """Decode a signed tick value without a schedule, detecting its kind from the first byte. Raises ValueError."""
     try:
         return StreamValue.decode(data)
     except ValueError:
@@ -325,10 +337,10 @@ def certified_value(data: bytes) -> CertifiedValue:
 
 
 def ended_at(schedule: TickSchedule, certified: Mapping[Tick, CertifiedValue], now: float) -> Tick | None:
-    """The last tick of the series, if it is over at `now`; None while it continues.
+    """Return the last tick of the series if the series has ended at `now`, otherwise None.
 
-    It ends with the first tick whose quorum decided to stop, otherwise with the schedule's last tick, as soon as that
-    is certified or missed. Proposers and signers use this same rule.
+    A series ends at the first tick whose quorum voted to stop, or else when its last scheduled tick is certified or
+    missed. Leaders and operators apply the same rule.
     """
     stops = [tick for tick, value in certified.items() if value.stop]
     if stops:
@@ -338,15 +350,15 @@ def ended_at(schedule: TickSchedule, certified: Mapping[Tick, CertifiedValue], n
 
 
 def largest_value(ticks: int) -> int:
-    """The most bytes per value, so that a series of this many ticks fits into a result.
+    """Return the maximum bytes per value at which a series of `ticks` ticks fits in a result.
 
-    Each value needs two words besides its own, padded; the series six.
+    The encoding adds two words per value and six words per series, and pads each value to whole words.
     """
     return (MAX_RESULT_BYTES - 6 * WORD) // max(1, ticks) // WORD * WORD - 2 * WORD
 
 
 def series_of_ticks(certified: Mapping[Tick, CertifiedValue], last: Tick) -> Series[bytes]:
-    """The series that ends with this tick, as it is signed and submitted."""
+    """Build the series that ends at tick `last`, as it is signed and submitted."""
     values = {tick: value.value for tick, value in sorted(certified.items()) if tick <= last}
     stopped = last in certified and certified[last].stop
     return Series(ticks=last, values=values, stopped=stopped)

@@ -1,6 +1,6 @@
-"""`every`, `on_event` and `after`: ways to start a workflow automatically.
+"""The `every`, `on_event` and `after` methods, which start a workflow's executions automatically.
 
-`hourglass schedule create` stores each as a schedule on the chain; `hourglass dev` does so automatically.
+`hourglass schedule create` deploys each rule as an on-chain schedule. `hourglass dev` does this automatically.
 """
 
 import re
@@ -24,36 +24,36 @@ UNSIGNED = re.compile(r"uint\d*")
 
 @dataclass(frozen=True, slots=True)
 class LargeEvent(ChainEvent):
-    """An event whose data begins with a number that is not smaller than `at_least`."""
+    """An event filter that also requires the first word of the log's data to be at least `at_least`."""
 
     at_least: int = 0
 
 
 class WithPhases(Protocol):
-    """A workflow that another one may follow."""
+    """The part of the `Workflow` interface that `Workflow.after` needs from the upstream workflow."""
 
     name: str
 
     @property
     def phases(self) -> Sequence[PhaseReference[Any]]:
-        """The phases in the order in which they are written."""
+        """The workflow's phases, in definition order."""
         ...
 
 
 @dataclass(slots=True)
 class AutomaticStarts:
-    """The automatic starts of a workflow. Not part of its definition: schedules are separate contracts."""
+    """The rules that start a workflow automatically. They are deployed as schedule contracts, not in the definition."""
 
     schedules: list[Schedule] = field(default_factory=list, kw_only=True)
-    """When it is executed."""
+    """The time-based schedules added by `every`."""
     awaited: list[ChainEvent] = field(default_factory=list, kw_only=True)
-    """Events of other contracts that each start an execution."""
+    """The event filters added by `on_event`."""
     awaited_results: list[AwaitedResult] = field(default_factory=list, kw_only=True)
-    """Phases of other workflows whose results each start an execution."""
+    """The upstream phases added by `after`."""
 
     @property
     def runs_by_itself(self) -> bool:
-        """Whether anything starts it automatically."""
+        """True if the workflow has at least one `every`, `on_event` or `after` rule."""
         return bool(self.schedules or self.awaited or self.awaited_results)
 
     def every(
@@ -67,13 +67,32 @@ class AutomaticStarts:
         ends: datetime | None = None,
         runs: int | None = None,
     ) -> Schedule:
-        """Execute it regularly: every "5m" or timedelta, "@daily", or by a cron expression in UTC ("0 8 * * 1-5").
+        """Start an execution at a fixed interval or on a cron schedule.
 
-        - `overlap`: what happens to an occurrence while the previous execution still runs: "skip", "wait" or "start";
-        - `catch_up`: how late occurrences are still started after an outage, as "6h"; by default only the latest is;
-        - `starts`, `ends`, `runs`: the first and the last moment, and how often at most.
+        Deploy the schedule with `hourglass schedule create`.
 
-        Raises DefinitionError.
+        Args:
+            when: An interval such as "5m" or a timedelta, an alias such as "@daily", or a cron expression in UTC.
+            payload: The payload of each execution.
+            overlap: What to do if the previous execution is still running: "skip" the occurrence, "wait" for that
+                execution to end, or "start" anyway.
+            catch_up: How late missed occurrences may still start after an outage, such as "6h". By default, only the
+                latest missed occurrence starts.
+            starts: The timezone-aware time at which the schedule begins. Defaults to immediately.
+            ends: The timezone-aware time at which the schedule ends. Defaults to never.
+            runs: The maximum number of executions. Defaults to unlimited.
+
+        Returns:
+            The schedule, which is also appended to `schedules`.
+
+        Raises:
+            DefinitionError: An argument is invalid.
+
+        Example:
+            ```python
+            workflow.every("5m", payload=b"ETH/USD")
+            workflow.every("0 8 * * 1-5", overlap="wait", catch_up="6h")
+            ```
         """
         made = schedule(
             when,
@@ -90,12 +109,25 @@ class AutomaticStarts:
     def on_event(
         self, emitter: Address | str, event: str, *topic_filters: TopicFilter, at_least: int = 0
     ) -> ChainEvent:
-        """Execute it once for each such event, described as for `chain_event`. Handlers read the event as `ctx.event`.
+        """Start an execution for each matching contract event. Handlers read the event as `ctx.event`.
 
-        `at_least`: events with a smaller amount start nothing, and cost nothing. The amount is the event's first
-        argument that is not indexed: `on_event(token, "Transfer(address,address,uint256)", at_least=10**6)`.
+        Args:
+            emitter: The address of the contract that emits the event.
+            event: The event signature.
+            *topic_filters: Values that the indexed parameters must have, as for `chain_event`.
+            at_least: Ignore events whose amount is smaller, at no cost. The amount is the first parameter that is not
+                indexed, and must be an unsigned integer.
 
-        Raises DefinitionError.
+        Returns:
+            The event filter, which is also appended to `awaited`.
+
+        Raises:
+            DefinitionError: An argument is invalid.
+
+        Example:
+            ```python
+            workflow.on_event(token, "Transfer(address,address,uint256)", at_least=10**6)
+            ```
         """
         wanted = chain_event(emitter, event, *topic_filters)
         assert isinstance(wanted, ChainEvent)
@@ -113,16 +145,28 @@ class AutomaticStarts:
         creator: Address | str | None = None,
         state_machine: Address | str | None = None,
     ) -> AwaitedResult:
-        """Execute it once for each certified result of another workflow's phase.
+        """Start an execution for each certified result of another workflow's phase.
 
-        Handlers read the result as `ctx.result(phase)`, or `ctx.event.result(int)` if only names are known.
-        Results of executions that a third party started do not count, unless one of the two workflows' creators trusts
-        that account (`Deliveries.setStarter`).
+        Handlers read that result with `ctx.result(phase)`, or with `ctx.event.result(int)` (giving the result's type)
+        if the phase was specified by name. Executions started by a third party are ignored, unless the creator of
+        either workflow has allowed that account with `Deliveries.setStarter`.
 
-        - `creator`: the account that registers the other workflow; by default the same that registers this one;
-        - `state_machine`: where it is registered, if another AVS has its own.
+        Args:
+            workflow: The upstream workflow or its name.
+            phase: The upstream phase or its name.
+            creator: The account that registers the upstream workflow. Defaults to this workflow's creator.
+            state_machine: The state machine on which the upstream workflow is registered. Defaults to this workflow's.
 
-        Raises DefinitionError.
+        Returns:
+            The rule, which is also appended to `awaited_results`.
+
+        Raises:
+            DefinitionError: The upstream workflow is this workflow or has no such phase, or an address is invalid.
+
+        Example:
+            ```python
+            workflow.after(oracle, price)
+            ```
         """
         if id(workflow) == id(self):
             raise DefinitionError("a workflow can't start after itself, as it would never end.")
@@ -145,18 +189,18 @@ class AutomaticStarts:
 
 
 def _check_amount(event: abi_signatures.EventSignature, filters: int, at_least: int) -> None:
-    """Raises DefinitionError unless the first argument that is not indexed can be so large."""
+    """Raise DefinitionError unless the event's first non-indexed parameter is a uint that can hold `at_least`."""
     arguments = event.arguments
     if any(one.is_indexed for one in arguments):
         plain = [one.type for one in arguments if not one.is_indexed]
     else:
-        # Without marks any of the first arguments may be indexed: the first number is taken for the amount.
+        # Without `indexed` marks, any leading parameter may be indexed, so assume that the first uint is the amount.
         may_be_plain = [one.type for one in arguments[filters : abi_signatures.MAX_INDEXED + 1]]
         plain = [kind for kind in may_be_plain if UNSIGNED.fullmatch(kind)]
     if not plain or not UNSIGNED.fullmatch(plain[0]):
         raise DefinitionError(
-            f"`at_least` needs an unsigned number as the first argument of {event.signature} that is not "
-            "indexed: leave it out, and judge the event in a phase."
+            f"`at_least` needs an unsigned number as the first argument of {event.signature} that is not indexed: "
+            "remove it, and check the event in a handler."
         )
     try:
         abi.encode(plain[:1], [at_least])

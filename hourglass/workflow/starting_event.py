@@ -1,9 +1,9 @@
-"""Payloads that name the event for which an execution was started. Every operator verifies it on the chain.
+"""Encodes the event that started an execution as that execution's payload. Every operator verifies it on-chain.
 
-The event may be another workflow's certified result. The state machine logs `PhaseCompleted` with the execution's id
-and the phase's number, not with the workflow. Schedules for results, and the payloads of the executions they start,
-therefore add three topics to the log, as if it had these indexed arguments: (address creator, string workflow, string
-phase). Readers get them from the state machine.
+The event may be another workflow's certified result. The `PhaseCompleted` log identifies only the execution and phase
+index, not the workflow. Result schedules and their payloads therefore append three synthetic topics, as if the event
+had the indexed parameters (address creator, string workflow, string phase). Readers look up these values in the state
+machine.
 """
 
 from dataclasses import dataclass, replace
@@ -25,99 +25,126 @@ DATA = ("uint32", "uint32", "bytes", "uint256", "uint256", "address")
 
 @dataclass(frozen=True, slots=True)
 class ResultEvent:
-    """The event for which a schedule waits."""
+    """The log filter with which a schedule matches another workflow's results."""
 
     emitter: Address
-    """The state machine that logs it."""
+    """The state machine that emits the event."""
     topics: tuple[bytes, ...]
 
 
 @dataclass(frozen=True, slots=True)
 class AwaitedResult:
-    """The results of a phase, by its name and its workflow's name. See `Workflow.after`."""
+    """A rule that starts a workflow after another workflow's phase, identified by name. See `Workflow.after`."""
 
     workflow: str
     phase: str
     creator: Address | None = None
-    """None: the creator of the workflow that is started."""
+    """The upstream workflow's creator, or None for the creator of the workflow being started."""
     state_machine: Address | None = None
-    """None: the state machine of the workflow that is started."""
+    """The upstream workflow's state machine, or None for the state machine of the workflow being started."""
 
     def event(self, creator: Address, state_machine: Address) -> ResultEvent:
-        """The event, for a workflow of this creator on this state machine."""
+        """Build the log filter, using `creator` and `state_machine` as defaults."""
         whose = origin_topics(self.creator or creator, self.workflow, self.phase)
         return ResultEvent(self.state_machine or state_machine, (COMPLETED, ANY, ANY, *whose))
 
 
 def origin_topics(creator: Address, workflow: str, phase: str) -> tuple[bytes, bytes, bytes]:
-    """The added topics, which name the result's workflow and phase."""
+    """Return the three synthetic topics that identify a result's creator, workflow and phase."""
     return creator.rjust(WORD_BYTES, b"\0"), *name_topics(workflow, phase)
 
 
 def name_topics(workflow: str, phase: str) -> tuple[bytes, bytes]:
-    """The last two of these topics."""
+    """Return the hashes of the workflow name and the phase name, which are the last two synthetic topics."""
     return keccak(workflow.encode()), keccak(phase.encode())
 
 
 def is_result(topics: tuple[bytes | None, ...]) -> bool:
-    """Whether this is a phase's result with the added topics."""
+    """Return True if the topics are those of a `PhaseCompleted` log extended with the synthetic topics."""
     return len(topics) == ALL_TOPICS and topics[0] == COMPLETED
 
 
 def logged_data(result: bytes) -> bytes:
-    """The log's data for a result, as of a successful first attempt."""
+    """Encode the data of a `PhaseCompleted` log for `result`, with placeholder values for the other fields."""
     return abi.encode(DATA, (1, 0, result, 1, 1, ANY[:ADDRESS_BYTES]))
 
 
 T = TypeVar("T")
 
 MARK = bytes.fromhex("40386f0e33567c0ea4be782fadd75ce2ca5baa8a5504c10ff225c7d6ee5d7281")
-"""The first bytes of such payloads: keccak256("Hourglass event")."""
+"""The prefix of an event payload: keccak256("Hourglass event")."""
 SHAPE = ("bytes32", "address", "bytes32", "uint32", "bytes32[]", "bytes")
 MAX_DATA_BYTES = MAX_RESULT_BYTES + 7 * WORD_BYTES
-"""The most data of an event that starts executions: the longest result, as it is logged."""
+"""The maximum data size of an event that can start an execution: that of a `PhaseCompleted` log with the largest
+result.
+"""
 MAX_EVENT_AGE_S = 86_400
-"""Operators reject an execution that started later than this after its event, unless the workflow's creator started it
-directly. It exceeds the 2,000 blocks that aggregators catch up on after an outage: under seven hours on Ethereum."""
+"""Operators reject an execution that started more than this many seconds after its event, unless the workflow's creator
+started it directly. The limit exceeds the 2,000 blocks (under seven hours on Ethereum) that aggregators catch up on
+after an outage.
+"""
 
 
 @dataclass(frozen=True, slots=True)
 class StartingEvent:
-    """The event for which an execution was started."""
+    """The contract event that started an execution, available to handlers as `ctx.event`.
+
+    Attributes:
+        emitter: The address of the contract that emitted the log.
+        transaction_hash: The hash of the transaction that emitted the log.
+        topics: The log's topics, 32 bytes each.
+        data: The ABI-encoded arguments that are not indexed.
+    """
 
     emitter: Address
     transaction_hash: bytes
     index: int
-    """Its index among the logs of its transaction, from 0."""
+    """The log's zero-based index within its transaction."""
     topics: tuple[bytes, ...]
     data: bytes
 
     @property
     def is_by_hash(self) -> bool:
-        """Whether it stands for a long event: see `shortened`. Handlers get the whole one."""
+        """True if this is a placeholder that holds only the hash of a large event. Handlers always receive the full
+        event.
+        """
         return self.emitter == ZERO_ADDRESS
 
     def args(self, event: str) -> tuple[Any, ...]:
-        """Its arguments, decoded by its signature: "Transfer(address,address,uint256)".
+        """Decode the event's arguments.
 
-        The first ones count as indexed, as many as the log has. For other events mark them, as in "Paid(uint256,address
-        indexed)". Indexed texts and lists are only available as hashes. Raises ValueError for another event's
-        signature.
+        Args:
+            event: The event signature, such as "Transfer(address,address,uint256)". Mark parameters `indexed` unless
+                the indexed ones come first.
+
+        Returns:
+            The arguments in declaration order. Indexed strings, bytes, arrays and tuples are returned as hashes.
+
+        Raises:
+            ValueError: The signature is invalid or does not match the log.
         """
         return abi_signatures.event(event).args(self.topics, self.data)
 
     def result(self, kind: type[T]) -> T:
-        """The certified result that started the execution (`Workflow.after`).
+        """Decode the upstream result that started the execution (see `Workflow.after`).
 
-        `kind` is the type that the phase returns: `int`, `list[int]`. `ctx.result(phase)` needs no type. Raises
-        ValueError for another event or type.
+        If you can import the upstream phase, use `ctx.result(phase)` instead.
+
+        Args:
+            kind: The type that the upstream phase returns, such as `int` or `list[int]`.
+
+        Returns:
+            The decoded result.
+
+        Raises:
+            ValueError: The event is not a workflow's result, or the result cannot be decoded as `kind`.
         """
         found: T = value_type_of(kind, "the other phase").decode(self.raw_result)
         return found
 
     @property
     def raw_result(self) -> bytes:
-        """The result's bytes. Raises ValueError if a result did not start the execution."""
+        """The undecoded upstream result. Raises ValueError if the event is not a workflow's result."""
         if not is_result(self.topics):
             raise ValueError("this execution was started by another event, not by a workflow's result")
         result: bytes = abi.decode(DATA, self.data)[2]
@@ -125,7 +152,7 @@ class StartingEvent:
 
 
 def event_in(payload: bytes) -> StartingEvent | None:
-    """The event that a payload names; None if it names none."""
+    """Decode the event from an execution's payload. Return None if the payload is not an event payload."""
     if not payload.startswith(MARK):
         return None
     try:
@@ -136,15 +163,15 @@ def event_in(payload: bytes) -> StartingEvent | None:
 
 
 def payload_of(event: StartingEvent) -> bytes:
-    """The payload with which schedules start an execution for an event."""
+    """Encode the payload with which a schedule starts an execution for this event."""
     return whole_payload(shortened(event))
 
 
 def shortened(event: StartingEvent) -> StartingEvent:
-    """The event as payloads name it.
+    """Return the event itself or, if it is too large for a payload, a placeholder that commits to it.
 
-    Payloads have no room for a long one. In its place they name one of the zero address, which logs nothing, with the
-    real emitter and the hash of the real data.
+    The placeholder's emitter is the zero address, which never emits logs. Its data holds the real emitter and the hash
+    of the real data.
     """
     if len(whole_payload(event)) <= MAX_PAYLOAD_BYTES or len(event.data) > MAX_DATA_BYTES:
         return event
@@ -153,7 +180,7 @@ def shortened(event: StartingEvent) -> StartingEvent:
 
 
 def whole_payload(event: StartingEvent) -> bytes:
-    """The payload that names an event with all its data: handlers get it, however long it is."""
+    """Encode the event as a payload with its full data, regardless of size. Handlers receive this form."""
     return abi.encode(
         SHAPE, (MARK, event.emitter, event.transaction_hash, event.index, event.topics, event.data)
     )

@@ -1,7 +1,7 @@
-"""A CONTINUOUS phase that keeps the latest value: as many ticks as its time holds, and a result that stays small.
+"""Encodings for streams: CONTINUOUS phases that tick until their timeout and keep only the latest value.
 
-Each of its values is signed together with the second that it is of. So a value can travel alone, and whoever gets it
-knows how old it is, whoever brings it.
+Each value is signed together with its timestamp, so a recipient can verify the value and its age without trusting the
+relayer.
 """
 
 from collections.abc import Mapping
@@ -15,68 +15,74 @@ from hourglass.workflow.value_codecs import ValueType
 
 T = TypeVar("T")
 LATEST_ABI = ("uint32", "uint32", "uint64", "bytes")
-"""Ticks, count, the time of the latest value, and that value."""
+"""The ABI types of a stream's result: tick count, certified count, timestamp of the latest value, and that value."""
 
 MARK = 2
-"""The first byte of a stream's signed value. Those of other ticks begin with 0 or 1."""
+"""The first byte of a stream's signed value. Signed values of a series start with 0 or 1."""
 TIME_BYTES, COUNT_BYTES = 8, 4
 HEADER_BYTES = 1 + TIME_BYTES + COUNT_BYTES
 LARGEST_VALUE = MAX_OBSERVATION_BYTES - HEADER_BYTES
-"""Bytes of one value."""
+"""The maximum size of one stream value, in bytes."""
 END_S, END_SHARE = 60, 4
-"""No tick is due so shortly before the deadline, or in the last of so many parts of a short phase: the result has to be
-mined in time."""
+"""No tick is due in the last 60 seconds of a stream, or in its last quarter if that is shorter. This leaves time to
+mine the result.
+"""
 MAX_VALUES_PER_S = 50
-"""The most that all streams of one workflow may have together: as many as `hourglass bench stream` serves."""
+"""The maximum combined rate of all streams in one workflow, as measured with `hourglass bench stream`."""
 MAX_STREAM_PAYLOAD_BYTES = 4_000
-"""Readers name the payload in a URL, in hexadecimal, and servers take request lines of 8,190 bytes."""
+"""The maximum payload of a stream. Clients send it hex-encoded in a URL, and servers limit request lines to 8,190
+bytes.
+"""
 KEPT_TICKS = 8
-"""Ticks of a stream that an aggregator remembers and, after a restart, asks for."""
+"""The number of recent stream ticks that an aggregator retains, and requests again after a restart."""
 
 
 @dataclass(frozen=True)  # without slots, so that authors may write Latest[int](…)
 class Latest(Generic[T]):
-    """The result of a CONTINUOUS phase with `keep="latest"`: how many values there were, and the latest.
+    """The result of a stream (a CONTINUOUS phase with `keep="latest"`): its last value and tick counts.
 
-    Raises ValueError for numbers that contradict each other.
+    Raises:
+        ValueError: The fields are inconsistent with each other.
     """
 
     ticks: int
-    """How many were due."""
+    """The number of ticks that were due."""
     count: int
-    """How many got a value, at least: operators that were restarted may have missed some."""
+    """The number of certified ticks. This is a lower bound, because restarted operators may have missed some."""
     time: ChainTime = ChainTime(0)
-    """The second that the value is of; 0 without one."""
+    """The Unix timestamp of the last value, or 0 if there is no value."""
     value: T | None = None
-    """None if every tick was missed."""
+    """The last certified value, or None if every tick was missed."""
 
     def __post_init__(self) -> None:
         if not 0 <= self.count <= self.ticks:
-            raise ValueError(f"of {self.ticks} ticks {self.count} can't have a value")
+            raise ValueError(
+                f"the certified count {self.count} must be between 0 and the number of ticks, {self.ticks}"
+            )
         if not bool(self.count) == bool(self.time) == (self.value is not None):
             raise ValueError("its count, its time and its value disagree")
 
 
 @dataclass(frozen=True, slots=True)
 class StreamValue:
-    """One value of a stream as operators sign it; also an operator's observation, with the count that it knows of."""
+    """One value of a stream as operators sign it. Observations use the same format, with the operator's own count."""
 
     time: ChainTime
-    """When its tick was due."""
+    """The Unix time at which the value's tick was due."""
     count: int
-    """How many values the stream has had with this one, at least."""
+    """A lower bound on the number of values that the stream has produced, including this value."""
     value: bytes
     stop: ClassVar[bool] = False
-    """A stream lasts until its phase's deadline."""
+    """Always False: a stream cannot stop early."""
 
     def encode(self) -> bytes:
-        """The byte 2, the time as uint64, the count as uint32, then the value."""
+        """Encode as the byte 2, the time as a uint64, the count as a uint32, and then the value."""
         time, count = self.time.to_bytes(TIME_BYTES, "big"), self.count.to_bytes(COUNT_BYTES, "big")
         return bytes([MARK]) + time + count + self.value
 
     @classmethod
     def decode(cls, data: bytes) -> "StreamValue":
-        """Raises ValueError for bytes that `encode` never gives, or that are too many."""
+        """Decode a stream value. Raises ValueError if it is malformed or too large."""
         if len(data) < HEADER_BYTES or data[0] != MARK:
             raise ValueError("a stream's value must begin with 2, its time and its count")
         if len(data) > HEADER_BYTES + LARGEST_VALUE:
@@ -86,20 +92,20 @@ class StreamValue:
 
 
 def encode_latest(latest: Latest[bytes]) -> bytes:
-    """`abi.encode` of the result, as `LATEST_ABI` says."""
+    """ABI-encode a stream's result, using `LATEST_ABI`."""
     return abi.encode(LATEST_ABI, [latest.ticks, latest.count, latest.time, latest.value or b""])
 
 
 def decode_latest(data: bytes) -> Latest[bytes]:
-    """The result in these bytes. Raises ValueError for bytes that `encode_latest` never gives."""
+    """Decode a stream's result, leaving its value encoded. Raises ValueError if the encoding is invalid."""
     ticks, count, time, value = abi.decode(LATEST_ABI, data)
     if not count and value:
-        raise ValueError("it has a value of no tick")
+        raise ValueError("the result has a value but no certified tick")
     return Latest(ticks, count, ChainTime(time), value if count else None)
 
 
 def latest_of(inner: ValueType[T]) -> ValueType[Latest[T]]:
-    """The codec for the result of a phase that keeps the latest of this type of value."""
+    """Return the codec for the result of a stream whose values use the codec `inner`."""
 
     def to_bytes(latest: Latest[T]) -> bytes:
         raw = None if latest.value is None else inner.encode(latest.value)
@@ -115,7 +121,7 @@ def latest_of(inner: ValueType[T]) -> ValueType[Latest[T]]:
 
 
 def latest_result(certified: Mapping[Tick, Any], last: Tick) -> bytes:
-    """What operators sign at the end of a stream whose last tick this is. `certified`: at least its latest value."""
+    """Encode the final result of a stream that ended at tick `last`. `certified` must include its latest value."""
     if not certified:
         return encode_latest(Latest(last, 0))
     latest: StreamValue = certified[max(certified)]

@@ -1,7 +1,7 @@
-"""Trigger conditions of CONDITIONAL phases, one frozen class per kind.
+"""The trigger conditions of CONDITIONAL phases, with one frozen dataclass per condition type.
 
-The contract accepts every value that can be created here, except for three limits of the whole condition, which
-`trigger_encoding` checks: size, depth and number of parts. Errors carry the name of the contract's equivalent.
+The constructors enforce the contract's rules, except for the limits on total size, depth and number of conditions,
+which `trigger_encoding` checks. Each error carries the name of the matching contract error.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
@@ -15,32 +15,34 @@ from hourglass.workflow.identifiers import ADDRESS_BYTES, WORD_BYTES, Address, C
 MAX_CHILDREN = 8
 MAX_SIGNERS = 32
 MAX_TOPICS = 4
-"""The most topics of a log."""
+"""An EVM log has at most four topics."""
 MAX_VALUE = 2**255 - 1
-"""Prices and values are int256, and so are the numbers they are compared with."""
+"""Prices and oracle values are compared as int256."""
 UINT256_MAX = 2**256 - 1
 UINT32_MAX = 2**32 - 1
 UINT64_MAX = 2**64 - 1
 ANY_TOPIC = bytes(WORD_BYTES)
-"""Matches any topic but the first in an event filter."""
+"""A wildcard in an event filter. It is not allowed as the first topic."""
 DELIVERIES = Address(bytes(ADDRESS_BYTES))
-"""The emitter that stands for the network's Deliveries contract, whose address definitions do not know. No log has the
-zero address."""
+"""A placeholder emitter for the `Deliveries` contract, whose address is not part of a definition. It is the zero
+address, which never emits logs.
+"""
 DELIVERED = bytes.fromhex("93b85159ecda3646860e2779ab7763bb098cfd67185b25b031316fdff87cbcbf")
-"""keccak256("Delivered(bytes32,uint32,address)"), written out so that a workflow's file loads without keccak."""
+"""keccak256("Delivered(bytes32,uint32,address)"), precomputed so that loading a workflow file does not need keccak."""
 DECIDED_BY_CODE = bytes.fromhex("788f72dbea322a598a5e8492feb0204e8ff500db4e01ac0a9100f9122110bb76")
-"""keccak256("Hourglass: the workflow's code gives the condition"). Stands for an event of `DELIVERIES`, which no log
-ever matches."""
+"""The topic of the placeholder event, which no log matches, that is stored for a condition computed by code. It is
+keccak256("Hourglass: the workflow's code gives the condition").
+"""
 PHASE_MARK = 1 << 255
-"""Added to a phase's number in a filter, since 0 would match any phase."""
+"""An offset added to a phase index in a topic filter, because a topic of 0 would be a wildcard."""
 
 
 class TriggerError(DefinitionError):
-    """The contract would refuse this trigger condition with its custom error `rule`; empty if only Python checks it."""
+    """A trigger condition is invalid. `rule` is the matching contract error, or empty for a Python-only check."""
 
 
 class TriggerConditionType(IntEnum):
-    """The numbers are the contract's."""
+    """The type tag of an encoded condition. The values match the contract's enum."""
 
     NONE = 0
     PRICE_THRESHOLD = 1
@@ -57,7 +59,7 @@ class TriggerConditionType(IntEnum):
 
 
 class Comparison(IntEnum):
-    """How a result is compared with a value. The numbers are the contract's."""
+    """The operator that compares a result with a value. The values match the contract's enum."""
 
     EQUAL = 0
     NOT_EQUAL = 1
@@ -67,7 +69,7 @@ class Comparison(IntEnum):
     AT_LEAST = 5
 
     def holds(self, left: int, right: int) -> bool:
-        """Whether the comparison is true."""
+        """Apply this comparison to `left` and `right`."""
         match self:
             case Comparison.EQUAL:
                 return left == right
@@ -85,12 +87,12 @@ class Comparison(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class Always:
-    """NONE: always true."""
+    """The condition always holds."""
 
 
 @dataclass(frozen=True, slots=True)
 class PriceThreshold:
-    """The watched price is above (or below) the threshold, not equal."""
+    """The watched price is strictly above the threshold if `is_greater` is true, and strictly below it otherwise."""
 
     threshold: int
     is_greater: bool
@@ -101,7 +103,7 @@ class PriceThreshold:
 
 @dataclass(frozen=True, slots=True)
 class TimeThreshold:
-    """The block's timestamp has reached this Unix second."""
+    """The block timestamp has reached the given Unix time."""
 
     timestamp: int
 
@@ -111,7 +113,7 @@ class TimeThreshold:
 
 @dataclass(frozen=True, slots=True)
 class BlockThreshold:
-    """The chain has reached this block number."""
+    """The chain has reached the given block number."""
 
     number: int
 
@@ -121,7 +123,7 @@ class BlockThreshold:
 
 @dataclass(frozen=True, slots=True)
 class DataHash:
-    """The keccak256 of the watched data is this one."""
+    """The keccak256 hash of the watched data equals `digest`."""
 
     digest: bytes
 
@@ -131,7 +133,7 @@ class DataHash:
 
 @dataclass(frozen=True, slots=True)
 class MultiSig:
-    """Enough of these accounts have approved this attempt (EIP-712 `TriggerApproval`)."""
+    """At least `required` of the signers have approved the phase attempt (EIP-712 `TriggerApproval`)."""
 
     signers: tuple[Address, ...]
     required: int
@@ -174,7 +176,7 @@ class OracleValue:
 
 @dataclass(frozen=True, slots=True)
 class ResultCompare:
-    """The int256 result of a dependency compares like this with the value."""
+    """The comparison between a dependency's int256 result and `value` is true."""
 
     phase_index: PhaseIndex
     comparison: Comparison
@@ -192,7 +194,7 @@ class ResultCompare:
 
 @dataclass(frozen=True, slots=True)
 class ChainEvent:
-    """A contract has logged an event with these first topics; `ANY_TOPIC` matches any."""
+    """The contract `emitter` has emitted a log that starts with `topics`. A zero topic matches any value."""
 
     emitter: Address
     topics: tuple[bytes, ...]
@@ -212,7 +214,7 @@ class ChainEvent:
             )
 
     def matches(self, emitter: bytes, topics: Sequence[bytes]) -> bool:
-        """Whether this log matches."""
+        """Return True if a log with this emitter and these topics matches the filter."""
         return (
             emitter == self.emitter
             and len(topics) >= len(self.topics)
@@ -224,23 +226,23 @@ class ChainEvent:
 
 @dataclass(frozen=True, slots=True)
 class FilteredEvent(ChainEvent):
-    """An event whose arguments the workflow's code must accept. No definition can hold it."""
+    """An event condition with a `where` predicate on the event's arguments. It cannot be stored in a definition."""
 
     signature: str = ""
     where: Callable[..., object] | None = None
-    """Called with the event's arguments; None if the code runs in another process."""
+    """The predicate, called with the event's arguments. None if the workflow's code runs in another process."""
     place: int = 0
-    """The position by which that process knows it."""
+    """The position among the condition's leaves, by which the handler process identifies this event."""
 
     def first_accepted(self, events: Iterable[SeenEvent]) -> int | None:
-        """The first of these events that the code accepts; None if it accepts none.
+        """Return the index of the first event that satisfies `where`, or None.
 
-        Raises whatever the function raises, and ValueError for an event of another signature.
+        Exceptions from `where` propagate. Raises ValueError if an event does not match the signature.
         """
         return next((number for number, event in enumerate(events) if self._accepts(event)), None)
 
     def _accepts(self, event: SeenEvent) -> bool:
-        assert self.where is not None, "this process has the code"
+        assert self.where is not None, "`where` is only available in the handler process"
         answer = self.where(*event.args(self.signature))
         if not isinstance(answer, bool):
             raise TriggerError(f"`where` of {self.signature!r} must return True or False, not {answer!r}.")
@@ -249,15 +251,15 @@ class FilteredEvent(ChainEvent):
 
 @dataclass(frozen=True, slots=True)
 class ResultDelivered:
-    """The consumer of a dependency has acted on its result.
+    """A dependency's result has been delivered to its consumer contract.
 
-    On-chain it is a CHAIN_EVENT like any other. One on another chain never happens here, so that operators who can't
-    look there never take it for true.
+    The condition is stored on-chain as a CHAIN_EVENT. For a delivery on another chain, that event never occurs on the
+    source chain, so an operator without access to the destination chain never considers it satisfied.
     """
 
     phase_index: PhaseIndex
     chain_id: ChainId | None = None
-    """The other chain on which the consumer is; None: the workflow's own."""
+    """The ID of the consumer's destination chain, or None for the workflow's own chain."""
 
     def __post_init__(self) -> None:
         _require_whole(self.phase_index, "a phase's index", 0, UINT32_MAX)
@@ -266,14 +268,14 @@ class ResultDelivered:
 
     @property
     def event(self) -> ChainEvent:
-        """The event that the contract stores for it."""
+        """The event filter that represents this condition on-chain."""
         phase = (PHASE_MARK + self.phase_index).to_bytes(WORD_BYTES, "big")
         where = () if self.chain_id is None else (self.chain_id.to_bytes(WORD_BYTES, "big"),)
         return ChainEvent(DELIVERIES, (DELIVERED, ANY_TOPIC, phase, *where))
 
     @classmethod
     def from_event(cls, event: ChainEvent) -> "ResultDelivered | None":
-        """The delivery that an event stands for; None for an ordinary event."""
+        """Return the delivery condition that an event filter represents, or None for an ordinary event filter."""
         numbers = [int.from_bytes(topic, "big") for topic in event.topics[2:]]
         phase, chain_id = numbers[0] - PHASE_MARK if numbers else -1, numbers[1] if len(numbers) > 1 else None
         if not 0 <= phase <= UINT32_MAX or (chain_id is not None and not 0 < chain_id <= UINT64_MAX):
@@ -284,20 +286,20 @@ class ResultDelivered:
 
 @dataclass(frozen=True, slots=True)
 class DecidedByCode:
-    """The workflow's code gives the condition, perhaps a different one per execution: operators ask it.
+    """A placeholder for a condition that operators compute by running the phase's `when` function.
 
-    On-chain it is a CHAIN_EVENT that never happens.
+    The placeholder is stored on-chain as a CHAIN_EVENT that never occurs.
     """
 
     @property
     def event(self) -> ChainEvent:
-        """The event that the contract stores for it."""
+        """The event filter that represents this placeholder on-chain."""
         return ChainEvent(DELIVERIES, (DECIDED_BY_CODE,))
 
 
 @dataclass(frozen=True, slots=True)
 class AllOf:
-    """All of these hold."""
+    """Every child condition holds."""
 
     conditions: tuple["Condition", ...]
 
@@ -307,7 +309,7 @@ class AllOf:
 
 @dataclass(frozen=True, slots=True)
 class AnyOf:
-    """At least one of these holds."""
+    """At least one child condition holds."""
 
     conditions: tuple["Condition", ...]
 
@@ -317,7 +319,7 @@ class AnyOf:
 
 @dataclass(frozen=True, slots=True)
 class Not:
-    """The other does not hold."""
+    """The child condition does not hold."""
 
     condition: "Condition"
 
@@ -362,7 +364,7 @@ def _require_children(conditions: tuple[object, ...]) -> None:
 
 
 def check_child_count(count: int) -> None:
-    """Raise TriggerError if this many conditions can't be combined at one level."""
+    """Raise TriggerError unless `count` is a valid number of children for ALL or ANY."""
     if not 1 <= count <= MAX_CHILDREN:
         raise TriggerError(
             f"{count} conditions at one level: combine 1 to {MAX_CHILDREN}, and nest for more.",
@@ -371,7 +373,7 @@ def check_child_count(count: int) -> None:
 
 
 def require_condition(condition: object) -> None:
-    """Raise TriggerError unless it is a condition."""
+    """Raise TriggerError unless the value is a `Condition`."""
     if not isinstance(condition, Condition):
         raise TriggerError(
             f"{condition!r} is not a condition: create one with price_above, at_time, all_of and the "
@@ -381,7 +383,7 @@ def require_condition(condition: object) -> None:
 
 
 def leaves_of(condition: Condition) -> Iterator[Condition]:
-    """All leaf conditions."""
+    """Yield the leaves of a condition tree, from left to right."""
     match condition:
         case AllOf(conditions) | AnyOf(conditions):
             for child in conditions:

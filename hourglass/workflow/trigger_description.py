@@ -1,4 +1,4 @@
-"""Describes trigger conditions in words."""
+"""Formats trigger conditions as English sentences."""
 
 from collections.abc import Iterable
 from datetime import UTC, datetime
@@ -35,7 +35,7 @@ COMPARED = {
 
 
 def describe(condition: Condition) -> str:
-    """One sentence without its full stop, for documents and logs."""
+    """Describe a condition as a sentence without a final period, for docs and logs."""
     phrase = _phrase(condition)
     return phrase[:1].upper() + phrase[1:]
 
@@ -82,7 +82,7 @@ def _date(timestamp: int) -> str:
     try:
         return f" ({datetime.fromtimestamp(timestamp, UTC):%Y-%m-%d %H:%M:%S} UTC)"
     except (ValueError, OverflowError, OSError):
-        return ""  # The date is beyond the calendar, and the number suffices.
+        return ""  # The timestamp is outside datetime's range, so omit the date.
 
 
 def _listed(items: Iterable[object]) -> str:

@@ -1,11 +1,11 @@
-"""Encodes and decodes trigger conditions for the contract: nested `abi.encode(type, params)`.
+"""Encodes and decodes trigger conditions in the contract's format: nested `abi.encode(type, params)`.
 
-`decode` applies the same rules as the contract's `TriggerConditions.check`, in the same order: from the outside in,
-from left to right, first the form and then the values.
+`decode` applies the checks of `TriggerConditions.check` in the same order: outermost first, left to right, and the
+encoding before the values.
 
-An event with `where` has a function, which stays in the workflow's process, while the agent looks for events. So the
-agent gets the condition with plain events, and the positions of those with a `where`, counted over all leaf conditions.
-It asks the process about each event that it finds.
+A `where` predicate stays in the handler process, while the agent searches for events. The agent therefore receives the
+condition without predicates, plus the leaf positions of the events that have one. It sends each matching event to the
+handler process for evaluation.
 """
 
 from collections.abc import Callable, Iterable, Sequence
@@ -44,7 +44,7 @@ MAX_CONDITION_BYTES = 2_048
 MAX_DEPTH = 4
 """A condition without children has depth 1."""
 MAX_CONDITIONS = 16
-"""All conditions, including those that combine others."""
+"""The count includes ALL, ANY and NOT nodes."""
 
 ENVELOPE = ("uint8", "bytes")
 CHILDREN = ("bytes[]",)
@@ -59,19 +59,19 @@ def encode(condition: Condition) -> bytes:
 
 
 def decode(data: bytes, dependencies: Iterable[PhaseIndex]) -> Condition:
-    """The condition of a phase with these dependencies. Raises TriggerError unless the contract would accept it."""
+    """Decode the condition of a phase with these dependencies. Raises TriggerError if the contract would reject it."""
     _require_size(data)
     return _decode(data, frozenset(dependencies), _Budget(), 1)
 
 
 def encode_log(emitter: Address, topics: Sequence[bytes], data: bytes) -> bytes:
-    """A log as a CHAIN_EVENT's data."""
+    """Encode a log as the trigger data for a CHAIN_EVENT condition."""
     return abi.encode(["address", "bytes32[]", "bytes"], [emitter, tuple(topics), data])
 
 
 @dataclass(slots=True)
 class _Budget:
-    """Counts conditions."""
+    """Enforces the limits on nesting depth and number of conditions during a traversal."""
 
     conditions: int = 0
 
@@ -97,12 +97,12 @@ def _require_size(encoded: bytes) -> None:
         )
 
 
-# ── Conditions that hold no other ─────────────────────────────────────────────────────────────────────
+# ── Leaf conditions ──
 
 
 @dataclass(frozen=True, slots=True)
 class _Leaf:
-    """The fields of one type's `params`, in order."""
+    """The Python class, ABI parameter types and constructor of one leaf condition type."""
 
     python_type: type[Condition]
     params: tuple[str, ...]
@@ -139,7 +139,7 @@ LEAVES: dict[TriggerConditionType, _Leaf] = {
 KIND_OF = {leaf.python_type: kind for kind, leaf in LEAVES.items()}
 
 
-# ── To bytes ──────────────────────────────────────────────────────────────────────────────────────────
+# ── Encoding ──
 
 
 def _encode(condition: Condition, budget: _Budget, depth: int) -> bytes:
@@ -164,7 +164,7 @@ def _encode_children(conditions: tuple[Condition, ...], budget: _Budget, depth: 
     return abi.encode(CHILDREN, [[_encode(child, budget, depth + 1) for child in conditions]])
 
 
-# ── From bytes ────────────────────────────────────────────────────────────────────────────────────────
+# ── Decoding ──
 
 
 def _decode(data: bytes, dependencies: frozenset[int], budget: _Budget, depth: int) -> Condition:
@@ -220,14 +220,14 @@ def _require_dependency(leaf: Condition, dependencies: frozenset[int]) -> None:
 
 
 def is_filtered(condition: Condition) -> bool:
-    """Whether the condition has an event with a `where`."""
+    """Return True if the condition contains an event with a `where` predicate."""
     return any(isinstance(leaf, FilteredEvent) for leaf in leaves_of(condition))
 
 
 def encode_filtered(condition: Condition) -> tuple[bytes, bytes]:
-    """The encoded condition with plain events, and the positions of filtered ones, one byte each.
+    """Encode a condition without its `where` predicates. Also return their leaf positions, one byte each.
 
-    Raises TriggerError as `encode` does.
+    Raises TriggerError if the condition is invalid.
     """
     places = [place for place, leaf in enumerate(leaves_of(condition)) if isinstance(leaf, FilteredEvent)]
     plain = _mapped(
@@ -238,7 +238,7 @@ def encode_filtered(condition: Condition) -> tuple[bytes, bytes]:
 
 
 def decode_filtered(encoded: bytes, places: bytes, dependencies: Iterable[PhaseIndex]) -> Condition:
-    """The reverse: filtered events have their position instead of a function. Raises TriggerError as `decode` does."""
+    """Reverse `encode_filtered`. Filtered events get a position instead of a predicate. Raises TriggerError."""
     numbers = count()
 
     def filtered(leaf: Condition) -> Condition:
@@ -251,14 +251,14 @@ def decode_filtered(encoded: bytes, places: bytes, dependencies: Iterable[PhaseI
 
 
 def filtered_event(condition: Condition, place: int) -> FilteredEvent:
-    """The filtered event at this position."""
+    """Return the filtered event at leaf position `place`."""
     found = tuple(leaves_of(condition))[place]
     assert isinstance(found, FilteredEvent), "only filtered events are sent to the code"
     return found
 
 
 def _mapped(condition: Condition, change: Callable[[Condition], Condition]) -> Condition:
-    """The condition with each leaf replaced, in order."""
+    """Return a copy of the condition with `change` applied to each leaf, from left to right."""
     match condition:
         case AllOf(conditions):
             return AllOf(tuple(_mapped(child, change) for child in conditions))

@@ -1,17 +1,17 @@
-"""Decides whether a trigger condition holds, by the rules of the contract's `TriggerConditions.holds`.
+"""Evaluates trigger conditions with the same rules as the contract's `TriggerConditions.holds`.
 
-Besides the chain's own facts a condition is judged by `data`, whose form depends on the condition:
+A condition is evaluated against chain state and trigger data. The format of the data depends on the condition type:
 
-- a price or an oracle's value: abi.encode(int256)
-- DATA_HASH: any bytes
-- MULTI_SIG: abi.encode(bytes[]), approvals (`approval_encoding`) in ascending order of their signers
-- CHAIN_EVENT: abi.encode(address emitter, bytes32[] topics, bytes data), one log
-- ALL and ANY: abi.encode(bytes[]), one for each of their conditions
-- NOT: the data of the condition that it negates
-- all others: ignored
+- PRICE_THRESHOLD and ORACLE_VALUE: `abi.encode(int256)`.
+- DATA_HASH: any bytes.
+- MULTI_SIG: `abi.encode(bytes[])`, the approvals in ascending order of signer address.
+- CHAIN_EVENT: `abi.encode(address emitter, bytes32[] topics, bytes data)`, one log.
+- ALL and ANY: `abi.encode(bytes[])`, one entry per child condition.
+- NOT: the data of the child condition.
+- All other types ignore the data.
 
-With empty data the condition does not hold. All children of ALL and ANY are evaluated, even if one alone decides, so
-that malformed data is always an error.
+A PRICE_THRESHOLD, ORACLE_VALUE, MULTI_SIG or CHAIN_EVENT condition does not hold if its data is empty. ALL and ANY do
+not short-circuit, so malformed data for any child is always an error.
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
@@ -48,18 +48,18 @@ Recover = Callable[[Digest, bytes], Address | None]
 
 
 class TriggerDataError(ValueError):
-    """The data does not fit its condition: the contract's TriggerDataMalformed."""
+    """The trigger data has the wrong format for its condition. Matches the contract's `TriggerDataMalformed` error."""
 
 
 @dataclass(frozen=True, slots=True)
 class Facts:
-    """Facts from the chain, the same for everybody: the contract's struct, field by field."""
+    """The chain state against which a condition is evaluated. The fields mirror the contract's struct."""
 
     timestamp: int
-    """Unix seconds of the block."""
+    """The block's timestamp, in Unix seconds."""
     block_number: int
     approval_digest: Digest
-    """The digest that approvals of this attempt sign."""
+    """The digest that approvers sign for this phase attempt."""
     dependencies: tuple[PhaseIndex, ...]
     results: tuple[bytes, ...]
     """Each dependency's result, in order."""
@@ -72,7 +72,7 @@ class Facts:
 
 
 def holds(condition: Condition, facts: Facts, data: bytes, recover: Recover) -> bool:
-    """Whether the condition holds. Raises TriggerDataError for data that does not fit it."""
+    """Return True if the condition holds. Raises TriggerDataError if `data` has the wrong format."""
     match condition:
         case Always():
             return True
@@ -105,9 +105,9 @@ def holds(condition: Condition, facts: Facts, data: bytes, recover: Recover) -> 
 
 
 def decided(condition: Condition, results: Iterable[tuple[PhaseIndex, bytes | None]]) -> bool | None:
-    """Whether the dependencies' results alone decide the condition, and how; None: they do not.
+    """Evaluate a condition from the dependencies' results alone. Return None if they do not determine it.
 
-    The contract's `decide`. A false part decides ALL, and a true part decides ANY, whatever the others are.
+    This mirrors the contract's `decide`: one false child decides ALL, and one true child decides ANY.
     """
     return _decided(condition, dict(results))
 
@@ -195,24 +195,24 @@ def _strictly(types: tuple[str, ...], data: bytes) -> tuple[Any, ...]:
 
 
 def chain_events(condition: Condition) -> tuple[ChainEvent, ...]:
-    """The events to look for, each once."""
+    """Return the distinct event filters in a condition."""
     return tuple(dict.fromkeys(leaf for leaf in leaves_of(condition) if isinstance(leaf, ChainEvent)))
 
 
 def awaited_deliveries(condition: Condition) -> tuple[ResultDelivered, ...]:
-    """The deliveries to look for, each once."""
+    """Return the distinct `delivered` conditions in a condition."""
     return tuple(dict.fromkeys(leaf for leaf in leaves_of(condition) if isinstance(leaf, ResultDelivered)))
 
 
 def approvers(condition: Condition) -> frozenset[Address]:
-    """The accounts that any MULTI_SIG in the condition lists."""
+    """Return the signers of all MULTI_SIG conditions in a condition."""
     return frozenset(
         signer for leaf in leaves_of(condition) if isinstance(leaf, MultiSig) for signer in leaf.signers
     )
 
 
 def vetoers(condition: Condition) -> frozenset[Address]:
-    """The approvers under a NOT: leaving out one of their approvals can make the condition hold."""
+    """Return the signers under a NOT. Omitting one of their approvals can make the condition hold."""
     match condition:
         case AllOf(conditions) | AnyOf(conditions):
             return frozenset[Address]().union(*map(vetoers, conditions))
@@ -223,14 +223,14 @@ def vetoers(condition: Condition) -> frozenset[Address]:
 
 
 def reads_data(condition: Condition) -> bool:
-    """Whether it needs a value or approvals from outside the chain."""
+    """Return True if the condition needs an off-chain value or approvals."""
     return any(
         isinstance(leaf, PriceThreshold | OracleValue | DataHash | MultiSig) for leaf in leaves_of(condition)
     )
 
 
 def compares_value(condition: Condition) -> bool:
-    """Whether it compares a watched number."""
+    """Return True if the condition compares a watched price or oracle value."""
     return any(isinstance(leaf, PriceThreshold | OracleValue) for leaf in leaves_of(condition))
 
 
@@ -241,12 +241,11 @@ def watched_data(
     log_of: Callable[[ChainEvent], bytes | None],
     signer_of: Callable[[bytes], Address | None] | None = None,
 ) -> bytes:
-    """The data for `holds`, from what was found.
+    """Assemble the trigger data for `holds` from the values, logs and approvals that an operator found.
 
-    Prices, oracles' values and data hashes use the watched value, empty if it is None; each CHAIN_EVENT uses its log
-    (`encode_log`), empty if none was found; each MULTI_SIG uses the approvals. Approvals must come only from its listed
-    signers, in ascending order. With `signer_of` they are filtered and sorted for each MULTI_SIG, so that a surplus
-    approval does no harm.
+    Price, oracle and hash conditions use `value`. Event conditions use the encoded log from `log_of`. Missing inputs
+    become empty data. MULTI_SIG conditions use `approvals`, which must come from listed signers in ascending order. If
+    `signer_of` is given, the approvals are filtered and sorted for each MULTI_SIG, so extra approvals are harmless.
     """
 
     def data_of(one: Condition) -> bytes:
@@ -256,7 +255,7 @@ def watched_data(
             case Not(child):
                 return data_of(child)
             case PriceThreshold() | OracleValue():
-                # A condition with a number and approvals may have only one approval so far.
+                # In a condition that mixes numbers and approvals, `value` may be a lone approval rather than a number.
                 return value if value and not is_approval(value) else b""
             case DataHash():
                 return value or b""
@@ -276,9 +275,9 @@ def watched_data(
 def _of_listed(
     condition: MultiSig, approvals: Sequence[bytes], signer_of: Callable[[bytes], Address | None]
 ) -> tuple[bytes, ...]:
-    """Select every key's approval, and only as many contract approvals as are still needed, shortest first.
+    """Select all valid ECDSA approvals, plus only as many contract approvals as are still needed, shortest first.
 
-    A contract can burn gas or change its answer in the transaction, so none is called without need.
+    A contract account can burn gas or respond differently during the transaction, so unnecessary calls are avoided.
     """
     chosen: dict[Address, bytes] = {}
     for approval in sorted(approvals, key=len):

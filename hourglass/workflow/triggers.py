@@ -1,9 +1,12 @@
-"""Functions with which authors write trigger conditions for CONDITIONAL phases.
+"""Constructors for the trigger conditions of CONDITIONAL phases.
 
-    when=all_of(price_above(5_000), any_of(at_time(1_790_000_000), approved_by(alice, bob, required=1)))
+See also `trigger_conditions` for the condition classes, `trigger_encoding` for their on-chain format, `trigger_rules`
+for their evaluation, and `trigger_description` for their descriptions.
 
-Related modules: `trigger_conditions` (values), `trigger_encoding` (bytes), `trigger_rules` (what operators look
-for, and whether one holds), `trigger_description`.
+Example:
+    ```python
+    when = all_of(price_above(5_000), any_of(at_time(1_790_000_000), approved_by(alice, bob, required=1)))
+    ```
 """
 
 import inspect
@@ -48,36 +51,81 @@ from hourglass.workflow.trigger_conditions import (
 from hourglass.workflow.value_codecs import BOOL, ValueType
 
 TopicFilter = Address | bytes | str | int | None
-"""None matches any. Use an address or 32 bytes, also as hexadecimal, or a number; for `string` or `bytes` the
-keccak256."""
+"""A filter for one indexed event parameter: an address, 32 bytes, a hex string, an integer, or None for any value. For
+a `string` or `bytes` parameter, pass its keccak256 hash.
+"""
 
 
-# ── What authors write ────────────────────────────────────────────────────────────────────────────────
-# Each raises TriggerError for what the contract would refuse.
+# ── Constructors ──
 
 
 def always() -> Condition:
-    """Always true."""
+    """Create a condition that always holds.
+
+    Returns:
+        A NONE condition.
+    """
     return Always()
 
 
 def price_above(threshold: int) -> Condition:
-    """The watched price is above this, in the feed's own units."""
+    """Require the watched price to be strictly above a threshold.
+
+    Args:
+        threshold: The threshold in the watched price's units, from 0 to 2**255 - 1.
+
+    Returns:
+        A PRICE_THRESHOLD condition.
+
+    Raises:
+        TriggerError: The threshold is not an integer in range.
+    """
     return PriceThreshold(threshold, is_greater=True)
 
 
 def price_below(threshold: int) -> Condition:
-    """The watched price is below this, in the feed's own units."""
+    """Require the watched price to be strictly below a threshold.
+
+    Args:
+        threshold: The threshold in the watched price's units, from 0 to 2**255 - 1.
+
+    Returns:
+        A PRICE_THRESHOLD condition.
+
+    Raises:
+        TriggerError: The threshold is not an integer in range.
+    """
     return PriceThreshold(threshold, is_greater=False)
 
 
 def oracle_within(expected: int, tolerance: int) -> Condition:
-    """The watched value is at most `tolerance` away from the expected one, on either side."""
+    """Require the watched value to be within a tolerance of an expected value.
+
+    Args:
+        expected: The expected value, from 0 to 2**255 - 1.
+        tolerance: The maximum absolute difference, inclusive.
+
+    Returns:
+        An ORACLE_VALUE condition.
+
+    Raises:
+        TriggerError: An argument is not an integer in range.
+    """
     return OracleValue(expected, tolerance)
 
 
 def at_time(when: int | datetime) -> Condition:
-    """The chain's clock has reached this Unix second, or this time with a time zone."""
+    """Require the block timestamp to have reached a given time.
+
+    Args:
+        when: Unix seconds, or a timezone-aware datetime.
+
+    Returns:
+        A TIME_THRESHOLD condition.
+
+    Raises:
+        TriggerError: The datetime has no time zone, or the time is out of range.
+    """
     if isinstance(when, datetime):
         if when.utcoffset() is None:
             raise TriggerError(f"{when} needs a time zone: write datetime(…, tzinfo=UTC).")
@@ -86,48 +134,145 @@ def at_time(when: int | datetime) -> Condition:
 
 
 def at_block(number: int) -> Condition:
-    """The chain has reached this block number."""
+    """Require the chain to have reached a block number.
+
+    Args:
+        number: The first block at which the condition holds.
+
+    Returns:
+        A BLOCK_THRESHOLD condition.
+
+    Raises:
+        TriggerError: The number is not a uint256.
+    """
     return BlockThreshold(number)
 
 
 def data_hash(digest: bytes | str) -> Condition:
-    """The watched data has this keccak256."""
+    """Require the watched data to have a given keccak256 hash.
+
+    Args:
+        digest: The hash, as 32 bytes or a hex string.
+
+    Returns:
+        A DATA_HASH condition.
+
+    Raises:
+        TriggerError: The digest is not 32 bytes.
+    """
     return DataHash(_bytes(digest, "a data hash"))
 
 
 def approved_by(*signers: Address | str, required: int | None = None) -> Condition:
-    """`required` of these accounts, by default all, have approved this attempt: keys, or contracts by ERC-1271."""
+    """Require approvals of the phase attempt from a set of accounts.
+
+    Args:
+        *signers: 1 to 32 distinct addresses of externally owned accounts or ERC-1271 contract accounts.
+        required: The number of approvals needed. Defaults to all signers.
+
+    Returns:
+        A MULTI_SIG condition.
+
+    Raises:
+        TriggerError: A signer is invalid, zero or duplicated, or a count is out of range.
+    """
     listed = tuple(_address(signer, "a signer") for signer in signers)
     return MultiSig(listed, len(listed) if required is None else required)
 
 
 def result_above(phase: PhaseReference[Any] | int, value: int) -> Condition:
-    """The result of a phase in `after` is above this."""
+    """Require a dependency's result to be greater than a value.
+
+    Args:
+        phase: A phase in `after`, or its index.
+        value: The int256 to compare with.
+
+    Returns:
+        A RESULT_COMPARE condition.
+
+    Raises:
+        TriggerError: `phase` is a name, or `value` is not an int256.
+    """
     return _result(phase, Comparison.GREATER, value)
 
 
 def result_at_least(phase: PhaseReference[Any] | int, value: int) -> Condition:
-    """The result of a phase in `after` is at least this."""
+    """Require a dependency's result to be greater than or equal to a value.
+
+    Args:
+        phase: A phase in `after`, or its index.
+        value: The int256 to compare with.
+
+    Returns:
+        A RESULT_COMPARE condition.
+
+    Raises:
+        TriggerError: `phase` is a name, or `value` is not an int256.
+    """
     return _result(phase, Comparison.AT_LEAST, value)
 
 
 def result_below(phase: PhaseReference[Any] | int, value: int) -> Condition:
-    """The result of a phase in `after` is below this."""
+    """Require a dependency's result to be less than a value.
+
+    Args:
+        phase: A phase in `after`, or its index.
+        value: The int256 to compare with.
+
+    Returns:
+        A RESULT_COMPARE condition.
+
+    Raises:
+        TriggerError: `phase` is a name, or `value` is not an int256.
+    """
     return _result(phase, Comparison.LESS, value)
 
 
 def result_at_most(phase: PhaseReference[Any] | int, value: int) -> Condition:
-    """The result of a phase in `after` is at most this."""
+    """Require a dependency's result to be less than or equal to a value.
+
+    Args:
+        phase: A phase in `after`, or its index.
+        value: The int256 to compare with.
+
+    Returns:
+        A RESULT_COMPARE condition.
+
+    Raises:
+        TriggerError: `phase` is a name, or `value` is not an int256.
+    """
     return _result(phase, Comparison.AT_MOST, value)
 
 
 def result_equals(phase: PhaseReference[Any] | int, value: int) -> Condition:
-    """The result of a phase in `after` equals this; True or False for a phase that returns bool."""
+    """Require a dependency's result to equal a value.
+
+    Args:
+        phase: A phase in `after`, or its index.
+        value: The int256 to compare with, or True or False for a phase that returns `bool`.
+
+    Returns:
+        A RESULT_COMPARE condition.
+
+    Raises:
+        TriggerError: `phase` is a name, or `value` is not an int256.
+    """
     return _result(phase, Comparison.EQUAL, value)
 
 
 def result_differs(phase: PhaseReference[Any] | int, value: int) -> Condition:
-    """A phase in `after` has a result other than this."""
+    """Require a dependency to have a result that differs from a value.
+
+    Args:
+        phase: A phase in `after`, or its index.
+        value: The int256 to compare with.
+
+    Returns:
+        A RESULT_COMPARE condition.
+
+    Raises:
+        TriggerError: `phase` is a name, or `value` is not an int256.
+    """
     return _result(phase, Comparison.NOT_EQUAL, value)
 
 
@@ -137,12 +282,28 @@ def chain_event(
     *topic_filters: TopicFilter,
     where: Callable[..., bool] | None = None,
 ) -> Condition:
-    """This contract has logged this event, such as "Transfer(address,address,uint256)", with these indexed arguments.
+    """Require a contract to have emitted a matching event.
 
-    None matches any argument. Zero can't be matched, since it means any in a filter.
+    Args:
+        emitter: The contract's address.
+        event: The event signature, such as "Transfer(address,address,uint256)".
+        *topic_filters: Values that the indexed parameters must have, in order: an address, 32 bytes, an integer, or
+            None for any value. Zero is not allowed, because the contract treats it as a wildcard.
+        where: A deterministic, synchronous predicate that receives all of the event's arguments. Requires
+            `triggered_by="operators"`.
 
-    `where` is a deterministic function of all arguments, indexed or not: `where=lambda sender, receiver, amount: amount
-    > 10**6`. It needs `triggered_by="operators"`.
+    Returns:
+        A CHAIN_EVENT condition.
+
+    Raises:
+        TriggerError: The address, the signature, a filter or `where` is invalid.
+
+    Example:
+        ```python
+        large_transfer = chain_event(
+            token, "Transfer(address,address,uint256)", where=lambda sender, receiver, amount: amount > 10**6
+        )
+        ```
     """
     try:
         wanted = abi_signatures.event(event)
@@ -167,35 +328,76 @@ def _check_where(where: Callable[..., bool], event: abi_signatures.EventSignatur
 
 
 def delivered(phase: PhaseReference[Any] | int, chain: int | None = None) -> Condition:
-    """The contract in the `deliver_to` of a phase in `after` has acted on its result.
+    """Require a dependency's result to have been delivered to its consumer contract.
 
-    `chain`: the id of another chain, if the contract there is meant.
+    Args:
+        phase: A phase in `after` that has `deliver_to`, or its index.
+        chain: The ID of the consumer's destination chain. Defaults to the workflow's own chain.
+
+    Returns:
+        A condition that is stored as a CHAIN_EVENT.
+
+    Raises:
+        TriggerError: `phase` is a name, or the chain ID is out of range.
     """
     return ResultDelivered(_index(phase, "delivered"), None if chain is None else ChainId(chain))
 
 
 def all_of(*conditions: Condition | PhaseReference[bool]) -> Condition:
-    """All of these hold."""
+    """Require all of the given conditions to hold.
+
+    Args:
+        *conditions: 1 to 8 conditions or `bool` phases.
+
+    Returns:
+        An ALL condition.
+
+    Raises:
+        TriggerError: An argument is neither a condition nor a `bool` phase, or the count is out of range.
+    """
     return AllOf(tuple(map(condition_of, conditions)))
 
 
 def any_of(*conditions: Condition | PhaseReference[bool]) -> Condition:
-    """At least one of these holds."""
+    """Require at least one of the given conditions to hold.
+
+    Args:
+        *conditions: 1 to 8 conditions or `bool` phases.
+
+    Returns:
+        An ANY condition.
+
+    Raises:
+        TriggerError: An argument is neither a condition nor a `bool` phase, or the count is out of range.
+    """
     return AnyOf(tuple(map(condition_of, conditions)))
 
 
 def not_(condition: Condition | PhaseReference[bool]) -> Condition:
-    """Holds if the condition does not, also while that one still waits for its value."""
+    """Negate a condition. The negation also holds while the inner condition is still waiting for its data.
+
+    Args:
+        condition: A condition or a `bool` phase.
+
+    Returns:
+        A NOT condition.
+
+    Raises:
+        TriggerError: The argument is neither a condition nor a `bool` phase.
+    """
     return Not(condition_of(condition))
 
 
 def condition_of(given: Condition | PhaseReference[bool]) -> Condition:
-    """The condition that a phase that returns bool returned True. Raises TriggerError for another phase."""
+    """Convert a `bool` phase to the condition that it returned True, and return a condition unchanged.
+
+    Raises TriggerError for any other value.
+    """
     if isinstance(given, Condition):
         return given
     returned = getattr(given, "result_type", None)
     if not isinstance(returned, ValueType):
-        require_condition(given)  # the error says what a condition is
+        require_condition(given)  # raises an error that explains how to create a condition
     if returned != BOOL:
         raise TriggerError(
             f"phase {given.name!r} returns {given.result_type.name}, not bool: compare its result, "
@@ -204,7 +406,7 @@ def condition_of(given: Condition | PhaseReference[bool]) -> Condition:
     return ResultCompare(given.index, Comparison.EQUAL, 1)
 
 
-# ── Friendly arguments ────────────────────────────────────────────────────────────────────────────────
+# ── Argument conversion ──
 
 
 def _result(phase: PhaseReference[Any] | int | str, comparison: Comparison, value: int) -> Condition:

@@ -1,7 +1,7 @@
-"""Validates definitions by the contract's own rules, with more helpful errors.
+"""Validates workflow definitions with the contract's rules, but with more helpful error messages.
 
-Each DefinitionError has the name of the contract's equivalent (`rule`). Both check in the same order, so that they
-report the same error.
+`DefinitionError.rule` is the name of the matching contract error. The checks run in the contract's order, so both
+report the same error first.
 """
 
 from collections.abc import Callable
@@ -28,9 +28,9 @@ MAX_STAKE = 2**256 - 1
 
 
 def validate(definition: WorkflowDefinition) -> None:
-    """Raise DefinitionError, with phase and rule, unless the contract would register this definition.
+    """Raise DefinitionError, naming the phase and the rule, if the contract would reject this definition.
 
-    Operator sets, their stake and tables are not checked, as they need the chain.
+    Operator sets, stake and operator tables are not checked, because that requires chain state.
     """
     _check_name("the workflow", definition.name, "NameLengthOutOfRange")
     phases = definition.phases
@@ -68,7 +68,7 @@ def _check_name(where: str, name: str, rule: str) -> None:
         )
 
 
-# ── One phase on its own ──────────────────────────────────────────────────────────────────────────────
+# ── Checks of a single phase ──
 
 
 def _check_phase(where: str, phase: PhaseDefinition) -> None:
@@ -147,7 +147,7 @@ def _check_trigger(where: str, phase: PhaseDefinition) -> None:
         raise DefinitionError(f"{where}: {error.detail}", error.rule) from error
 
 
-# ── Phases among each other ───────────────────────────────────────────────────────────────────────────
+# ── Checks across phases ──
 
 
 def _check_names(phases: tuple[PhaseDefinition, ...]) -> None:
@@ -187,7 +187,7 @@ def _check_acyclic(definition: WorkflowDefinition) -> None:
 def _never_done(
     definition: WorkflowDefinition, needs: Callable[[PhaseDefinition], tuple[int, ...]]
 ) -> tuple[int, ...]:
-    """Kahn's algorithm: the phases that remain after repeatedly removing those without open dependencies."""
+    """Run Kahn's algorithm and return the phases that remain, which are in a cycle or depend on one."""
     left = dict(enumerate(definition.phases))
     while free := [index for index, phase in left.items() if not any(one in left for one in needs(phase))]:
         for index in free:

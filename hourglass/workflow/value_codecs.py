@@ -1,7 +1,7 @@
-"""Encodes handlers' values as the bytes that operators sign, and back: one codec per type.
+"""Codecs between handlers' return values and the bytes that operators sign.
 
-Honest operators must get the same bytes for the same value, so only these types exist: integers, booleans, text, raw
-bytes, and lists. Floats are excluded, since two machines may round differently.
+Honest operators must produce identical bytes for the same value, so only integers, booleans, strings, bytes and lists
+are supported. Floats are excluded, because machines may round them differently.
 """
 
 from collections.abc import Callable
@@ -19,22 +19,22 @@ from hourglass.workflow.identifiers import Address
 INT_BITS = 256
 WORD_BYTES = 32
 MAX_ITEMS = 1_024
-"""The longest list."""
+"""The maximum number of items in a list value."""
 
 T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
 class ValueType(Generic[T]):
-    """A type of value and its encoding. `encode` raises HandlerError, `decode` ValueError.
+    """The codec for one result type. `encode` raises HandlerError, and `decode` raises ValueError.
 
-    Two are equal if they give the same bytes for the same values: the functions themselves are not compared.
+    Codecs are equal if their Python type and ABI type are equal. Their functions are not compared.
     """
 
     python_type: type[T]
-    """The type in Python: `int`, `list[int]`."""
+    """The Python type, such as `int` or `list[int]`."""
     abi: str
-    """The type with which a contract decodes the bytes."""
+    """The ABI type, or a description of the format, with which a contract decodes the bytes."""
     to_bytes: Callable[[T], bytes] = field(compare=False)
     from_bytes: Callable[[bytes], T] = field(compare=False)
 
@@ -45,48 +45,49 @@ class ValueType(Generic[T]):
 
     @property
     def is_list(self) -> bool:
-        """Whether it is a list type."""
+        """True if the Python type is a list."""
         return get_origin(self.python_type) is list
 
     def encode(self, value: object) -> bytes:
-        """The value's bytes. Raises HandlerError(HANDLER_WRONG_TYPE) for any other type, also for a bool as int."""
+        """Encode a value. Raises HandlerError(HANDLER_WRONG_TYPE) for any other type, including a bool for an int."""
         if isinstance(value, Address):
-            value = bytes(value)  # `ctx.operator` is 20 bytes to its author.
+            value = bytes(value)  # Handlers treat an address such as `ctx.operator` as bytes.
         if isinstance(value, AddressText):
             value = str(value)
         if type(value) is not (get_origin(self.python_type) or self.python_type):
             raise HandlerError(
-                Reason.HANDLER_WRONG_TYPE, f"It returned {type_name(value)}, but declares {self.name}."
+                Reason.HANDLER_WRONG_TYPE,
+                f"The handler returned {type_name(value)}, but declares {self.name}.",
             )
         return self.to_bytes(value)
 
     def decode(self, data: bytes) -> T:
-        """The value. Raises ValueError for bytes that `encode` never gives."""
+        """Decode a value. Raises ValueError if the encoding is invalid."""
         return self.from_bytes(data)
 
 
 def type_name(value: object) -> str:
-    """Return the name of the value's type, with its module unless it is built in: NumPy has a `bool` of its own."""
+    """Return the name of the value's type, qualified unless it is built in, so that `numpy.bool` differs from `bool`."""
     kind = type(value)
     return kind.__name__ if kind.__module__ == "builtins" else f"{kind.__module__}.{kind.__name__}"
 
 
 def _name_of(python_type: object) -> str:
-    # A generic alias looks like its class, with the same name.
+    # Use `str` for a generic alias, because `list[int].__name__` is just "list".
     return python_type.__name__ if type(python_type) is type else str(python_type)
 
 
 def in_int256(value: int) -> bool:
-    """Whether it fits into an int256."""
+    """Return True if the value fits in an int256."""
     return -(1 << (INT_BITS - 1)) <= value < 1 << (INT_BITS - 1)
 
 
-# ── One word, text, raw bytes ─────────────────────────────────────────────────────────────────────────
+# ── Scalar types ──
 
 
 def _int_to_bytes(value: int) -> bytes:
     if not in_int256(value):
-        raise HandlerError(Reason.HANDLER_WRONG_TYPE, "It returned an integer outside int256.")
+        raise HandlerError(Reason.HANDLER_WRONG_TYPE, "The handler returned an integer outside int256.")
     return value.to_bytes(WORD_BYTES, "big", signed=True)
 
 
@@ -95,7 +96,7 @@ def _text_to_bytes(value: str) -> bytes:
         return value.encode("utf-8")
     except UnicodeEncodeError as error:
         raise HandlerError(
-            Reason.HANDLER_WRONG_TYPE, "It returned text that is not valid Unicode."
+            Reason.HANDLER_WRONG_TYPE, "The handler returned text that is not valid Unicode."
         ) from error
 
 
@@ -128,13 +129,13 @@ BYTES: ValueType[bytes] = ValueType(bytes, "raw", lambda value: value, lambda da
 
 
 def _list_type(python_type: type[list[T]], abi: str, item_type: ValueType[T]) -> ValueType[list[T]]:
-    """Lists as `abi.encode` writes them, in the handler's order."""
+    """Build the codec for a list type. Lists are ABI-encoded in the order that the handler returned."""
 
     def to_bytes(values: list[T]) -> bytes:
         if len(values) > MAX_ITEMS:
             raise HandlerError(
                 Reason.RESULT_TOO_LARGE,
-                f"It returned a list of {len(values)} items, but at most {MAX_ITEMS} are allowed.",
+                f"The handler returned a list of {len(values)} items, but at most {MAX_ITEMS} are allowed.",
             )
         for index, item in enumerate(values):
             try:
@@ -157,7 +158,7 @@ BYTES_LIST: ValueType[list[bytes]] = _list_type(list[bytes], "bytes[]", BYTES)
 TEXTS: ValueType[list[str]] = _list_type(list[str], "string[]", TEXT)
 
 
-# ── By type ───────────────────────────────────────────────────────────────────────────────────────────
+# ── Codec lookup ──
 
 VALUE_TYPES: dict[object, ValueType[Any]] = {
     kind.python_type: kind for kind in (INT, BOOL, TEXT, BYTES, INTS, BYTES_LIST, TEXTS)
@@ -165,8 +166,8 @@ VALUE_TYPES: dict[object, ValueType[Any]] = {
 
 
 def value_type_of(python_type: object, where: str) -> ValueType[Any]:
-    """The codec for a handler's declared type. Raises DefinitionError, which names `where`."""
-    # An annotation may be anything, also an unhashable value.
+    """Return the codec for a handler's return annotation. Raises DefinitionError, prefixed by `where`, if unsupported."""
+    # Compare instead of looking up the key, because an annotation may be unhashable.
     for known, value_type in VALUE_TYPES.items():
         if python_type == known:
             return value_type
@@ -180,9 +181,9 @@ def value_type_of(python_type: object, where: str) -> ValueType[Any]:
 
 
 def encoded(value: object) -> bytes:
-    """A value's bytes, by its own type; an empty list has the same bytes in every list type.
+    """Encode a value with the codec for its runtime type. An empty list encodes the same for every item type.
 
-    Raises ValueError for an unsupported type, and HandlerError as `encode` does.
+    Raises ValueError for an unsupported type, and HandlerError for an invalid value.
     """
     kind: object = type(value)
     if isinstance(value, list):

@@ -1,7 +1,7 @@
-"""Reducers for governance: operators vote, weighted by stake.
+"""Reducers for stake-weighted governance votes.
 
-Observing is voting: an operator that answers "abstain" takes part without a preference. The phase's threshold decides
-how much stake must take part at all; quorums here are shares of that stake.
+Each observation is a vote, and an operator that returns "abstain" participates without a preference. The phase's
+threshold sets how much stake must participate. The quorums in this module are shares of that participating stake.
 """
 
 from collections.abc import Mapping, Sequence
@@ -25,15 +25,19 @@ from hourglass.workflow.value_codecs import in_int256
 ABSTAIN = "abstain"
 HALF_BPS = 5_000
 MAX_CHOICES = 128
-"""The stake counts of this many choices, and of abstentions, fit well into a stored result."""
+"""The maximum number of choices, chosen so that the counts fit in a result that the contract stores in full."""
 
 
 @dataclass(frozen=True, slots=True)
 class VoteTally:
-    """The stake behind each choice, and of abstentions."""
+    """The stake that voted for each choice, as returned by `tally_votes`.
+
+    Attributes:
+        abstaining: The stake that voted "abstain".
+    """
 
     stake: Mapping[str, StakeWeight]
-    """The stake by choice, sorted by the choices' text. Choices without stake are left out."""
+    """The stake per choice, sorted by choice. Choices without stake are omitted."""
     abstaining: StakeWeight
 
     @property
@@ -42,9 +46,17 @@ class VoteTally:
         return StakeWeight(sum(self.stake.values()))
 
     def winner(self, quorum_bps: BasisPoints, majority_bps: BasisPoints) -> str:
-        """The choice with strictly more than `majority_bps` of the stake that did not abstain.
+        """Determine the winning choice.
 
-        Raises ValueError if there is none, or if less than `quorum_bps` of the stake that took part voted.
+        Args:
+            quorum_bps: The minimum share of the participating stake that must not abstain, in basis points.
+            majority_bps: The share of the non-abstaining stake that the winner must exceed, in basis points.
+
+        Returns:
+            The winning choice.
+
+        Raises:
+            ValueError: Everyone abstained, the quorum was not met, or no choice has the required majority.
         """
         voting = self.voting
         if voting == 0:
@@ -59,7 +71,17 @@ class VoteTally:
 
 
 def tally_votes(observations: Sequence[Weighed[str]]) -> VoteTally:
-    """Count the votes. Raises ValueError if nobody with stake took part."""
+    """Sum the stake per choice, for use in a custom voting reducer.
+
+    Args:
+        observations: The votes. The value "abstain" counts as an abstention.
+
+    Returns:
+        The tally.
+
+    Raises:
+        ValueError: No vote has stake.
+    """
     stake: dict[str, int] = {}
     for vote in sorted(with_stake(observations), key=lambda observation: observation.value):
         stake[vote.value] = stake.get(vote.value, 0) + vote.weight
@@ -70,7 +92,7 @@ def tally_votes(observations: Sequence[Weighed[str]]) -> VoteTally:
 
 
 def _vote_tolerance(quorum_bps: int, majority_bps: int) -> Tolerance:
-    """In the worst case honest operators abstain, and only the quorum votes."""
+    """Return a vote's tolerance in the worst case, in which honest operators abstain and only the quorum votes."""
     if quorum_bps == 0:
         return any_stake_can("decide the vote if the honest operators in the proposal abstain")
     return Tolerance(Fraction(quorum_bps, ALL_BPS) * Fraction(majority_bps, ALL_BPS))
@@ -78,20 +100,32 @@ def _vote_tolerance(quorum_bps: int, majority_bps: int) -> Tolerance:
 
 @built_in("weighted_vote", _vote_tolerance(0, HALF_BPS))
 def weighted_vote(observations: Sequence[Weighed[str]]) -> str:
-    """The choice with strictly more than half of the stake that did not "abstain"; ValueError if there is none.
+    """Return the choice with more than half of the non-abstaining stake, or raise ValueError if there is none.
 
-    Choices are texts and must match exactly. Holders of less than half of that stake can prevent an outcome, but never
-    cause one that nobody else voted for.
+    Choices are strings and must match exactly. Return "abstain" from the handler to abstain. Less than half of the
+    non-abstaining stake can prevent an outcome, but cannot elect a choice that no honest operator voted for.
     """
     return tally_votes(observations).winner(BasisPoints(0), BasisPoints(HALF_BPS))
 
 
 def weighted_vote_with(*, quorum_bps: int = 0, majority_bps: int = HALF_BPS) -> Reducer[str]:
-    """The rule `weighted_vote` with another majority or a quorum, in basis points; both are part of the rule's name.
+    """Create a `weighted_vote` reducer with a custom quorum and majority. Both become part of its on-chain name.
 
-    The winner needs strictly more than `majority_bps` (5,000 to 9,999) of the stake that did not abstain, and that must
-    be at least `quorum_bps` (0 to 10,000) of the observing stake. Raises DefinitionError outside these ranges: with a
-    majority below half two choices could win.
+    Args:
+        quorum_bps: The minimum share of the observing stake that must not abstain, from 0 to 10,000 basis points.
+        majority_bps: The share of the non-abstaining stake that the winner must exceed, from 5,000 to 9,999 basis
+            points. A lower value would allow two winners.
+
+    Returns:
+        A reducer that returns the winning choice, or raises ValueError if there is none.
+
+    Raises:
+        DefinitionError: An argument is out of range.
+
+    Example:
+        ```python
+        two_thirds = weighted_vote_with(quorum_bps=2_000, majority_bps=6_667)
+        ```
     """
     _check_range("quorum_bps", quorum_bps, 0, ALL_BPS)
     _check_range("majority_bps", majority_bps, HALF_BPS, ALL_BPS - 1)
@@ -104,12 +138,20 @@ def weighted_vote_with(*, quorum_bps: int = 0, majority_bps: int = HALF_BPS) -> 
 
 
 def vote_counts(*, choices: int) -> Reducer[list[int]]:
-    """The stake behind each choice, then the abstaining stake, for contracts that evaluate a vote themselves.
+    """Create a reducer that returns the stake per choice, for contracts that evaluate a vote themselves.
 
-    A ballot is `[number of the choice]`, from 0, or `[]` to abstain. Any other ballot counts as abstaining, so that no
-    liar can spoil the count. The result has `choices + 1` items that add up to the observing stake. `choices` is part
-    of the rule's name. Raises DefinitionError unless it is 1 to 128; the rule raises ValueError for stake outside
-    int256.
+    A ballot is `[index]` with a zero-based choice, or `[]` to abstain. Any other ballot counts as an abstention, so a
+    Byzantine operator cannot invalidate the count.
+
+    Args:
+        choices: The number of choices, from 1 to 128. It becomes part of the reducer's on-chain name.
+
+    Returns:
+        A reducer that returns `choices + 1` integers: the stake for each choice, then the abstaining stake. It raises
+            ValueError if a count does not fit in an int256.
+
+    Raises:
+        DefinitionError: `choices` is out of range.
     """
     _check_range("choices", choices, 1, MAX_CHOICES)
 
