@@ -297,8 +297,10 @@ class Client:
         else:
             cursor = Cursor.parse(after or await self.cursor(workflow, phase))
         sender = self._connection.sender
-        by = Address.parse(creator) if creator else None if sender is None else sender.account.address
-        followed = follow(self._connection, workflow, phase, cursor, by, until_now)
+        creator_address = (
+            Address.parse(creator) if creator else None if sender is None else sender.account.address
+        )
+        followed = follow(self._connection, workflow, phase, cursor, creator_address, until_now)
         async with aclosing(followed) as results:
             async for result in results:
                 yield result
@@ -342,8 +344,8 @@ class Client:
         ) as proven:
             async for proof in proven:
                 signed = proof.signed
-                at = datetime.fromtimestamp(signed.time, UTC)
-                yield Streamed(value_type.decode(signed.value), at, signed.count, proof.encode())
+                signed_at = datetime.fromtimestamp(signed.time, UTC)
+                yield Streamed(value_type.decode(signed.value), signed_at, signed.count, proof.encode())
 
     async def report(self, execution: Execution, phase: Phase[Any], chain_id: int) -> SignedReport:
         """Request a signed cross-chain report of a phase's result, in order to relay it yourself.
@@ -373,8 +375,8 @@ class Client:
         if result is None:
             raise ConfigError(Reason.CALL_REFUSED, f"Phase {phase.name!r} has no result.")
         arguments = DeliveryArguments(execution.id, index, await deliveries.number_of(execution.id), result)
-        asked = self._sources.aggregators, self._sources.token, chain_id, arguments
-        return await asyncio.to_thread(signed_report, *asked)
+        request = self._sources.aggregators, self._sources.token, chain_id, arguments
+        return await asyncio.to_thread(signed_report, *request)
 
     async def cursor(self, workflow: Workflow, phase: Phase[Any]) -> str:
         """Return a cursor positioned after all current results of a phase.
@@ -401,18 +403,18 @@ class Client:
         return self._opened
 
     async def _registered(self, workflow: Workflow, creator: str | None) -> RegisteredWorkflow:
-        by = Address.parse(creator) if creator else self._connection.paying.account.address
-        found = await self._connection.chain.latest_workflow(by, workflow.name)
-        if found is None:
-            detail = f"{by} has registered no workflow {workflow.name!r}."
+        creator_address = Address.parse(creator) if creator else self._connection.paying.account.address
+        registered = await self._connection.chain.latest_workflow(creator_address, workflow.name)
+        if registered is None:
+            detail = f"{creator_address} has registered no workflow {workflow.name!r}."
             raise ConfigError(Reason.UNKNOWN_NAME, detail)
-        if found.definition_hash != definition_hash(workflow.compile()):
+        if registered.definition_hash != definition_hash(workflow.compile()):
             detail = (
-                f"Version {found.version} of {workflow.name!r} has a different definition: register the "
+                f"Version {registered.version} of {workflow.name!r} has a different definition: register the "
                 "workflow first."
             )
             raise ConfigError(Reason.UNKNOWN_NAME, detail)
-        return found
+        return registered
 
 
 async def _open(requests: Requests, state_machine: Address) -> EvmChain:

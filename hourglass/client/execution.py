@@ -163,15 +163,15 @@ class Execution:
                 raise await self._failure()
             name = definition.phases[index].name
             raise NoResultError(f"Phase {name!r} of execution {self} ended without a result.")
-        found = await result_of(self._connection.confirmed, self.id, index, phase)
-        if found is None:
+        result = await result_of(self._connection.confirmed, self.id, index, phase)
+        if result is None:
             detail = f"The RPC endpoint did not return the event with the result of phase {index} of {self}."
             raise ChainError(Reason.ENDPOINT_REFUSED, detail)
-        return found
+        return result
 
     async def _failure(self) -> ExecutionError:
-        answer = await self._explained()
-        return ExecutionError(answer.cause or Reason.FORGOTTEN, answer.sentence)
+        explanation = await self._explained()
+        return ExecutionError(explanation.cause or Reason.FORGOTTEN, explanation.sentence)
 
     async def _explained(self) -> Explanation:
         try:
@@ -251,6 +251,6 @@ async def start(
 
 def index_of(workflow: Workflow, phase: Phase[Any]) -> PhaseIndex:
     """Return the phase's index. Raises ConfigError(UNKNOWN_NAME) if the phase belongs to another workflow."""
-    if not any(phase is one for one in workflow.phases):
+    if not any(phase is candidate for candidate in workflow.phases):
         raise ConfigError(Reason.UNKNOWN_NAME, f"{phase.name!r} is not a phase of {workflow.name!r}.")
     return phase.index

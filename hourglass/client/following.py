@@ -76,9 +76,9 @@ async def newest(connection: Connection, workflow: Workflow, phase: Phase[Any]) 
     head, depth = await _head_and_depth(connection)
     cursor = Cursor(BlockNumber(max(0, head - depth)), depth)
     async for _, events in in_ranges(connection.confirmed.events, cursor.first, head):
-        for one in events:
-            if isinstance(one.event, PhaseCompleted) and one.event.phase_index in indices:
-                cursor.add(one.event.execution_id, one.event.result, one.block)
+        for logged in events:
+            if isinstance(logged.event, PhaseCompleted) and logged.event.phase_index in indices:
+                cursor.add(logged.event.execution_id, logged.event.result, logged.block)
     return cursor
 
 
@@ -103,42 +103,45 @@ async def follow(
     await _reach(connection, cursor)
     _, cursor.settled_depth = await connection.until(lambda: _head_and_depth(connection))
     versions = Versions(workflow.compile(), index_of(workflow, phase), creator)
-    chain, known = connection.confirmed, dict[ExecutionId, tuple[PhaseIndex, ...]]()
+    chain, indices_by_execution = connection.confirmed, dict[ExecutionId, tuple[PhaseIndex, ...]]()
     async with aclosing(watch(chain, cursor.first, connection.poll_interval_s, heads=chain.heads)) as events:
-        async for one in events:
-            match one:
+        async for update in events:
+            match update:
                 case Reorged(first_removed):
                     cursor.rewind(first_removed)
                 case HeadAdvanced(block):
                     cursor.advance(block.number)
                     if until_now:
                         return
-                case LoggedEvent(block=block_number, event=PhaseCompleted() as done) if (
-                    done.phase_index in known.get(done.execution_id, (done.phase_index,))
+                case LoggedEvent(block=block_number, event=PhaseCompleted() as completed) if (
+                    completed.phase_index
+                    in indices_by_execution.get(completed.execution_id, (completed.phase_index,))
                 ):
-                    found = await _standing(connection, one, done)
-                    if found is None:
+                    confirmed = await _standing(connection, update, completed)
+                    if confirmed is None:
                         continue
-                    view, block = found
+                    view, block = confirmed
                     registered = await connection.until(lambda view=view: chain.workflow(view.workflow_id))  # type: ignore[misc]
-                    if len(known) == MOST_KNOWN:
-                        known.clear()
-                    known[done.execution_id] = versions.indices(registered)
-                    if done.phase_index not in known[done.execution_id]:
+                    if len(indices_by_execution) == MOST_KNOWN:
+                        indices_by_execution.clear()
+                    indices_by_execution[completed.execution_id] = versions.indices(registered)
+                    if completed.phase_index not in indices_by_execution[completed.execution_id]:
                         continue
-                    replaces = cursor.replaces(done.execution_id, done.result)
-                    if cursor.add(done.execution_id, done.result, block_number):
+                    replaces = cursor.replaces(completed.execution_id, completed.result)
+                    if cursor.add(completed.execution_id, completed.result, block_number):
                         try:
-                            value = phase.result_type.decode(done.result)
+                            value = phase.result_type.decode(completed.result)
                         except ValueError as error:
                             # Operators running different code may certify undecodable bytes. Skip only this result.
                             log.warning(
-                                "result skipped", execution=f"0x{done.execution_id.hex()}", error=str(error)
+                                "result skipped",
+                                execution=f"0x{completed.execution_id.hex()}",
+                                error=str(error),
                             )
                             continue
                         yield Result(
                             value,
-                            Execution(done.execution_id, workflow, connection),
+                            Execution(completed.execution_id, workflow, connection),
                             view.payload,
                             view.initiator,
                             block_number,
@@ -165,7 +168,7 @@ async def _reach(connection: Connection, cursor: Cursor) -> None:
 
 
 async def _standing(
-    connection: Connection, logged: LoggedEvent, done: PhaseCompleted
+    connection: Connection, logged: LoggedEvent, completed: PhaseCompleted
 ) -> tuple[ExecutionView, Block] | None:
     """Wait until contract state confirms the event, and return its execution and block, or None after a reorg.
 
@@ -178,22 +181,24 @@ async def _standing(
         block = await chain.block(logged.block)
         if block is not None and block.hash != logged.block_hash:
             return (None,)
-        phase = await chain.phase(done.execution_id, done.phase_index)
-        execution = await chain.execution(done.execution_id)
-        is_there = execution is not None and phase is not None and phase.result_hash == keccak(done.result)
-        if execution is not None and block is not None and is_there:
+        phase = await chain.phase(completed.execution_id, completed.phase_index)
+        execution = await chain.execution(completed.execution_id)
+        state_matches = (
+            execution is not None and phase is not None and phase.result_hash == keccak(completed.result)
+        )
+        if execution is not None and block is not None and state_matches:
             return ((execution, block),)
         contradictions += 1
         if contradictions > MOST_CONTRADICTIONS:
             detail = (
-                f"The result in an event of execution 0x{done.execution_id.hex()} does not match the contract's "
+                f"The result in an event of execution 0x{completed.execution_id.hex()} does not match the contract's "
                 "state."
             )
             raise ChainError(Reason.ENDPOINTS_DISAGREE, detail)
         return None
 
-    (found,) = await connection.until(look)
-    return found
+    (confirmed,) = await connection.until(look)
+    return confirmed
 
 
 @dataclass(frozen=True, slots=True)
@@ -210,18 +215,19 @@ class Versions:
 
     def indices(self, registered: RegisteredWorkflow) -> tuple[PhaseIndex, ...]:
         """Return the indices of the phase and its fallbacks in `registered`, or () if that workflow does not match."""
-        found = registered.definition
-        if _without_times(found) == _without_times(self.definition):
-            return found.stand_ins(self.index)
-        names = [phase.name for phase in found.phases]
+        definition = registered.definition
+        if _without_times(definition) == _without_times(self.definition):
+            return definition.stand_ins(self.index)
+        names = [phase.name for phase in definition.phases]
         name = self.definition.phases[self.index].name
-        if registered.creator != self.creator or found.name != self.definition.name or name not in names:
+        if registered.creator != self.creator or definition.name != self.definition.name or name not in names:
             return ()
-        return found.stand_ins(PhaseIndex(names.index(name)))
+        return definition.stand_ins(PhaseIndex(names.index(name)))
 
 
 def _without_times(definition: WorkflowDefinition) -> WorkflowDefinition:
     phases = (
-        replace(one, timeout_s=0, options=replace(one.options, max_attempts=0)) for one in definition.phases
+        replace(phase, timeout_s=0, options=replace(phase.options, max_attempts=0))
+        for phase in definition.phases
     )
     return replace(definition, execution_timeout_s=0, phases=tuple(phases))

@@ -75,38 +75,40 @@ async def register(
             f"Results of {definition.name!r} are to be delivered on another chain: name the contract Reports."
         )
         raise ConfigError(Reason.INVALID_CONFIG, detail)
-    consumers = b"".join(one.account for one in definition.consumers.values())
+    consumers = b"".join(consumer.account for consumer in definition.consumers.values())
     registration = calldata(chain.machine, RegisterWorkflow(definition, trigger_sources))
     require_own_chain(registration + consumers, chain.chain_id)
     await require_hash_storage(chain, definition)
-    newest = await chain.latest_workflow(sender.account.address, definition.name)
-    if newest is not None and not again and _is_same(newest, definition, trigger_sources):
-        gas_used = await match_storage(sender, newest.workflow_id, definition)
+    latest = await chain.latest_workflow(sender.account.address, definition.name)
+    if latest is not None and not again and _is_same(latest, definition, trigger_sources):
+        gas_used = await match_storage(sender, latest.workflow_id, definition)
         if gas_used is not None:
-            gas_used += await name_consumers(sender, deliveries, newest.workflow_id, definition)
+            gas_used += await name_consumers(sender, deliveries, latest.workflow_id, definition)
             gas_used += await name_remote_consumers(
-                sender, reports, newest.workflow_id, definition, other_chains
+                sender, reports, latest.workflow_id, definition, other_chains
             )
-            return _registration(newest, False, gas_used)
+            return _registration(latest, False, gas_used)
     vault, value_wei, fee = await FeeVault.find(chain), 0, ""
     if vault is not None:
         schedule = await vault.schedule()
         price = Price(schedule.token, schedule.workflow_fee)
         value_wei, fee = await pay(chain, sender, vault, price, max_fee, tell)
-    made = await register_next(sender, definition, trigger_sources, value_wei)
-    named = await name_consumers(sender, deliveries, made.event.workflow_id, definition)
-    named += await name_remote_consumers(sender, reports, made.event.workflow_id, definition)
-    return _registration(made.event, True, made.gas_used + named, fee)
+    registered = await register_next(sender, definition, trigger_sources, value_wei)
+    consumer_gas = await name_consumers(sender, deliveries, registered.event.workflow_id, definition)
+    consumer_gas += await name_remote_consumers(sender, reports, registered.event.workflow_id, definition)
+    return _registration(registered.event, True, registered.gas_used + consumer_gas, fee)
 
 
 def _is_same(
-    newest: RegisteredWorkflow, definition: WorkflowDefinition, sources: tuple[Address, ...]
+    latest: RegisteredWorkflow, definition: WorkflowDefinition, sources: tuple[Address, ...]
 ) -> bool:
-    is_defined_so = newest.definition_hash == definition_hash(definition)
-    return is_defined_so and set(newest.authorized_triggers) == set(sources)
+    has_same_hash = latest.definition_hash == definition_hash(definition)
+    return has_same_hash and set(latest.authorized_triggers) == set(sources)
 
 
 def _registration(
-    found: RegisteredWorkflow | WorkflowRegistered, is_new: bool, gas_used: int, fee: str = ""
+    workflow: RegisteredWorkflow | WorkflowRegistered, is_new: bool, gas_used: int, fee: str = ""
 ) -> Registration:
-    return Registration(found.workflow_id, found.version, found.definition_hash, is_new, gas_used, fee)
+    return Registration(
+        workflow.workflow_id, workflow.version, workflow.definition_hash, is_new, gas_used, fee
+    )

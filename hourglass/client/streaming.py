@@ -84,8 +84,8 @@ class StreamChecks:
     async def check(self, proof: StreamProof) -> None:
         """Verify a proof. Raises RefusedError(CERTIFICATE_REJECTED) if it is invalid, or ChainError if a read fails."""
         chain, workflow, index = self.chain, self.registered, self.phase_index
-        named = chain.chain_id, chain.state_machine, workflow.creator, workflow.definition.name
-        source = StreamSource(*named, index, self.payload, workflow.operator_set(index))
+        identity = chain.chain_id, chain.state_machine, workflow.creator, workflow.definition.name
+        source = StreamSource(*identity, index, self.payload, workflow.operator_set(index))
         execution = proof.execution(source)
         view = await self._view(execution, proof.attempt)
         table = await chain.operator_table(view.operator_set, view.reference_timestamp)
@@ -112,13 +112,13 @@ class StreamChecks:
 
     async def _view(self, execution: ExecutionId, attempt: Attempt) -> PhaseView:
         """Return the attempt's pinned parameters. They never change, so they are cached."""
-        which = execution, attempt
-        if which not in self._views:
+        key = execution, attempt
+        if key not in self._views:
             view = await self.chain.phase(execution, self.phase_index)
             if view is None or view.attempt != attempt:
                 raise RefusedError(Reason.CERTIFICATE_REJECTED, "The chain has no such execution.")
-            self._views[which] = view
-        return self._views[which]
+            self._views[key] = view
+        return self._views[key]
 
 
 @dataclass(slots=True)
@@ -162,9 +162,9 @@ async def proofs(
     if not urls:
         raise ConfigError(Reason.INVALID_CONFIG, "Values come from an aggregator: name one in `aggregators`.")
     checks = StreamChecks(connection.chain, registered, phase_index, payload)
-    token, newest = connection.sources.token, _Newest()
+    token, latest = connection.sources.token, _Newest()
     headers = {"Authorization": f"Bearer {token}"} if token else {}
-    asked = {"phase": definition.name, "payload": "0x" + payload.hex()}
+    query = {"phase": definition.name, "payload": "0x" + payload.hex()}
     path = f"/streams/0x{registered.workflow_id.hex()}/events"
     timeout = aiohttp.ClientTimeout(total=None, connect=RETRY_S * 5, sock_read=SILENCE_S)
     async with aiohttp.ClientSession(
@@ -172,17 +172,17 @@ async def proofs(
     ) as session:
         readers = []
         for url in urls:
-            reader = asyncio.create_task(_read(session, url + path, asked, checks, newest))
-            reader.add_done_callback(newest.ended)
+            reader = asyncio.create_task(_read(session, url + path, query, checks, latest))
+            reader.add_done_callback(latest.ended)
             readers.append(reader)
         try:
             while True:
-                await newest.news.wait()
-                newest.news.clear()
-                if newest.failure is not None:
-                    raise newest.failure
-                if newest.proof is not None:
-                    yield newest.proof
+                await latest.news.wait()
+                latest.news.clear()
+                if latest.failure is not None:
+                    raise latest.failure
+                if latest.proof is not None:
+                    yield latest.proof
         finally:
             for reader in readers:
                 reader.cancel()
@@ -190,30 +190,30 @@ async def proofs(
 
 
 async def _read(
-    session: "ClientSession", url: str, asked: dict[str, str], checks: StreamChecks, newest: _Newest
+    session: "ClientSession", url: str, query: dict[str, str], checks: StreamChecks, latest: _Newest
 ) -> None:
     """Read and verify values from one aggregator, reconnecting indefinitely."""
     from aiohttp import ClientError
 
-    told = ""
+    last_error = ""
     while True:
         try:
-            async with session.get(url, params=asked) as response:
+            async with session.get(url, params=query) as response:
                 if response.status != HTTPStatus.OK:
                     raise ValueError((await response.text())[:200])
                 async for line in response.content:
                     if line.startswith(DATA):
                         proof = _proof_in(line[len(DATA) :])
-                        if proof.signed.time > newest.time:
+                        if proof.signed.time > latest.time:
                             await checks.check(proof)
-                        if proof.signed.time > newest.time:
-                            newest.proof = proof
-                            newest.news.set()
+                        if proof.signed.time > latest.time:
+                            latest.proof = proof
+                            latest.news.set()
         except (ClientError, HourglassError, OSError, ValueError, RecursionError) as error:
-            said = f"{type(error).__name__}: {error}"
-            if said != told:
-                log.warning("an aggregator tells no value", url=url, error=said)
-            told = said
+            error_text = f"{type(error).__name__}: {error}"
+            if error_text != last_error:
+                log.warning("an aggregator tells no value", url=url, error=error_text)
+            last_error = error_text
         await asyncio.sleep(RETRY_S)
 
 

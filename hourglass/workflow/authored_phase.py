@@ -95,11 +95,11 @@ def look_every_s(given: Duration | None, mode: TriggerMode, timeout_s: int, wher
             "remove one of the two."
         )
     every_s = seconds_in(given, f"{where}, its `look_every`")
-    most = min(MOST_LOOK_S, timeout_s)
-    if not LEAST_LOOK_S <= every_s <= most:
+    max_s = min(MOST_LOOK_S, timeout_s)
+    if not LEAST_LOOK_S <= every_s <= max_s:
         raise DefinitionError(
-            f"{where}: its `look_every` is {every_s} s; it must be {LEAST_LOOK_S} to {most} s"
-            + (", within its timeout." if most == timeout_s else ".")
+            f"{where}: its `look_every` is {every_s} s; it must be {LEAST_LOOK_S} to {max_s} s"
+            + (", within its timeout." if max_s == timeout_s else ".")
         )
     return every_s
 
@@ -123,7 +123,7 @@ def event_filters_of(when: object) -> tuple[Callable[..., object], ...]:
     if not isinstance(when, FixedCondition):
         return ()
     events = (leaf for leaf in leaves_of(when.condition) if isinstance(leaf, FilteredEvent))
-    return tuple(one.where for one in events if one.where is not None)
+    return tuple(event.where for event in events if event.where is not None)
 
 
 @dataclass(slots=True)
@@ -147,9 +147,9 @@ class LatestConditions:
 
 def _attempt(phase: Phase[Any], context: Context) -> tuple[object, ...]:
     # After a reorg the same attempt may start in another block or with other inputs.
-    began = None if context.reader is None else (context.reader.block, context.reader.time)
+    start_block = None if context.reader is None else (context.reader.block, context.reader.time)
     inputs = hash((context.payload, *context.results.items()))
-    return phase, context.execution_id, context.attempt, context.operator, began, inputs
+    return phase, context.execution_id, context.attempt, context.operator, start_block, inputs
 
 
 async def condition_from_code(phase: Phase[Any], context: Context) -> object:

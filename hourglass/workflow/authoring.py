@@ -186,8 +186,10 @@ class Workflow(AutomaticStarts):
         """
 
         def decorate(handler: Handler[T]) -> Phase[T]:
-            made = _phase(PhaseType.IMMEDIATE, handler, operator_set, threshold, timeout, common)
-            return self._add(replace(made, metadata=own_metadata(metadata, f"phase {made.name!r}")))
+            base_phase = _phase(PhaseType.IMMEDIATE, handler, operator_set, threshold, timeout, common)
+            return self._add(
+                replace(base_phase, metadata=own_metadata(metadata, f"phase {base_phase.name!r}"))
+            )
 
         return decorate
 
@@ -228,8 +230,10 @@ class Workflow(AutomaticStarts):
         _check_reducer(reduce)
 
         def decorate(handler: Handler[T]) -> Phase[T]:
-            made = _phase(PhaseType.COORDINATION, handler, operator_set, threshold, timeout, common)
-            return self._add(replace(made, reducer=reduce, metadata=abi.encode(["string"], [reduce.name])))
+            base_phase = _phase(PhaseType.COORDINATION, handler, operator_set, threshold, timeout, common)
+            return self._add(
+                replace(base_phase, reducer=reduce, metadata=abi.encode(["string"], [reduce.name]))
+            )
 
         return decorate
 
@@ -334,12 +338,12 @@ class Workflow(AutomaticStarts):
         _check_reducer(reduce)
 
         def decorate(handler: Handler[Any]) -> Phase[Any]:
-            made = _phase(PhaseType.CONTINUOUS, handler, operator_set, threshold, timeout, common)
-            where, keeps_latest = f"phase {made.name!r}", keep == "latest"
+            base_phase = _phase(PhaseType.CONTINUOUS, handler, operator_set, threshold, timeout, common)
+            where, keeps_latest = f"phase {base_phase.name!r}", keep == "latest"
             if keep not in KEPT:
                 raise DefinitionError(f'{where}: `keep` is "all" or "latest".')
             if keeps_latest:
-                _check_stream(made, deliver_when)
+                _check_stream(base_phase, deliver_when)
             elif deliver_when is not None:
                 raise DefinitionError(f'{where}: `deliver_when` is for phases with keep="latest".')
             interval_s = seconds(interval, where, "its interval")
@@ -348,8 +352,8 @@ class Workflow(AutomaticStarts):
             except ValueError as error:
                 detail = f"{where}: its interval or updates are out of range: {error}."
                 raise DefinitionError(detail, "ContinuousMetadataMalformed") from error
-            result_type: ValueType[Any] = (latest_of if keeps_latest else series_of)(made.value_type)
-            return self._add(replace(made, reducer=reduce, result_type=result_type, metadata=metadata))
+            result_type: ValueType[Any] = (latest_of if keeps_latest else series_of)(base_phase.value_type)
+            return self._add(replace(base_phase, reducer=reduce, result_type=result_type, metadata=metadata))
 
         return decorate
 
@@ -409,8 +413,8 @@ class Workflow(AutomaticStarts):
         modes = {"operators": TriggerMode.OPERATORS, "source": TriggerMode.SOURCE}
 
         def decorate(handler: Handler[T]) -> Phase[T]:
-            made = _phase(PhaseType.CONDITIONAL, handler, operator_set, threshold, timeout, common)
-            where, mode = f"phase {made.name!r}", modes.get(triggered_by)
+            base_phase = _phase(PhaseType.CONDITIONAL, handler, operator_set, threshold, timeout, common)
+            where, mode = f"phase {base_phase.name!r}", modes.get(triggered_by)
             if mode is None:
                 raise DefinitionError(f'{where}: `triggered_by` is "operators" or "source".')
             if watch is not None:
@@ -421,14 +425,14 @@ class Workflow(AutomaticStarts):
             if in_code is not None:
                 _check_when(in_code, mode, where)
             gated = replace(
-                made,
+                base_phase,
                 metadata=own_metadata(metadata, where),
                 watch=watch,
                 trigger_condition=encode(condition),
                 when=in_code,
                 trigger_mode=mode,
                 skip_if_unmet=skip_if_unmet,
-                look_every_s=look_every_s(look_every, mode, made.settings.timeout_s, where),
+                look_every_s=look_every_s(look_every, mode, base_phase.settings.timeout_s, where),
             )
             return self._add(gated)
 
@@ -467,10 +471,14 @@ class Workflow(AutomaticStarts):
         """
 
         def decorate(handler: Handler[T]) -> Phase[T]:
-            made = _phase(PhaseType.AGGREGATION, handler, operator_set, threshold, timeout, common)
-            if not made.settings.after:
-                raise DefinitionError(f"phase {made.name!r}: an AGGREGATION phase needs phases in `after`.")
-            return self._add(replace(made, metadata=own_metadata(metadata, f"phase {made.name!r}")))
+            base_phase = _phase(PhaseType.AGGREGATION, handler, operator_set, threshold, timeout, common)
+            if not base_phase.settings.after:
+                raise DefinitionError(
+                    f"phase {base_phase.name!r}: an AGGREGATION phase needs phases in `after`."
+                )
+            return self._add(
+                replace(base_phase, metadata=own_metadata(metadata, f"phase {base_phase.name!r}"))
+            )
 
         return decorate
 
@@ -516,15 +524,15 @@ class Workflow(AutomaticStarts):
         phases = listed(of, f"phase {name!r}", "of")
 
         async def combined(ctx: Context) -> T:
-            found = [ctx.result(one) for one in phases if ctx.has_result(one)]
-            return reduce.reduce([Weighed(value, StakeWeight(1)) for value in found])
+            results = [ctx.result(phase) for phase in phases if ctx.has_result(phase)]
+            return reduce.reduce([Weighed(value, StakeWeight(1)) for value in results])
 
-        if not phases or any(not isinstance(one, Phase) for one in phases):
+        if not phases or any(not isinstance(phase, Phase) for phase in phases):
             raise DefinitionError(f"phase {name!r}: `of` must list the phases whose results it combines.")
-        if any(one.result_type != phases[0].result_type for one in phases):
+        if any(phase.result_type != phases[0].result_type for phase in phases):
             raise DefinitionError(f"phase {name!r}: the phases in `of` have results of different types.")
         combined.__annotations__["return"] = phases[0].result_type.python_type
-        made: Phase[T] = _phase(
+        base_phase: Phase[T] = _phase(
             PhaseType.AGGREGATION,
             combined,
             operator_set,
@@ -533,7 +541,7 @@ class Workflow(AutomaticStarts):
             Common(name=name, after=phases, **shared),
             phases[0].result_type,
         )
-        return self._add(replace(made, reducer=reduce, metadata=abi.encode(["string"], [reduce.name])))
+        return self._add(replace(base_phase, reducer=reduce, metadata=abi.encode(["string"], [reduce.name])))
 
     def with_operator_sets(self, sets: Mapping[int, int], avs: Address | str | None = None) -> "Workflow":
         """Return a copy of the workflow that uses different operator sets.
@@ -621,15 +629,15 @@ def _phase(
     common: Common,
     value_type: ValueType[T] | None = None,
 ) -> Phase[T]:
-    given = common.get("name")
-    name = given if given is not None else getattr(handler, "__name__", "")
+    given_name = common.get("name")
+    name = given_name if given_name is not None else getattr(handler, "__name__", "")
     where = f"phase {name!r}"
     known_options(common, Common.__annotations__, where)
     if not inspect.iscoroutinefunction(handler):
         raise DefinitionError(f"{where}: write its handler as `async def`.")
     takes_context(handler, where)
-    kind = value_type or value_type_of(returned(handler, where), f"the handler of {where}")
-    own, elsewhere = consumers(common.get("deliver_to"), where)
+    codec = value_type or value_type_of(returned(handler, where), f"the handler of {where}")
+    local_consumer, remote_consumers = consumers(common.get("deliver_to"), where)
     settings = PhaseSettings(
         operator_set=operator_set_number(operator_set, where),
         threshold=basis_points(threshold, where),
@@ -640,17 +648,19 @@ def _phase(
         attempts=whole(common.get("attempts", 1), where, "attempts"),
         on_failure=common.get("on_failure", "fail"),
         # Default to storing the hash if there is a consumer, which receives the result in calldata.
-        hash_only=hash_only(common.get("stored", "hash" if own or elsewhere else "bytes"), where),
-        consumer=own,
-        remote_consumers=elsewhere,
+        hash_only=hash_only(
+            common.get("stored", "hash" if local_consumer or remote_consumers else "bytes"), where
+        ),
+        consumer=local_consumer,
+        remote_consumers=remote_consumers,
     )
     return Phase(
         name=name,
         index=PhaseIndex(0),
         phase_type=phase_type,
         handler=handler,
-        value_type=kind,
-        result_type=kind,
+        value_type=codec,
+        result_type=codec,
         settings=settings,
     )
 

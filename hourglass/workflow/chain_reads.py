@@ -151,13 +151,13 @@ class ChainReader:
             balance = await ctx.chain.call(token, "balanceOf(address)(uint256)", holder)
             ```
         """
-        to, asked = address_in(contract), abi_signatures.function(function)
-        data = await self._noting(self.source.call(to, asked.calldata(arguments)))
+        to, signature = address_in(contract), abi_signatures.function(function)
+        data = await self._noting(self.source.call(to, signature.calldata(arguments)))
         try:
-            return asked.answer(data)
+            return signature.answer(data)
         except ValueError as error:
-            what = "nothing" if not data else f"another type: {error}"
-            raise ContractError(f"{to} answers {asked.signature} with {what}") from error
+            problem = "nothing" if not data else f"another type: {error}"
+            raise ContractError(f"{to} answers {signature.signature} with {problem}") from error
 
     async def balance(self, account: Address | bytes | str) -> int:
         """Read an account's ether balance.
@@ -208,7 +208,7 @@ class ChainReader:
             volume = sum(transfer.args()[2] for transfer in transfers)
             ```
         """
-        emitter, asked = address_in(contract), abi_signatures.event(event)
+        emitter, signature = address_in(contract), abi_signatures.event(event)
         if (since is None) == (within is None):
             raise ValueError("give either `within`, a duration, or `since`, a number of blocks")
         if within is not None:
@@ -218,8 +218,8 @@ class ChainReader:
             since = await self._noting(self.source.blocks_within(seconds))
         if type(since) is not int or since < 1:
             raise ValueError(f"`since` must be a number of blocks from 1, not {since!r}")
-        found = await self._noting(self.source.logs(emitter, asked.topics(filters), since))
-        return tuple(replace(one, signature=event) for one in found)
+        logs = await self._noting(self.source.logs(emitter, signature.topics(filters), since))
+        return tuple(replace(log, signature=event) for log in logs)
 
     async def _noting(self, read: Awaitable[T]) -> T:
         try:
@@ -256,8 +256,8 @@ class RemoteChainSource:
         """Request the number of blocks in the last `seconds` seconds from the agent."""
         return int(await self._asked("blocks_within", seconds))
 
-    async def _asked(self, *question: Any) -> Any:
-        match await self.ask(list(question)):
+    async def _asked(self, *request: Any) -> Any:
+        match await self.ask(list(request)):
             case {"value": value}:
                 return value
             case {"refused": str(detail)}:
@@ -268,18 +268,18 @@ class RemoteChainSource:
                 raise TypeError(f"{other!r} is not a valid response to a chain read")
 
 
-async def answered(source: ChainSource, question: Sequence[Any]) -> dict[str, Any]:
+async def answered(source: ChainSource, request: Sequence[Any]) -> dict[str, Any]:
     """Serve one chain read request from a handler process, encoding the value or the error as the response."""
     try:
-        return {"value": await _value(source, question)}
+        return {"value": await _value(source, request)}
     except ContractError as error:
         return {"refused": str(error)}
     except ChainReadError as error:
         return {"reason": error.reason.code, "detail": error.detail}
 
 
-async def _value(source: ChainSource, question: Sequence[Any]) -> Any:
-    match question:
+async def _value(source: ChainSource, request: Sequence[Any]) -> Any:
+    match request:
         case ["call", bytes(to), bytes(data)]:
             return await source.call(Address(to), data)
         case ["balance", bytes(account)]:

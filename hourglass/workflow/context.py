@@ -106,10 +106,10 @@ class Context:
         Raises:
             LookupError: The execution was not started by an event.
         """
-        found = event_in(self.payload)
-        if found is None:
+        event = event_in(self.payload)
+        if event is None:
             raise LookupError("this execution was not started by an event")
-        return found
+        return event
 
     @property
     def awaited(self) -> SeenEvent:
@@ -174,8 +174,8 @@ class Context:
     def __reduce__(self) -> tuple[Any, ...]:
         # A handler may send its context to another process. Omit the phases, whose functions cannot be pickled, and the
         # reader, which works only in this process.
-        left_out = ("phases", "reader")
-        return Context, tuple(getattr(self, one) for one in self.__slots__ if one not in left_out)
+        excluded = ("phases", "reader")
+        return Context, tuple(getattr(self, name) for name in self.__slots__ if name not in excluded)
 
     def _raw(self, phase: PhaseReference[T] | str) -> bytes | None:
         if isinstance(phase, str):
@@ -226,8 +226,8 @@ class ContextAhead(Context):
 
 def _is_same(phase: PhaseReference[Any], own: PhaseReference[Any]) -> bool:
     # Compare by name, not identity: a workflow file that another module also imports is loaded twice.
-    named = phase.workflow, phase.index, phase.name, phase.result_type
-    return named == (own.workflow, own.index, own.name, own.result_type)
+    identity = phase.workflow, phase.index, phase.name, phase.result_type
+    return identity == (own.workflow, own.index, own.name, own.result_type)
 
 
 @dataclass(frozen=True, slots=True)

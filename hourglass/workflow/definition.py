@@ -150,7 +150,7 @@ class WorkflowDefinition:
     @property
     def fallbacks(self) -> frozenset[PhaseIndex]:
         """The indices of the phases that run only as another phase's fallback."""
-        return frozenset(one for phase in self.phases if (one := phase.fallback) is not None)
+        return frozenset(index for phase in self.phases if (index := phase.fallback) is not None)
 
     @property
     def first_phases(self) -> frozenset[PhaseIndex]:

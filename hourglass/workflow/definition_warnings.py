@@ -73,21 +73,21 @@ class Finding:
 
 def review(workflow: Workflow, definition: WorkflowDefinition) -> tuple[Finding, ...]:
     """Return the warnings for a workflow, given its compiled definition."""
-    found = [*_overall(definition)]
-    for phase, defined in zip(workflow.phases, definition.phases, strict=True):
+    findings = [*_overall(definition)]
+    for phase, phase_definition in zip(workflow.phases, definition.phases, strict=True):
         for rule, texts in (
-            ("any_stake", _any_stake(defined)),
+            ("any_stake", _any_stake(phase_definition)),
             ("reducer_any_stake", _reducer_any_stake(phase)),
-            ("little_time", _little_time(defined)),
-            ("result_may_be_missing", _missing_results(phase, defined, workflow, definition)),
-            ("never_one_word", _never_one_word(phase, defined, workflow)),
-            ("unwatched_approvals", _unwatched_approvals(phase, defined)),
-            ("skipped_if_late", _skipped_if_late(phase, defined, workflow)),
+            ("little_time", _little_time(phase_definition)),
+            ("result_may_be_missing", _missing_results(phase, phase_definition, workflow, definition)),
+            ("never_one_word", _never_one_word(phase, phase_definition, workflow)),
+            ("unwatched_approvals", _unwatched_approvals(phase, phase_definition)),
+            ("skipped_if_late", _skipped_if_late(phase, phase_definition, workflow)),
             ("unfit_reducer", _unfit_reducer(phase)),
             (INDEXED.name, _unmarked_events(phase)),
         ):
-            found += [Finding(Severity.WARNING, rule, text, phase.index) for text in texts]
-    return tuple(found)
+            findings += [Finding(Severity.WARNING, rule, text, phase.index) for text in texts]
+    return tuple(findings)
 
 
 # ── Time ──────────────────────────────────────────────────────────────────────────────────────────────
@@ -97,16 +97,16 @@ def _overall(definition: WorkflowDefinition) -> Iterator[Finding]:
     limit_s = definition.execution_timeout_s
     if not limit_s:
         return
-    least_s, most_s = earliest_end_s(definition), longest_s(definition)
-    if limit_s <= least_s:
+    min_s, max_s = earliest_end_s(definition), longest_s(definition)
+    if limit_s <= min_s:
         text = (
-            f"Its series take {least_s} s one after another, but the execution ends after {limit_s} "
+            f"Its series take {min_s} s one after another, but the execution ends after {limit_s} "
             "s: it only completes if they stop early."
         )
         yield Finding(Severity.WARNING, "overall_timeout", text)
-    elif limit_s < most_s:
+    elif limit_s < max_s:
         text = (
-            f"The execution ends after {limit_s} s, but its phases may take {most_s} s one after "
+            f"The execution ends after {limit_s} s, but its phases may take {max_s} s one after "
             "another, with all attempts and fallbacks: the last ones may be cut off."
         )
         yield Finding(Severity.WARNING, "overall_timeout", text)
@@ -165,29 +165,31 @@ def _reducer_any_stake(phase: Phase[Any]) -> Iterator[str]:
 
 
 def _missing_results(
-    phase: Phase[Any], defined: PhaseDefinition, workflow: Workflow, definition: WorkflowDefinition
+    phase: Phase[Any], phase_definition: PhaseDefinition, workflow: Workflow, definition: WorkflowDefinition
 ) -> Iterator[str]:
-    sure = _sure_results(phase, defined)
-    unsure = [
-        index for index in defined.dependencies if index not in sure and _may_lack_result(definition, index)
+    guaranteed = _sure_results(phase, phase_definition)
+    optional = [
+        index
+        for index in phase_definition.dependencies
+        if index not in guaranteed and _may_lack_result(definition, index)
     ]
-    if not unsure:
+    if not optional:
         return
     code = (phase.handler, phase.watch, phase.when)
-    names = set().union(*(_names_in(one) for one in code if one is not None))
+    names = set().union(*(_names_in(function) for function in code if function is not None))
     if READS in names and not names & ASKS:
-        listed = ", ".join(repr(workflow.phases[index].name) for index in unsure)
+        listed = ", ".join(repr(workflow.phases[index].name) for index in optional)
         yield (
             f"{listed} may end without a result, but its handler never calls `has_result`: it would "
             "fail on every operator."
         )
 
 
-def _sure_results(phase: Phase[Any], defined: PhaseDefinition) -> frozenset[PhaseIndex]:
+def _sure_results(phase: Phase[Any], phase_definition: PhaseDefinition) -> frozenset[PhaseIndex]:
     """Return the dependencies that are guaranteed to have a result when the phase's condition holds."""
-    if not defined.trigger_condition or phase.when is not None or phase.watch is not None:
+    if not phase_definition.trigger_condition or phase.when is not None or phase.watch is not None:
         return frozenset()
-    return _implied(decode(defined.trigger_condition, defined.dependencies))
+    return _implied(decode(phase_definition.trigger_condition, phase_definition.dependencies))
 
 
 def _implied(condition: Condition) -> frozenset[PhaseIndex]:
@@ -213,18 +215,18 @@ def _names_in(function: Callable[..., Any]) -> set[str]:
     """Return all names used by a function and, transitively, by the functions of the same module that it references."""
     names: set[str] = set()
     seen: set[CodeType] = set()
-    waiting: list[object] = [inspect.unwrap(function)]
-    while waiting:
-        match waiting.pop():
-            case FunctionType() as one:
-                waiting.append(one.__code__)
-                known = one.__globals__
-                helpers = [known.get(name) for name in _names_of(one.__code__)]
-                waiting += [
+    pending: list[object] = [inspect.unwrap(function)]
+    while pending:
+        match pending.pop():
+            case FunctionType() as current:
+                pending.append(current.__code__)
+                module_globals = current.__globals__
+                helpers = [module_globals.get(name) for name in _names_of(current.__code__)]
+                pending += [
                     helper
                     for helper in helpers
                     if isinstance(helper, FunctionType)
-                    and helper.__globals__ is known
+                    and helper.__globals__ is module_globals
                     and helper.__code__ not in seen
                 ]
             case CodeType() as code if code not in seen:
@@ -235,18 +237,20 @@ def _names_in(function: Callable[..., Any]) -> set[str]:
 
 def _names_of(code: CodeType) -> set[str]:
     """Return the names used by a code object and its nested functions."""
-    inner = (one for one in code.co_consts if isinstance(one, CodeType))
+    inner = (constant for constant in code.co_consts if isinstance(constant, CodeType))
     return set(code.co_names).union(*map(_names_of, inner))
 
 
-def _never_one_word(phase: Phase[Any], defined: PhaseDefinition, workflow: Workflow) -> Iterator[str]:
+def _never_one_word(
+    phase: Phase[Any], phase_definition: PhaseDefinition, workflow: Workflow
+) -> Iterator[str]:
     """Warn if a condition compares a number with a result that is not an int or a bool, and so can never hold."""
-    for leaf in conditions_of(defined):
+    for leaf in conditions_of(phase_definition):
         match leaf:
             case ResultCompare(index):
                 compared = workflow.phases[index]
-            case PriceThreshold() | OracleValue() if _takes_result(phase, defined):
-                compared = workflow.phases[defined.dependencies[0]]
+            case PriceThreshold() | OracleValue() if _takes_result(phase, phase_definition):
+                compared = workflow.phases[phase_definition.dependencies[0]]
             case _:
                 continue
         if compared.result_type not in (INT, BOOL):
@@ -256,12 +260,14 @@ def _never_one_word(phase: Phase[Any], defined: PhaseDefinition, workflow: Workf
             )
 
 
-def _skipped_if_late(phase: Phase[Any], defined: PhaseDefinition, workflow: Workflow) -> Iterator[str]:
+def _skipped_if_late(
+    phase: Phase[Any], phase_definition: PhaseDefinition, workflow: Workflow
+) -> Iterator[str]:
     """Warn if a slow handler would cause a skip, because the contract cannot tell which result is being compared."""
-    if not defined.options.skip_if_unmet or not _takes_result(phase, defined):
+    if not phase_definition.options.skip_if_unmet or not _takes_result(phase, phase_definition):
         return
-    if any(isinstance(leaf, PriceThreshold | OracleValue) for leaf in conditions_of(defined)):
-        name = workflow.phases[defined.dependencies[0]].name
+    if any(isinstance(leaf, PriceThreshold | OracleValue) for leaf in conditions_of(phase_definition)):
+        name = workflow.phases[phase_definition.dependencies[0]].name
         yield (
             f"Its condition compares a value that operators take from {name!r}, so the contract can't distinguish "
             "an unmet condition from a slow handler, and skips the phase in both cases. Compare the result "
@@ -275,35 +281,35 @@ def _unmarked_events(phase: Phase[Any]) -> Iterator[str]:
     Event signatures inside handlers are checked by `code_review`.
     """
     leaves = leaves_of(phase.when.condition) if isinstance(phase.when, FixedCondition) else ()
-    for one in leaves:
-        if isinstance(one, FilteredEvent) and not event(one.signature).marks_indexed:
-            yield f"`{one.signature}` {INDEXED.why}: {INDEXED.remedy}."
+    for leaf in leaves:
+        if isinstance(leaf, FilteredEvent) and not event(leaf.signature).marks_indexed:
+            yield f"`{leaf.signature}` {INDEXED.why}: {INDEXED.remedy}."
 
 
 def _unfit_reducer(phase: Phase[Any]) -> Iterator[str]:
-    why = unfit(phase)
-    if why is not None and phase.reducer is not None:
+    problem = unfit(phase)
+    if problem is not None and phase.reducer is not None:
         yield (
             f"Its reducer {phase.reducer.name!r} can't combine values of type "
-            f"{phase.value_type.name}, so it never has a result ({why})."
+            f"{phase.value_type.name}, so it never has a result ({problem})."
         )
 
 
-def _takes_result(phase: Phase[Any], defined: PhaseDefinition) -> bool:
+def _takes_result(phase: Phase[Any], phase_definition: PhaseDefinition) -> bool:
     """Return True if the condition takes its value from the result of the first phase in `after`."""
-    by_operators = defined.options.trigger_mode is TriggerMode.OPERATORS
-    return by_operators and phase.watch is None and bool(defined.dependencies)
+    by_operators = phase_definition.options.trigger_mode is TriggerMode.OPERATORS
+    return by_operators and phase.watch is None and bool(phase_definition.dependencies)
 
 
-def _unwatched_approvals(phase: Phase[Any], defined: PhaseDefinition) -> Iterator[str]:
-    if phase.watch is not None or defined.options.trigger_mode is not TriggerMode.OPERATORS:
+def _unwatched_approvals(phase: Phase[Any], phase_definition: PhaseDefinition) -> Iterator[str]:
+    if phase.watch is not None or phase_definition.options.trigger_mode is not TriggerMode.OPERATORS:
         return
     if phase.when is not None and ASKS_APPROVAL in _names_in(phase.when):
         yield (
             "Its condition may need approvals, which operators only get from `watch`: add one that "
             "returns them."
         )
-    elif any(isinstance(one, MultiSig) for one in conditions_of(defined)):
+    elif any(isinstance(leaf, MultiSig) for leaf in conditions_of(phase_definition)):
         yield (
             "Its condition requires approvals, which operators get only from `watch`: add a `watch` that returns "
             'them, or use triggered_by="source" to let a trigger source submit them.'
@@ -335,8 +341,8 @@ def unfit(phase: Phase[Any]) -> str | None:
     """
     if phase.reducer is None:
         return None
-    one, other = _samples(phase)
-    for values in ((one, one, one), (one, other, other)):
+    first, second = _samples(phase)
+    for values in ((first, first, first), (first, second, second)):
         try:
             reduced = phase.reducer.reduce([Weighed(value, StakeWeight(1)) for value in values])
             phase.value_type.encode(reduced)
@@ -353,5 +359,5 @@ def _samples(phase: Phase[Any]) -> tuple[Any, Any]:
     if phase.value_type.name in SAMPLES:
         return SAMPLES[phase.value_type.name]
     # The phase combines series, so build sample series from a dependency's samples.
-    (one, other) = next(_samples(part) for part in phase.settings.after if isinstance(part, Phase))
-    return Series(1, {Tick(1): one}), Series(1, {Tick(1): other})
+    (first, second) = next(_samples(part) for part in phase.settings.after if isinstance(part, Phase))
+    return Series(1, {Tick(1): first}), Series(1, {Tick(1): second})

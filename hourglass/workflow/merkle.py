@@ -53,14 +53,14 @@ def merkle_proof(values: Iterable[bytes], value: bytes) -> tuple[bytes, ...]:
     tree = _tree(values)
     # The leaves occupy the second half of the list.
     try:
-        at = tree.index(_leaf(value), len(tree) // 2)
+        index = tree.index(_leaf(value), len(tree) // 2)
     except ValueError as error:
         raise ValueError("the value is not among those of the tree") from error
     proof = []
-    while at > 0:
+    while index > 0:
         # Left children have odd indexes, right children even ones.
-        proof.append(tree[at + 1 if at % 2 else at - 1])
-        at = (at - 1) // 2
+        proof.append(tree[index + 1 if index % 2 else index - 1])
+        index = (index - 1) // 2
     return tuple(proof)
 
 
@@ -74,6 +74,6 @@ def _tree(values: Iterable[bytes]) -> list[bytes]:
     if not leaves:
         raise ValueError("a Merkle tree needs a value")
     tree = [b""] * (len(leaves) - 1) + leaves
-    for at in reversed(range(len(leaves) - 1)):
-        tree[at] = keccak(b"".join(sorted(tree[2 * at + 1 : 2 * at + 3])))
+    for index in reversed(range(len(leaves) - 1)):
+        tree[index] = keccak(b"".join(sorted(tree[2 * index + 1 : 2 * index + 3])))
     return tree

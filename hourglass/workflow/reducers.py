@@ -162,8 +162,8 @@ def mode(observations: Sequence[Weighed[Any]]) -> Any:
     A small Byzantine stake can decide the result if the honest values differ. Use `majority` to prevent that.
     """
     ranked = _stake_by_value(observations)
-    most = max(stake for _, stake in ranked)
-    return min(value for value, stake in ranked if stake == most)
+    max_stake = max(stake for _, stake in ranked)
+    return min(value for value, stake in ranked if stake == max_stake)
 
 
 @built_in("majority", Tolerance(Fraction(1, 2)))
@@ -181,12 +181,12 @@ def majority(observations: Sequence[Weighed[Any]]) -> Any:
 
 
 def _stake_by_value(observations: Sequence[Weighed[T]]) -> list[tuple[T, int]]:
-    found: dict[Hashable, tuple[T, int]] = {}
+    totals: dict[Hashable, tuple[T, int]] = {}
     for observation in with_stake(observations):
         key = _key(observation.value)
-        value, stake = found.get(key, (observation.value, 0))
-        found[key] = (value, stake + observation.weight)
-    return list(found.values())
+        value, stake = totals.get(key, (observation.value, 0))
+        totals[key] = (value, stake + observation.weight)
+    return list(totals.values())
 
 
 def _key(value: object) -> Hashable:

@@ -151,14 +151,14 @@ def decode_observations(
     observations: Iterable[tuple[bytes, StakeWeight]], phase_type: PhaseType, value_type: ValueType[T]
 ) -> list[Weighed[T]]:
     """Decode raw observations for a reducer, dropping any that are not valid values of `value_type`."""
-    found = []
+    decoded = []
     for raw, weight in observations:
         try:
             value = TickValue.decode(raw).value if PLANS[phase_type].ticks else raw
-            found.append(Weighed(value_type.decode(value), weight))
+            decoded.append(Weighed(value_type.decode(value), weight))
         except ValueError:
             continue
-    return found
+    return decoded
 
 
 # ── Tick schedules ──
@@ -211,9 +211,9 @@ def decode_continuous(metadata: bytes) -> ContinuousPlan:
     plan = ContinuousPlan(*abi.decode(["uint256", "uint256", "string"], metadata))
     if marks_stream(metadata):
         reducer, rule = plan.reducer.removeprefix(KEEPS_LATEST), None
-        if written := DELIVERS.match(reducer):
-            reducer = reducer[written.end() :]
-            rule = UpdateRule(BasisPoints(int(written[1])), int(written[2]))
+        if rule_match := DELIVERS.match(reducer):
+            reducer = reducer[rule_match.end() :]
+            rule = UpdateRule(BasisPoints(int(rule_match[1])), int(rule_match[2]))
         return replace(plan, reducer=reducer, keeps_latest=True, deliver_when=rule)
     if plan.reducer == DEFAULT_REDUCER:
         raise ValueError("it names the default reducer, which must be omitted")
@@ -250,8 +250,8 @@ class TickSchedule:
         if self.keeps_latest:
             length_s -= min(END_S, length_s // END_SHARE)
         fitting = -(-length_s // self.interval_s)
-        most = MAX_STREAM_TICKS if self.keeps_latest else MAX_TICKS
-        return max(0, min(self.updates or most, fitting))
+        max_ticks = MAX_STREAM_TICKS if self.keeps_latest else MAX_TICKS
+        return max(0, min(self.updates or max_ticks, fitting))
 
     @property
     def largest_value(self) -> int:
@@ -264,10 +264,10 @@ class TickSchedule:
         """Decode a tick's signed value. Raises ValueError if it is malformed or too large for this schedule."""
         if self.keeps_latest:
             return StreamValue.decode(data)
-        value, most = TickValue.decode(data), self.largest_value
-        if len(value.value) > most:
+        value, max_bytes = TickValue.decode(data), self.largest_value
+        if len(value.value) > max_bytes:
             raise ValueError(
-                f"a value of {self.ticks} ticks may have up to {most} bytes, not {len(value.value)}"
+                f"a value of {self.ticks} ticks may have up to {max_bytes} bytes, not {len(value.value)}"
             )
         return value
 

@@ -94,7 +94,7 @@ class AutomaticStarts:
             workflow.every("0 8 * * 1-5", overlap="wait", catch_up="6h")
             ```
         """
-        made = schedule(
+        new_schedule = schedule(
             when,
             payload=payload,
             overlap=overlap,
@@ -103,8 +103,8 @@ class AutomaticStarts:
             ends=ends,
             runs=runs,
         )
-        self.schedules.append(made)
-        return made
+        self.schedules.append(new_schedule)
+        return new_schedule
 
     def on_event(
         self, emitter: Address | str, event: str, *topic_filters: TopicFilter, at_least: int = 0
@@ -129,13 +129,13 @@ class AutomaticStarts:
             workflow.on_event(token, "Transfer(address,address,uint256)", at_least=10**6)
             ```
         """
-        wanted = chain_event(emitter, event, *topic_filters)
-        assert isinstance(wanted, ChainEvent)
+        event_filter = chain_event(emitter, event, *topic_filters)
+        assert isinstance(event_filter, ChainEvent)
         if at_least:
             _check_amount(abi_signatures.event(event), len(topic_filters), at_least)
-            wanted = LargeEvent(wanted.emitter, wanted.topics, at_least)
-        self.awaited.append(wanted)
-        return wanted
+            event_filter = LargeEvent(event_filter.emitter, event_filter.topics, at_least)
+        self.awaited.append(event_filter)
+        return event_filter
 
     def after(
         self,
@@ -175,34 +175,34 @@ class AutomaticStarts:
             other = workflow
         else:
             other = workflow.name
-            if name not in [one.name for one in workflow.phases]:
+            if name not in [candidate.name for candidate in workflow.phases]:
                 raise DefinitionError(f"workflow {other!r} has no phase {name!r}.")
         where = f"after {other!r}"
-        found = AwaitedResult(
+        rule = AwaitedResult(
             other,
             name,
             None if creator is None else address(creator, where, "its creator"),
             None if state_machine is None else address(state_machine, where, "its state machine"),
         )
-        self.awaited_results.append(found)
-        return found
+        self.awaited_results.append(rule)
+        return rule
 
 
 def _check_amount(event: abi_signatures.EventSignature, filters: int, at_least: int) -> None:
     """Raise DefinitionError unless the event's first non-indexed parameter is a uint that can hold `at_least`."""
     arguments = event.arguments
-    if any(one.is_indexed for one in arguments):
-        plain = [one.type for one in arguments if not one.is_indexed]
+    if any(parameter.is_indexed for parameter in arguments):
+        unindexed = [parameter.type for parameter in arguments if not parameter.is_indexed]
     else:
         # Without `indexed` marks, any leading parameter may be indexed, so assume that the first uint is the amount.
-        may_be_plain = [one.type for one in arguments[filters : abi_signatures.MAX_INDEXED + 1]]
-        plain = [kind for kind in may_be_plain if UNSIGNED.fullmatch(kind)]
-    if not plain or not UNSIGNED.fullmatch(plain[0]):
+        candidates = [parameter.type for parameter in arguments[filters : abi_signatures.MAX_INDEXED + 1]]
+        unindexed = [kind for kind in candidates if UNSIGNED.fullmatch(kind)]
+    if not unindexed or not UNSIGNED.fullmatch(unindexed[0]):
         raise DefinitionError(
             f"`at_least` needs an unsigned number as the first argument of {event.signature} that is not indexed: "
             "remove it, and check the event in a handler."
         )
     try:
-        abi.encode(plain[:1], [at_least])
+        abi.encode(unindexed[:1], [at_least])
     except ValueError as error:
         raise DefinitionError(f"`at_least` of {event.signature}: {error}.") from error

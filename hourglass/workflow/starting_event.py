@@ -45,8 +45,8 @@ class AwaitedResult:
 
     def event(self, creator: Address, state_machine: Address) -> ResultEvent:
         """Build the log filter, using `creator` and `state_machine` as defaults."""
-        whose = origin_topics(self.creator or creator, self.workflow, self.phase)
-        return ResultEvent(self.state_machine or state_machine, (COMPLETED, ANY, ANY, *whose))
+        origin = origin_topics(self.creator or creator, self.workflow, self.phase)
+        return ResultEvent(self.state_machine or state_machine, (COMPLETED, ANY, ANY, *origin))
 
 
 def origin_topics(creator: Address, workflow: str, phase: str) -> tuple[bytes, bytes, bytes]:
@@ -139,8 +139,8 @@ class StartingEvent:
         Raises:
             ValueError: The event is not a workflow's result, or the result cannot be decoded as `kind`.
         """
-        found: T = value_type_of(kind, "the other phase").decode(self.raw_result)
-        return found
+        value: T = value_type_of(kind, "the other phase").decode(self.raw_result)
+        return value
 
     @property
     def raw_result(self) -> bytes:

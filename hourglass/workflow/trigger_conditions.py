@@ -243,10 +243,10 @@ class FilteredEvent(ChainEvent):
 
     def _accepts(self, event: SeenEvent) -> bool:
         assert self.where is not None, "`where` is only available in the handler process"
-        answer = self.where(*event.args(self.signature))
-        if not isinstance(answer, bool):
-            raise TriggerError(f"`where` of {self.signature!r} must return True or False, not {answer!r}.")
-        return answer
+        accepted = self.where(*event.args(self.signature))
+        if not isinstance(accepted, bool):
+            raise TriggerError(f"`where` of {self.signature!r} must return True or False, not {accepted!r}.")
+        return accepted
 
 
 @dataclass(frozen=True, slots=True)
@@ -280,8 +280,8 @@ class ResultDelivered:
         phase, chain_id = numbers[0] - PHASE_MARK if numbers else -1, numbers[1] if len(numbers) > 1 else None
         if not 0 <= phase <= UINT32_MAX or (chain_id is not None and not 0 < chain_id <= UINT64_MAX):
             return None
-        found = cls(PhaseIndex(phase), None if chain_id is None else ChainId(chain_id))
-        return found if found.event == event else None
+        delivery = cls(PhaseIndex(phase), None if chain_id is None else ChainId(chain_id))
+        return delivery if delivery.event == event else None
 
 
 @dataclass(frozen=True, slots=True)
@@ -345,16 +345,16 @@ Condition = (
 )
 
 
-def _require_whole(value: object, what: str, low: int, high: int, rule: str = "") -> None:
+def _require_whole(value: object, label: str, low: int, high: int, rule: str = "") -> None:
     if type(value) is not int:
-        raise TriggerError(f"{what} must be a whole number, not {value!r}.", rule)
+        raise TriggerError(f"{label} must be a whole number, not {value!r}.", rule)
     if not low <= value <= high:
-        raise TriggerError(f"{what} is {value}; it must be {low} to {high}.", rule)
+        raise TriggerError(f"{label} is {value}; it must be {low} to {high}.", rule)
 
 
-def _require_word(value: object, what: str) -> None:
+def _require_word(value: object, label: str) -> None:
     if not isinstance(value, bytes) or len(value) != WORD_BYTES:
-        raise TriggerError(f"{what} must have {WORD_BYTES} bytes, unlike {value!r}.")
+        raise TriggerError(f"{label} must have {WORD_BYTES} bytes, unlike {value!r}.")
 
 
 def _require_children(conditions: tuple[object, ...]) -> None:

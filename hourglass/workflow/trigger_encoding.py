@@ -156,7 +156,9 @@ def _encode(condition: Condition, budget: _Budget, depth: int) -> bytes:
             if isinstance(leaf, FilteredEvent):
                 raise TriggerError("a definition can't hold `where`: use it only in a phase's `when`.")
             kind = KIND_OF[type(leaf)]
-            params = abi.encode(LEAVES[kind].params, [getattr(leaf, one.name) for one in fields(leaf)])
+            params = abi.encode(
+                LEAVES[kind].params, [getattr(leaf, leaf_field.name) for leaf_field in fields(leaf)]
+            )
     return abi.encode(ENVELOPE, [int(kind), params])
 
 
@@ -252,9 +254,9 @@ def decode_filtered(encoded: bytes, places: bytes, dependencies: Iterable[PhaseI
 
 def filtered_event(condition: Condition, place: int) -> FilteredEvent:
     """Return the filtered event at leaf position `place`."""
-    found = tuple(leaves_of(condition))[place]
-    assert isinstance(found, FilteredEvent), "only filtered events are sent to the code"
-    return found
+    leaf = tuple(leaves_of(condition))[place]
+    assert isinstance(leaf, FilteredEvent), "only filtered events are sent to the code"
+    return leaf
 
 
 def _mapped(condition: Condition, change: Callable[[Condition], Condition]) -> Condition:

@@ -122,11 +122,11 @@ def _decided(condition: Condition, results: Mapping[PhaseIndex, bytes | None]) -
             opposite = _decided(child, results)
             return None if opposite is None else not opposite
         case AllOf(conditions):
-            found = {_decided(child, results) for child in conditions}
-            return False if False in found else None if None in found else True
+            outcomes = {_decided(child, results) for child in conditions}
+            return False if False in outcomes else None if None in outcomes else True
         case AnyOf(conditions):
-            found = {_decided(child, results) for child in conditions}
-            return True if True in found else None if None in found else False
+            outcomes = {_decided(child, results) for child in conditions}
+            return True if True in outcomes else None if None in outcomes else False
         case _:
             return None
 
@@ -169,12 +169,12 @@ def _is_approved(condition: MultiSig, facts: Facts, data: bytes, recover: Recove
         raise TriggerDataError(
             f"approvals must be at most {MAX_SIGNERS} signatures of {SIGNATURE_BYTES} bytes or contract approvals"
         )
-    before = b""
+    previous_signer = b""
     for signature in signatures:
         signer = recover(facts.approval_digest, with_standard_v(signature))
-        if signer is None or signer <= before or signer not in condition.signers:
+        if signer is None or signer <= previous_signer or signer not in condition.signers:
             return False
-        before = signer
+        previous_signer = signer
     return len(signatures) >= condition.required
 
 
@@ -248,8 +248,8 @@ def watched_data(
     `signer_of` is given, the approvals are filtered and sorted for each MULTI_SIG, so extra approvals are harmless.
     """
 
-    def data_of(one: Condition) -> bytes:
-        match one:
+    def data_of(node: Condition) -> bytes:
+        match node:
             case AllOf(conditions) | AnyOf(conditions):
                 return abi.encode(["bytes[]"], [[data_of(child) for child in conditions]])
             case Not(child):
@@ -260,12 +260,12 @@ def watched_data(
             case DataHash():
                 return value or b""
             case MultiSig():
-                usable = approvals if signer_of is None else _of_listed(one, approvals, signer_of)
+                usable = approvals if signer_of is None else _of_listed(node, approvals, signer_of)
                 return abi.encode(["bytes[]"], [tuple(usable)[:MAX_SIGNERS]]) if usable else b""
             case ChainEvent():
-                return log_of(one) or b""
+                return log_of(node) or b""
             case ResultDelivered():
-                return log_of(one.event) or b""
+                return log_of(node.event) or b""
             case _:
                 return b""
 

@@ -306,14 +306,14 @@ def chain_event(
         ```
     """
     try:
-        wanted = abi_signatures.event(event)
+        signature = abi_signatures.event(event)
     except ValueError as error:
         raise TriggerError(f"not an event signature: {error}.") from error
     contract = _address(emitter, "an event's emitter")
-    topics = (wanted.topic, *map(_topic, topic_filters))
+    topics = (signature.topic, *map(_topic, topic_filters))
     if where is None:
         return ChainEvent(contract, topics)
-    _check_where(where, wanted)
+    _check_where(where, signature)
     return FilteredEvent(contract, topics, event, where)
 
 
@@ -415,31 +415,31 @@ def _result(phase: PhaseReference[Any] | int | str, comparison: Comparison, valu
     )
 
 
-def _index(phase: PhaseReference[Any] | int | str, done: str) -> PhaseIndex:
+def _index(phase: PhaseReference[Any] | int | str, usage: str) -> PhaseIndex:
     if isinstance(phase, str):
-        raise TriggerError(f"use the phase itself whose result is {done}, not its name {phase!r}.")
+        raise TriggerError(f"use the phase itself whose result is {usage}, not its name {phase!r}.")
     return PhaseIndex(phase) if isinstance(phase, int) else phase.index
 
 
-def _bytes(value: bytes | str, what: str) -> bytes:
+def _bytes(value: bytes | str, label: str) -> bytes:
     if isinstance(value, str):
         digits = value.removeprefix("0x")
         try:
             raw = bytes.fromhex(digits)
             return Address.parse(f"0x{digits}") if len(raw) == ADDRESS_BYTES else raw
         except ChecksumError as error:
-            raise TriggerError(f"{what}: {error}.") from error
+            raise TriggerError(f"{label}: {error}.") from error
         except ValueError as error:
-            raise TriggerError(f"{what} must be hexadecimal with 0x, not {value!r}.") from error
+            raise TriggerError(f"{label} must be hexadecimal with 0x, not {value!r}.") from error
     if not isinstance(value, bytes):
-        raise TriggerError(f"{what} must be bytes or 0x text, not {value!r}.")
+        raise TriggerError(f"{label} must be bytes or 0x text, not {value!r}.")
     return bytes(value)
 
 
-def _address(value: bytes | str, what: str) -> Address:
-    raw = _bytes(value, what)
+def _address(value: bytes | str, label: str) -> Address:
+    raw = _bytes(value, label)
     if len(raw) != ADDRESS_BYTES:
-        raise TriggerError(f"{what} must be an address of {ADDRESS_BYTES} bytes, not {value!r}.")
+        raise TriggerError(f"{label} must be an address of {ADDRESS_BYTES} bytes, not {value!r}.")
     return Address(raw)
 
 

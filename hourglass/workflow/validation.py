@@ -103,11 +103,11 @@ def _check_phase(where: str, phase: PhaseDefinition) -> None:
 
 
 def _check_threshold(where: str, phase: PhaseDefinition) -> None:
-    least = 0 if PLANS[phase.phase_type].any_stake else 1
-    if not least <= phase.consensus_threshold <= MAX_THRESHOLD_BPS:
+    min_threshold = 0 if PLANS[phase.phase_type].any_stake else 1
+    if not min_threshold <= phase.consensus_threshold <= MAX_THRESHOLD_BPS:
         raise DefinitionError(
             f"{where}: its threshold is {phase.consensus_threshold} basis points; "
-            f"it must be {least} to {MAX_THRESHOLD_BPS} (100 %).",
+            f"it must be {min_threshold} to {MAX_THRESHOLD_BPS} (100 %).",
             "ThresholdOutOfRange",
         )
 
@@ -180,19 +180,23 @@ def _check_dependencies(where: str, index: int, phase: PhaseDefinition, phases: 
 def _check_acyclic(definition: WorkflowDefinition) -> None:
     stuck = _never_done(definition, lambda phase: phase.dependencies)
     if stuck:
-        circle = ", ".join(repr(definition.phases[index].name) for index in stuck)
-        raise DefinitionError(f"phases {circle} wait for each other in a cycle.", "DependencyCycle")
+        names = ", ".join(repr(definition.phases[index].name) for index in stuck)
+        raise DefinitionError(f"phases {names} wait for each other in a cycle.", "DependencyCycle")
 
 
 def _never_done(
     definition: WorkflowDefinition, needs: Callable[[PhaseDefinition], tuple[int, ...]]
 ) -> tuple[int, ...]:
     """Run Kahn's algorithm and return the phases that remain, which are in a cycle or depend on one."""
-    left = dict(enumerate(definition.phases))
-    while free := [index for index, phase in left.items() if not any(one in left for one in needs(phase))]:
-        for index in free:
-            del left[index]
-    return tuple(left)
+    remaining = dict(enumerate(definition.phases))
+    while ready := [
+        index
+        for index, phase in remaining.items()
+        if not any(dependency in remaining for dependency in needs(phase))
+    ]:
+        for index in ready:
+            del remaining[index]
+    return tuple(remaining)
 
 
 # ── Options ───────────────────────────────────────────────────────────────────────────────────────────
@@ -216,34 +220,36 @@ def _check_options(where: str, phase: PhaseDefinition) -> None:
 
 def _check_fallbacks(definition: WorkflowDefinition) -> None:
     phases = definition.phases
-    stands_in_for: dict[int, int] = {}
+    primary_of: dict[int, int] = {}
     for index, phase in enumerate(phases):
-        fallback, wanted = phase.options.fallback_phase, phase.fallback is not None
+        fallback, has_fallback = phase.options.fallback_phase, phase.fallback is not None
         where = _where(index, phase)
-        if (fallback and not wanted) or (wanted and (fallback == index or not 0 <= fallback < len(phases))):
+        if (fallback and not has_fallback) or (
+            has_fallback and (fallback == index or not 0 <= fallback < len(phases))
+        ):
             raise DefinitionError(
                 f"{where}: phase number {fallback} can't be its fallback.", "FallbackOutOfRange"
             )
-        if not wanted:
+        if not has_fallback:
             continue
         if set(phases[fallback].dependencies) != set(phase.dependencies):
             raise DefinitionError(
                 f"{where}: its fallback {phases[fallback].name!r} must have the same dependencies.",
                 "FallbackDependenciesDiffer",
             )
-        if fallback in stands_in_for:
+        if fallback in primary_of:
             raise DefinitionError(
                 f"{where}: {phases[fallback].name!r} is already the fallback of "
-                f"{phases[stands_in_for[fallback]].name!r}.",
+                f"{phases[primary_of[fallback]].name!r}.",
                 "FallbackShared",
             )
-        stands_in_for[fallback] = index
+        primary_of[fallback] = index
     for index, phase in enumerate(phases):
         for dependency in phase.dependencies:
-            if dependency in stands_in_for:
+            if dependency in primary_of:
                 raise DefinitionError(
                     f"{_where(index, phase)}: it depends on {phases[dependency].name!r}, a fallback. "
-                    f"Depend on {phases[stands_in_for[dependency]].name!r} instead, which has the "
+                    f"Depend on {phases[primary_of[dependency]].name!r} instead, which has the "
                     "fallback's result.",
                     "FallbackIsDependency",
                 )

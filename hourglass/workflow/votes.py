@@ -87,7 +87,8 @@ def tally_votes(observations: Sequence[Weighed[str]]) -> VoteTally:
         stake[vote.value] = stake.get(vote.value, 0) + vote.weight
     abstaining = stake.pop(ABSTAIN, 0)
     return VoteTally(
-        MappingProxyType({choice: StakeWeight(one) for choice, one in stake.items()}), StakeWeight(abstaining)
+        MappingProxyType({choice: StakeWeight(weight) for choice, weight in stake.items()}),
+        StakeWeight(abstaining),
     )
 
 
@@ -171,6 +172,6 @@ def vote_counts(*, choices: int) -> Reducer[list[int]]:
     return Reducer(f"vote_counts({choices})", count, tolerance=tolerance)
 
 
-def _check_range(what: str, value: object, least: int, most: int) -> None:
-    if type(value) is not int or not least <= value <= most:
-        raise DefinitionError(f"{what} must be a whole number from {least} to {most}, not {value!r}.")
+def _check_range(name: str, value: object, minimum: int, maximum: int) -> None:
+    if type(value) is not int or not minimum <= value <= maximum:
+        raise DefinitionError(f"{name} must be a whole number from {minimum} to {maximum}, not {value!r}.")
