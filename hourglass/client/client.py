@@ -171,7 +171,7 @@ class Client:
 
     @property
     def w3(self) -> "AsyncWeb3[Any]":
-        """The underlying `AsyncWeb3` instance, for other calls on the same chain. Raises ConfigError before connecting."""
+        """The underlying `AsyncWeb3`, for other calls on the same chain. Raises ConfigError if not connected."""
         if self._requests is None:
             raise ConfigError(Reason.INVALID_CONFIG, NOT_OPEN)
         return self._requests.w3

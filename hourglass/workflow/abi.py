@@ -177,7 +177,7 @@ def _after_spaces(text: str, offset: int) -> int:
     return offset
 
 
-# ── Tuples and arrays ──
+# ── Tuples and arrays ───────────────────────────────────────────────────────────────────────────────────
 
 
 class _Encoded(bytes):

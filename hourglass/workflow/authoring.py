@@ -682,7 +682,7 @@ def _check_when(when: When, mode: TriggerMode, where: str) -> None:
         ) from error
     if mode is TriggerMode.SOURCE:
         raise DefinitionError(
-            f"{where}: a function decides its condition, which operators call and a source can't: leave out "
+            f"{where}: a function decides its condition, and only operators can run that function: remove "
             '`triggered_by="source"`.'
         )
 

@@ -85,7 +85,7 @@ def _compiled(phase: Phase[Any], phases: Sequence[Phase[Any]]) -> PhaseDefinitio
 def _index(
     phase: Phase[Any], option: str, other: Phase[Any] | str, phases: Sequence[Phase[Any]]
 ) -> PhaseIndex:
-    """Return the index of the phase that `option` refers to, by name or by object. Raises DefinitionError if unknown."""
+    """Return the index of the phase that `option` refers to, by name or object. Raises DefinitionError if unknown."""
     for candidate in phases:
         if candidate is other or candidate.name == other:
             return candidate.index
@@ -139,8 +139,8 @@ def _check_condition(phase: Phase[Any], condition: Condition, definition: Workfl
             remote_chain_ids = {consumer.chain_id for consumer in candidate.remote_consumers}
             if awaited.chain_id is not None and awaited.chain_id not in remote_chain_ids:
                 raise DefinitionError(
-                    f"{message_prefix} on chain {awaited.chain_id}, but {candidate.name!r} has no consumer there: name one in its "
-                    f"`deliver_to`, as Consumer(…, chain_id={awaited.chain_id})."
+                    f"{message_prefix} on chain {awaited.chain_id}, but {candidate.name!r} has no consumer "
+                    f"there: name one in its `deliver_to`, as Consumer(…, chain_id={awaited.chain_id})."
                 )
             if awaited.chain_id is None and candidate_index not in definition.consumers:
                 hint = ": give it a `deliver_to`"

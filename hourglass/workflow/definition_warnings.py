@@ -161,7 +161,7 @@ def _reducer_any_stake(phase: Phase[Any]) -> Iterator[str]:
         yield tolerance.text
 
 
-# ── Missing results and mismatched types ──
+# ── Missing results and mismatched types ────────────────────────────────────────────────────────────────
 
 
 def _missing_results(

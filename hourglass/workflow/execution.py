@@ -139,7 +139,7 @@ class ExecutionState:
 
     @property
     def open_phases(self) -> tuple[PhaseIndex, ...]:
-        """The phases with an attempt in progress, including attempts past their deadline but not yet marked timed out."""
+        """The phases with an attempt in progress, including overdue attempts not yet marked as timed out."""
         if self.status is not ExecutionStatus.RUNNING:
             return ()
         return tuple(sorted(i for i, phase in self.phases.items() if phase.status in OPEN))

@@ -270,7 +270,7 @@ class History:
                 data = event.data
         return data
 
-    # ── Internals ──
+    # ── Internals ───────────────────────────────────────────────────────────────────────────────────────
 
     def _fold(self, execution_id: ExecutionId, events: list[Logged]) -> None:
         """Rebuild an execution's state by replaying its known events."""

@@ -60,7 +60,7 @@ def seconds(time: Duration, where: str, label: str) -> int:
 
 
 def known_options(given: Iterable[str], known: Collection[str], where: str) -> None:
-    """Raise DefinitionError for an unknown keyword option. Python does not check `Unpack[TypedDict]` keys at runtime."""
+    """Raise DefinitionError for an unknown keyword option. Python does not check `Unpack` keys at runtime."""
     for name in given:
         if name not in known:
             close = get_close_matches(name, known, 1)

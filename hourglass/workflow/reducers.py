@@ -140,7 +140,7 @@ def with_stake(observations: Sequence[Weighed[T]]) -> list[Weighed[T]]:
     return backed
 
 
-# ── Agreement on a value ──
+# ── Agreement on a value ────────────────────────────────────────────────────────────────────────────────
 
 
 @built_in("identical", Tolerance(Fraction(1)))
@@ -193,7 +193,7 @@ def _key(value: object) -> Hashable:
     return tuple(value) if isinstance(value, list) else value
 
 
-# ── Order statistics ──
+# ── Order statistics ────────────────────────────────────────────────────────────────────────────────────
 
 
 @built_in("median", any_stake_can("choose the result by splitting into many operators"))
@@ -235,7 +235,7 @@ def maximum(observations: Sequence[Weighed[Any]]) -> Any:
     return max(observation.value for observation in with_stake(observations))
 
 
-# ── Sums and means ──
+# ── Sums and means ──────────────────────────────────────────────────────────────────────────────────────
 
 
 @built_in("sum", any_stake_can("move the result without limit"))
@@ -292,7 +292,7 @@ def _checked(result: int) -> int:
     return result
 
 
-# ── Lists ──
+# ── Lists ───────────────────────────────────────────────────────────────────────────────────────────────
 
 
 @built_in("union", any_stake_can("add items"))

@@ -23,7 +23,7 @@ ALL_RUNS = 2**32 - 1
 
 
 class Overlap(IntEnum):
-    """The policy for an occurrence that is due while the previous execution is running. The values match the contract."""
+    """The policy for an occurrence that is due while the previous execution is running. Values match the contract."""
 
     SKIP = 0
     WAIT = 1

@@ -124,7 +124,7 @@ def series_of(inner: ValueType[T]) -> ValueType[Series[T]]:
     return ValueType(Series, layout, to_bytes, from_bytes)
 
 
-# ── Tick values ──
+# ── Tick values ─────────────────────────────────────────────────────────────────────────────────────────
 
 
 @dataclass(frozen=True, slots=True)
@@ -161,7 +161,7 @@ def decode_observations(
     return decoded
 
 
-# ── Tick schedules ──
+# ── Tick schedules ──────────────────────────────────────────────────────────────────────────────────────
 
 
 @dataclass(frozen=True, slots=True)

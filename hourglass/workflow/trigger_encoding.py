@@ -97,7 +97,7 @@ def _require_size(encoded: bytes) -> None:
         )
 
 
-# ── Leaf conditions ──
+# ── Leaf conditions ─────────────────────────────────────────────────────────────────────────────────────
 
 
 @dataclass(frozen=True, slots=True)
@@ -139,7 +139,7 @@ LEAVES: dict[TriggerConditionType, _Leaf] = {
 KIND_OF = {leaf.python_type: kind for kind, leaf in LEAVES.items()}
 
 
-# ── Encoding ──
+# ── Encoding ────────────────────────────────────────────────────────────────────────────────────────────
 
 
 def _encode(condition: Condition, budget: _Budget, depth: int) -> bytes:
@@ -166,7 +166,7 @@ def _encode_children(conditions: tuple[Condition, ...], budget: _Budget, depth: 
     return abi.encode(CHILDREN, [[_encode(child, budget, depth + 1) for child in conditions]])
 
 
-# ── Decoding ──
+# ── Decoding ────────────────────────────────────────────────────────────────────────────────────────────
 
 
 def _decode(data: bytes, dependencies: frozenset[int], budget: _Budget, depth: int) -> Condition:

@@ -56,7 +56,7 @@ a `string` or `bytes` parameter, pass its keccak256 hash.
 """
 
 
-# ── Constructors ──
+# ── Constructors ────────────────────────────────────────────────────────────────────────────────────────
 
 
 def always() -> Condition:
@@ -406,7 +406,7 @@ def condition_of(given: Condition | PhaseReference[bool]) -> Condition:
     return ResultCompare(given.index, Comparison.EQUAL, 1)
 
 
-# ── Argument conversion ──
+# ── Argument conversion ─────────────────────────────────────────────────────────────────────────────────
 
 
 def _result(phase: PhaseReference[Any] | int | str, comparison: Comparison, value: int) -> Condition:

@@ -68,7 +68,7 @@ def _check_name(where: str, name: str, rule: str) -> None:
         )
 
 
-# ── Checks of a single phase ──
+# ── Checks of a single phase ────────────────────────────────────────────────────────────────────────────
 
 
 def _check_phase(where: str, phase: PhaseDefinition) -> None:
@@ -147,7 +147,7 @@ def _check_trigger(where: str, phase: PhaseDefinition) -> None:
         raise DefinitionError(f"{where}: {error.detail}", error.rule) from error
 
 
-# ── Checks across phases ──
+# ── Checks across phases ────────────────────────────────────────────────────────────────────────────────
 
 
 def _check_names(phases: tuple[PhaseDefinition, ...]) -> None:

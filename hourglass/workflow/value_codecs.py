@@ -67,7 +67,7 @@ class ValueType(Generic[T]):
 
 
 def type_name(value: object) -> str:
-    """Return the name of the value's type, qualified unless it is built in, so that `numpy.bool` differs from `bool`."""
+    """Return the name of the value's type, qualified unless built in, so that `numpy.bool` differs from `bool`."""
     kind = type(value)
     return kind.__name__ if kind.__module__ == "builtins" else f"{kind.__module__}.{kind.__name__}"
 
@@ -82,7 +82,7 @@ def in_int256(value: int) -> bool:
     return -(1 << (INT_BITS - 1)) <= value < 1 << (INT_BITS - 1)
 
 
-# ── Scalar types ──
+# ── Scalar types ────────────────────────────────────────────────────────────────────────────────────────
 
 
 def _int_to_bytes(value: int) -> bytes:
@@ -158,7 +158,7 @@ BYTES_LIST: ValueType[list[bytes]] = _list_type(list[bytes], "bytes[]", BYTES)
 TEXTS: ValueType[list[str]] = _list_type(list[str], "string[]", TEXT)
 
 
-# ── Codec lookup ──
+# ── Codec lookup ────────────────────────────────────────────────────────────────────────────────────────
 
 VALUE_TYPES: dict[object, ValueType[Any]] = {
     kind.python_type: kind for kind in (INT, BOOL, TEXT, BYTES, INTS, BYTES_LIST, TEXTS)
@@ -166,7 +166,7 @@ VALUE_TYPES: dict[object, ValueType[Any]] = {
 
 
 def value_type_of(python_type: object, where: str) -> ValueType[Any]:
-    """Return the codec for a handler's return annotation. Raises DefinitionError, prefixed by `where`, if unsupported."""
+    """Return the codec for a handler's return annotation. Raises DefinitionError if the type is unsupported."""
     # Compare instead of looking up the key, because an annotation may be unhashable.
     for known, value_type in VALUE_TYPES.items():
         if python_type == known:

@@ -43,7 +43,7 @@ ENVIRONMENT = CodeRule(
     "read it in an earlier coordination phase, or put the value into the code",
 )
 HASH = CodeRule("hash", "differs between processes", "use `hashlib`")
-SET_ORDER = CodeRule("set_order", "has another order in each process", "use `sorted(…)`")
+SET_ORDER = CodeRule("set_order", "has a different order in each process", "use `sorted(…)`")
 OPERATOR = CodeRule("operator", "differs between machines", "keep it out of the result")
 UNDEFINED = CodeRule(
     "undefined", "is not defined, so the handler fails there", "correct its spelling, or import it"

@@ -97,7 +97,7 @@ def _edges(definition: WorkflowDefinition) -> Iterator[DiagramEdge]:
             yield DiagramEdge(index, fallback, True)
 
 
-# ── Node labels ──
+# ── Node labels ─────────────────────────────────────────────────────────────────────────────────────────
 
 
 def _lines(phase: PhaseDefinition) -> Iterator[str]:

@@ -117,4 +117,4 @@ async def test_another_definition_is_not_started(world: ChainUnderTest) -> None:
         with pytest.raises(ConfigError) as outdated:
             await client.execute(oracle)
     assert (unregistered.value.reason, outdated.value.reason) == (Reason.UNKNOWN_NAME, Reason.UNKNOWN_NAME)
-    assert "register this one" in str(outdated.value)
+    assert "register the workflow first" in str(outdated.value)

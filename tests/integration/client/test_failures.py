@@ -92,7 +92,7 @@ async def test_a_phase_of_another_workflow_or_version_is_refused(
     with pytest.raises(ConfigError, match="'first' is not a phase of 'oracle'"):
         await execution.result(first)
     moved = oracle.with_operator_sets({SET: 2})
-    with pytest.raises(ConfigError, match="runs another version"):
+    with pytest.raises(ConfigError, match="runs a different version"):
         await client.execution(moved, str(execution)).result(moved.phases[0])
     await certify(world, execution)
     assert await execution.result(agree) == 4_998

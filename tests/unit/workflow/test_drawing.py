@@ -139,7 +139,7 @@ def test_a_phase_s_type_set_threshold_timeout_ticks_attempts_and_condition_are_s
             "66.67 % of stake, 1 min",
             "once the price is above 5000, says a source",
             "otherwise skipped",
-            "on failure: go on without it",
+            "on failure: continue",
         ),
         "sum up": ("AGGREGATION, set 1", "66.67 % of stake, 1 min", "at least 700 stake"),
     }

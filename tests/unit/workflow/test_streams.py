@@ -70,8 +70,8 @@ def test_the_definition_tells_aggregators_when_feeds_get_a_value() -> None:
 @pytest.mark.parametrize(
     ("options", "words"),
     [
-        ({"deliver_to": FEED}, "say when its feeds get a value"),
-        ({"deliver_when": "0.5%"}, "say when its feeds get a value"),
+        ({"deliver_to": FEED}, "set when its feeds are updated"),
+        ({"deliver_when": "0.5%"}, "set when its feeds are updated"),
         ({"deliver_when": RULE, "keep": "all"}, 'for phases with keep="latest"'),
     ],
 )

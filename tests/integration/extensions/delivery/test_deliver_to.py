@@ -115,7 +115,7 @@ def test_each_chain_has_one_contract() -> None:
             oracle(given, None)
     with pytest.raises(DefinitionError, match="only a consumer on another chain"):
         oracle(Consumer(FEED, confirmations=5), None)
-    with pytest.raises(DefinitionError, match="a chain id counts from 1"):
+    with pytest.raises(DefinitionError, match="a chain ID must be at least 1"):
         oracle(Consumer(FEED, chain_id=0), None)
 
 
