@@ -55,21 +55,21 @@ class Connection:
 
     async def until(self, read: Callable[[], Awaitable[T | None]]) -> T:
         """Poll `read` until it returns a value other than None, retrying transient RPC errors with backoff."""
-        pause = self.poll_interval_s
+        delay_s = self.poll_interval_s
         while True:
             try:
-                found = await read()
+                value = await read()
             except ChainError as error:
                 if error.reason not in PASSES:
                     raise
-                if pause == self.poll_interval_s:
+                if delay_s == self.poll_interval_s:
                     log.warning("client waits for the chain", reason=error.reason.code, detail=error.detail)
-                pause = min(2 * pause, max(RETRY_CEILING_S, self.poll_interval_s))
+                delay_s = min(2 * delay_s, max(RETRY_CEILING_S, self.poll_interval_s))
             else:
-                if found is not None:
-                    return found
-                pause = self.poll_interval_s
-            await asyncio.sleep(pause)
+                if value is not None:
+                    return value
+                delay_s = self.poll_interval_s
+            await asyncio.sleep(delay_s)
 
 
 @dataclass(frozen=True, slots=True)
