@@ -1,4 +1,4 @@
-"""What the functions of the contracts do and require, as their sources say it."""
+"""Generates the contract function reference from the ABIs and the NatSpec comments in the Solidity sources."""
 
 import json
 import re
@@ -16,32 +16,33 @@ CONTRACT = re.compile(r"contract (\w+)")
 FUNCTION = re.compile(
     r"(?:function (\w+)\(|[\w\[\]() =>.]+ public (?:constant |immutable |override )*(\w+)\b)"
 )
-LEFT_OUT = re.compile(r"MAX_\w+|\w+_(?:TYPEHASH|GAS|ROLE|VERSION)|proxiableUUID|supportsInterface")
-"""Constants, and what nobody calls by hand."""
-UNDESCRIBED = {
-    "grantRole": "Gives a role.",
-    "revokeRole": "Takes a role.",
-    "renounceRole": "Gives up a role of the caller's own.",
-    "setLimits": "Sets what the schedule may spend, and how often it still runs.",
-    "veto": "Keeps a proposal from being executed. For the owner.",
-    "upgradeToAndCall": "Replaces the code behind the proxy, and calls the new one with `data`, if there is any.",
+OMITTED_FUNCTIONS = re.compile(r"MAX_\w+|\w+_(?:TYPEHASH|GAS|ROLE|VERSION)|proxiableUUID|supportsInterface")
+"""Matches constant getters and introspection functions, which the page omits."""
+FALLBACK_DESCRIPTIONS = {
+    "grantRole": "Grants a role to an account.",
+    "revokeRole": "Revokes a role from an account.",
+    "renounceRole": "Removes a role from the caller.",
+    "setLimits": "Sets the schedule's spending limits and its remaining number of runs.",
+    "veto": "Prevents a proposal from being executed. Only the owner may call it.",
+    "upgradeToAndCall": "Upgrades the proxy's implementation, then calls it with `data` unless `data` is empty.",
 }
-"""What functions do whose source does not say: most are OpenZeppelin's."""
+"""Descriptions of functions without NatSpec in a section's sources. Most are inherited from OpenZeppelin."""
 
 INTRODUCTION = """\
-What each function does, and what it requires, with the [error](errors.md) that answers otherwise. Which contract is for
-what, and who has which role: [contracts.md](../contracts.md). Limits: [phases.md](phases.md#limits).
+This page lists the functions of each contract and their requirements. A call that violates a requirement reverts with
+the listed [error](errors.md). For each contract's purpose and roles, see [Contracts](../contracts.md). For numeric
+limits, see [Limits](phases.md#limits).
 """
 
 
 @dataclass(frozen=True, slots=True)
 class Section:
-    """A contract, with the sources that describe its functions."""
+    """A section of the page: a contract and the source files whose NatSpec documents its functions."""
 
     contract: str
     sources: tuple[str, ...]
-    other_than: str = ""
-    """A contract of the page whose functions it also has: they are not listed again."""
+    base_contract: str = ""
+    """Another contract on the page whose functions this contract shares. Shared functions are not repeated."""
 
 
 RESULTS = ("CertifiedResults.sol", "ConsumerCalls.sol")
@@ -89,68 +90,78 @@ SECTIONS = (
 
 
 @dataclass(frozen=True, slots=True)
-class Words:
-    """What a source says of a function or a contract."""
+class NatSpec:
+    """The parsed NatSpec comment of a function or contract."""
 
-    does: str
+    description: str
     requires: str = ""
     title: str = ""
 
 
 def page() -> str:
-    """docs/reference/contracts.md."""
-    lines = [NOTE + "# Functions of the contracts\n", INTRODUCTION]
+    """Render docs/reference/contracts.md."""
+    lines = [NOTE + "# Contract functions\n", INTRODUCTION]
     for section in SECTIONS:
-        lines += [f"## {section.contract}\n", *_about(section.contract), *_functions(section)]
+        lines += [
+            f"## {section.contract}\n",
+            *_render_overview(section.contract),
+            *_render_functions(section),
+        ]
     return "\n".join(lines)
 
 
-def _about(contract: str) -> Iterator[str]:
-    """What it is for, and what it is deployed with."""
+def _render_overview(contract: str) -> Iterator[str]:
+    """Yield a contract's title, description and constructor signature."""
     (path,) = SOURCES.rglob(f"{contract}.sol")
-    words = dict(_described(path, CONTRACT))[contract]
-    yield words.title + ".\n"
-    yield words.does + "\n"
-    made = [one for one in _entries(contract) if one["type"] == "constructor"]
-    if made and made[0]["inputs"]:
-        yield f"Constructor: `{contract}{_arguments(made[0])}`\n"
+    natspec = dict(_read_natspec(path, CONTRACT))[contract]
+    yield natspec.title + ".\n"
+    yield natspec.description + "\n"
+    constructors = [entry for entry in _load_abi(contract) if entry["type"] == "constructor"]
+    if constructors and constructors[0]["inputs"]:
+        yield f"Constructor: `{contract}{_arguments(constructors[0])}`\n"
 
 
-def _functions(section: Section) -> Iterator[str]:
-    """Raises LookupError for a function that changes something and that nobody describes."""
-    known = {name: words for source in section.sources for name, words in _described(SOURCES / source)}
-    others = {one["name"] for one in _abi(section.other_than)} if section.other_than else set()
-    rows, plain = [], []
-    for function in _abi(section.contract):
+def _render_functions(section: Section) -> Iterator[str]:
+    """Yield a contract's function table. Raises LookupError if a state-changing function is undocumented."""
+    known = {name: natspec for source in section.sources for name, natspec in _read_natspec(SOURCES / source)}
+    shared = (
+        {entry["name"] for entry in _listed_functions(section.base_contract)}
+        if section.base_contract
+        else set()
+    )
+    rows, undocumented_views = [], []
+    for function in _listed_functions(section.contract):
         name = function["name"]
-        if name in others:
+        if name in shared:
             continue
-        words = known.get(name) or Words(UNDESCRIBED.get(name, ""))
-        if words.does:
-            rows.append((f"`{_signature(function)}`", words.does, words.requires))
-        elif _only_reads(function):
-            plain.append(f"`{_signature(function)}`")
+        natspec = known.get(name) or NatSpec(FALLBACK_DESCRIPTIONS.get(name, ""))
+        if natspec.description:
+            rows.append((f"`{_signature(function)}`", natspec.description, natspec.requires))
+        elif _is_read_only(function):
+            undocumented_views.append(f"`{_signature(function)}`")
         else:
             raise LookupError(f"{section.contract}.{name} has no @notice in {', '.join(section.sources)}.")
-    yield from table(("function", "does", "requires"), rows)
-    if plain:
-        yield f"Also: {', '.join(plain)}.\n"
+    yield from table(("Function", "Description", "Requirements"), rows)
+    if undocumented_views:
+        yield f"Other read-only functions: {', '.join(undocumented_views)}.\n"
 
 
-def _abi(contract: str) -> list[dict[str, Any]]:
-    """Its functions but for constants, those that change something first."""
+def _listed_functions(contract: str) -> list[dict[str, Any]]:
+    """Return the ABI entries of a contract's listed functions, with state-changing functions first."""
     functions = [
-        one for one in _entries(contract) if one["type"] == "function" and not LEFT_OUT.fullmatch(one["name"])
+        entry
+        for entry in _load_abi(contract)
+        if entry["type"] == "function" and not OMITTED_FUNCTIONS.fullmatch(entry["name"])
     ]
-    return sorted(functions, key=_only_reads)
+    return sorted(functions, key=_is_read_only)
 
 
-def _entries(contract: str) -> list[dict[str, Any]]:
+def _load_abi(contract: str) -> list[dict[str, Any]]:
     entries: list[dict[str, Any]] = json.loads((ABIS / f"{contract}.json").read_text("utf-8"))["abi"]
     return entries
 
 
-def _only_reads(function: dict[str, Any]) -> bool:
+def _is_read_only(function: dict[str, Any]) -> bool:
     return function["stateMutability"] in ("view", "pure")
 
 
@@ -160,17 +171,23 @@ def _signature(function: dict[str, Any]) -> str:
 
 
 def _arguments(function: dict[str, Any]) -> str:
-    shown = (f"{_type(one)} {one['name'].rstrip('_')}".strip() for one in function["inputs"])
-    return f"({', '.join(shown)})"
+    parameters = (
+        f"{_type(parameter)} {parameter['name'].rstrip('_')}".strip() for parameter in function["inputs"]
+    )
+    return f"({', '.join(parameters)})"
 
 
 def _type(argument: dict[str, Any]) -> str:
-    """A structure's own name, where the ABI has it."""
-    named = argument.get("internalType", argument["type"])
-    return re.split(r"[ .]", named)[-1] if named.startswith(("struct", "enum")) else str(argument["type"])
+    """Return a parameter's type, using the struct or enum name if the ABI has one."""
+    internal_type = argument.get("internalType", argument["type"])
+    return (
+        re.split(r"[ .]", internal_type)[-1]
+        if internal_type.startswith(("struct", "enum"))
+        else str(argument["type"])
+    )
 
 
-def _described(path: Path, declared_by: re.Pattern[str] = FUNCTION) -> Iterator[tuple[str, Words]]:
+def _read_natspec(path: Path, declared_by: re.Pattern[str] = FUNCTION) -> Iterator[tuple[str, NatSpec]]:
     comment: list[str] = []
     for line in map(str.strip, path.read_text("utf-8").splitlines()):
         if line.startswith("///"):
@@ -178,24 +195,24 @@ def _described(path: Path, declared_by: re.Pattern[str] = FUNCTION) -> Iterator[
             continue
         declared = declared_by.match(line)
         if declared is not None and comment:
-            yield next(filter(None, declared.groups())), _words(comment)
+            yield next(filter(None, declared.groups())), _parse_natspec(comment)
         comment = []
 
 
-def _words(comment: list[str]) -> Words:
-    """From a comment's tags: notice, parameters and what it returns; requirements may stand below any tag."""
-    does, requires, title, other = list[str](), list[str](), list[str](), list[str]()
-    sections = {"@notice": does, "@title": title}
-    current = does
+def _parse_natspec(comment: list[str]) -> NatSpec:
+    """Parse the lines of a NatSpec comment. A "Requirements:" paragraph may follow any tag."""
+    description, requires, title, other = list[str](), list[str](), list[str](), list[str]()
+    sections = {"@notice": description, "@title": title}
+    current = description
     for line in comment:
         tag, _, rest = line.partition(" ")
         if tag in ("@param", "@return"):
             name, _, rest = rest.partition(" ")
             returns = "Returns " if tag == "@return" else ""
-            current, line = does, f"{returns}`{name}`: {rest}"
+            current, line = description, f"{returns}`{name}`: {rest}"
         elif tag.startswith("@"):
             current, line = sections.get(tag, other), rest
         elif line.startswith("Requirements:"):
             current, line = requires, line.removeprefix("Requirements:")
         current.append(line.strip())
-    return Words(" ".join(does).strip(), " ".join(requires).strip(), " ".join(title).strip())
+    return NatSpec(" ".join(description).strip(), " ".join(requires).strip(), " ".join(title).strip())

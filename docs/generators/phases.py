@@ -1,4 +1,4 @@
-"""Phase types, statuses and what follows what: the tables that the contract, agents and aggregators go by."""
+"""Generates the reference page for phase types, statuses, failure policies and limits."""
 
 from collections.abc import Iterator, Mapping
 from enum import IntEnum
@@ -10,7 +10,7 @@ from aggregator import session_driver as driver
 from generators.prose import NOTE, table
 from hourglass.cli.config.schema import attribute_words, one_line
 from hourglass.testing.fakes.chain import calls as memory_performance
-from hourglass.testing.fakes.chain.after_deadline import AfterDeadline, after_deadline
+from hourglass.testing.fakes.chain.after_deadline import AfterDeadline
 from hourglass.workflow import definition, execution, series, tick_clock, validation
 from hourglass.workflow.definition import FailurePolicy, TriggerMode
 from hourglass.workflow.execution import EXECUTION_TRANSITIONS, TRANSITIONS, ExecutionStatus, PhaseStatus
@@ -19,62 +19,72 @@ from messages import fields, wire
 
 S = TypeVar("S", PhaseStatus, ExecutionStatus)
 LIMITS: tuple[tuple[ModuleType, str, str], ...] = (
-    (validation, "MAX_NAME_BYTES", "name of a workflow or phase, in bytes; at least 1"),
-    (definition, "MAX_PHASES", "phases of a workflow; at least 1"),
-    (validation, "MAX_METADATA_BYTES", "metadata of a phase, in bytes"),
-    (validation, "MAX_TIMEOUT_S", "timeout of a phase, and interval between ticks, in seconds; at least 1"),
-    (validation, "MAX_EXECUTION_TIMEOUT_S", "overall timeout of an execution, in seconds; 0: none"),
-    (validation, "MAX_THRESHOLD_BPS", "threshold, in basis points; 0 only where any stake may suffice"),
-    (validation, "MAX_ATTEMPTS", "attempts of a phase; 0 counts as 1"),
-    (series, "MAX_TICKS", "ticks of a CONTINUOUS phase"),
-    (memory_performance, "MAX_TRIGGERS", "trigger sources of a workflow's own"),
-    (definition, "MAX_PAYLOAD_BYTES", "payload of an execution, in bytes"),
-    (definition, "MAX_TRIGGER_DATA_BYTES", "data of a trigger, in bytes"),
-    (definition, "MAX_RESULT_BYTES", "result of a phase, in bytes"),
-    (definition, "MAX_STORED_RESULT_BYTES", "result whose bytes the contract stores, in bytes"),
-    (definition, "MAX_OBSERVATION_BYTES", "observation, and a tick's value, in bytes"),
-    (wire, "MAX_MESSAGE_BYTES", "message on the bus, in bytes"),
-    (fields, "MAX_OPERATORS", "operators in a set"),
-    (duty, "MAX_ROUNDS_ANSWERED", "rounds whose attestations an agent says again"),
+    (validation, "MAX_NAME_BYTES", "Workflow or phase name, in bytes (minimum 1)"),
+    (definition, "MAX_PHASES", "Phases per workflow (minimum 1)"),
+    (validation, "MAX_METADATA_BYTES", "Phase metadata, in bytes"),
+    (validation, "MAX_TIMEOUT_S", "Phase timeout or tick interval, in seconds (minimum 1)"),
+    (validation, "MAX_EXECUTION_TIMEOUT_S", "Execution timeout, in seconds (0 means no limit)"),
+    (
+        validation,
+        "MAX_THRESHOLD_BPS",
+        "Threshold, in basis points (0 only for CONTINUOUS and CONDITIONAL phases)",
+    ),
+    (validation, "MAX_ATTEMPTS", "Attempts per phase"),
+    (series, "MAX_TICKS", "Ticks of a CONTINUOUS phase that is not a stream"),
+    (memory_performance, "MAX_TRIGGERS", "Trigger sources per workflow"),
+    (definition, "MAX_PAYLOAD_BYTES", "Execution payload, in bytes"),
+    (definition, "MAX_TRIGGER_DATA_BYTES", "Trigger data, in bytes"),
+    (definition, "MAX_RESULT_BYTES", "Phase result, in bytes"),
+    (definition, "MAX_STORED_RESULT_BYTES", "Result that the contract stores in full, in bytes"),
+    (definition, "MAX_OBSERVATION_BYTES", "Observation or tick value, in bytes"),
+    (wire, "MAX_MESSAGE_BYTES", "Message on the message bus, in bytes"),
+    (fields, "MAX_OPERATORS", "Operators per operator set"),
+    (duty, "MAX_ROUNDS_ANSWERED", "Recent rounds for which an agent resends its attestations"),
     (
         driver,
         "MAX_WAITING_BYTES",
-        "bytes of one operator's answers that wait for one of an aggregator's sessions",
+        "Queued responses per operator and aggregator session, in bytes",
     ),
 )
-"""Where each is defined, and of what it is the most. Those of conditions are on their own page."""
+"""The module, constant name and description of each limit. Limits on trigger conditions are on the triggers page."""
 
 INTRODUCTION = """\
-How to write them: [write-a-workflow.md](../developers/write-a-workflow.md). What travels:
-[protocol.md](../protocol.md).
+This page lists the phase types, the statuses of phases and executions, and the limits that the contracts and nodes
+enforce. To define phases, see [Write a workflow](../developers/write-a-workflow.md). For the messages that nodes
+exchange, see the [protocol](../protocol.md).
 """
 COLUMNS = (
-    "type",
-    "what the operators do",
-    "what is signed",
-    "observe and propose first",
-    "ticks",
-    "gate",
-    "threshold 0",
+    "Type",
+    "Operators",
+    "Signed value",
+    "Proposal rounds",
+    "Ticks",
+    "Trigger condition",
+    "Allows threshold 0",
 )
 COMPUTED = """\
-A phase whose status is {open} counts as TIMED_OUT from the second after its deadline, told to the contract or not. One
-without another attempt stays so.
+A phase that is {open} counts as TIMED_OUT from the second after its deadline, even before the
+contract records the timeout. The phase stays TIMED_OUT unless another attempt follows.
 """
 TIME = """\
-Deadlines follow block timestamps: a result counts if it is mined in a block that is no later than its phase's deadline.
+Deadlines use block timestamps. The contract accepts a result only in a block whose timestamp is at or before the
+phase's deadline.
 
-Ticks do not wait for blocks. Each is due at a fixed distance from the phase's start, and operators observe it when the
-clocks of their machines say so. The chain corrects a clock that is behind the newest block, or more than {lead} s ahead
-of it. Operators take a tick from {tolerance} s before it is due until {tolerance} s after it closes, and later as long
-as no block says that it is over. A handler reads the chain as of the newest block: on blocks of 12 s, two ticks that
-are 6 s apart may see the same state.
+Ticks do not wait for blocks. Each tick is due at a fixed offset from the phase's start, and operators make their
+observations according to their local clocks. If a node's clock is behind the head block's timestamp, or more than
+{lead} s ahead of it, the node uses a time derived from that block instead. Operators accept a tick from {tolerance} s
+before it is due until {tolerance} s after it closes, and also later, as long as no block timestamp shows that the tick
+has closed. A handler reads the chain at the head block, so with 12 s blocks, two ticks that are 6 s apart may see the
+same state.
 """
-TOLD = "Anybody tells the contract by `checkPhaseTimeout`; aggregators do.\n"
+AFTER_DEADLINE = """\
+Any account can call `checkPhaseTimeout` after a phase's deadline, and aggregators do so automatically. The contract
+then applies the first matching rule:
+"""
 
 
 def page() -> str:
-    """docs/reference/phases.md."""
+    """Render docs/reference/phases.md."""
     lines = [
         NOTE + "# Phase types, statuses and limits\n",
         INTRODUCTION,
@@ -87,46 +97,46 @@ def page() -> str:
                 f"{kind.value} {kind.name}",
                 plan.work,
                 plan.signs,
-                *map(_yes, (plan.observes, plan.ticks, plan.gated, plan.any_stake)),
+                *map(_format_flag, (plan.observes, plan.ticks, plan.gated, plan.any_stake)),
             )
             for kind, plan in PLANS.items()
         ),
     )
     lines += [
-        'A threshold of 0, `"none"` in Python, asks for any positive stake.\n',
+        'With a threshold of 0 (`"none"` in Python), any positive stake is a quorum.\n',
         "## Time\n",
         TIME.format(lead=tick_clock.LEAD_S, tolerance=tick_clock.TOLERANCE_S),
-        "## A phase's statuses\n",
+        "## Phase statuses\n",
     ]
-    lines += _diagram(TRANSITIONS, PhaseStatus.PENDING)
-    lines += table(("number", "status", "meaning"), _members(PhaseStatus))
+    lines += _state_diagram(TRANSITIONS, PhaseStatus.PENDING)
+    lines += table(("Value", "Status", "Description"), _enum_rows(PhaseStatus))
     lines += [
         COMPUTED.format(open=" or ".join(sorted(status.name for status in execution.OPEN))),
-        "## An execution's statuses\n",
+        "## Execution statuses\n",
     ]
-    lines += _diagram(EXECUTION_TRANSITIONS, ExecutionStatus.NONE)
-    lines += table(("number", "status", "meaning"), _members(ExecutionStatus))
+    lines += _state_diagram(EXECUTION_TRANSITIONS, ExecutionStatus.NONE)
+    lines += table(("Value", "Status", "Description"), _enum_rows(ExecutionStatus))
     lines += [
         "## After a missed deadline\n",
-        f"{one_line(after_deadline.__doc__).partition('.')[0]}. {TOLD}",
-        *(f"{place}. **{one.name}**: {one.value}." for place, one in enumerate(AfterDeadline, 1)),
+        AFTER_DEADLINE,
+        *(f"{number}. **{rule.name}**: {rule.value}." for number, rule in enumerate(AfterDeadline, 1)),
         "",
         "## Failure policies\n",
         f"{one_line(FailurePolicy.__doc__)}\n",
     ]
-    lines += table(("number", "policy", "meaning"), _members(FailurePolicy))
-    lines += ["## Who opens a gate\n", f"{one_line(TriggerMode.__doc__)}\n"]
-    lines += table(("number", "mode", "meaning"), _members(TriggerMode))
+    lines += table(("Value", "Policy", "Description"), _enum_rows(FailurePolicy))
+    lines += ["## Trigger modes\n", f"{one_line(TriggerMode.__doc__)}\n"]
+    lines += table(("Value", "Mode", "Description"), _enum_rows(TriggerMode))
     lines += ["## Limits\n"]
-    lines += table(("of", "at most", "why", "name"), _limits())
+    lines += table(("Limit", "Maximum", "Notes", "Constant"), _limit_rows())
     return "\n".join(lines)
 
 
-def _yes(holds: bool) -> str:
-    return "yes" if holds else "–"
+def _format_flag(flag: bool) -> str:
+    return "yes" if flag else "–"
 
 
-def _diagram(steps: Mapping[S, frozenset[S]], first: S) -> list[str]:
+def _state_diagram(steps: Mapping[S, frozenset[S]], first: S) -> list[str]:
     ends: list[S] = [before for before, after in steps.items() if not after]
     return [
         "```mermaid",
@@ -142,12 +152,12 @@ def _diagram(steps: Mapping[S, frozenset[S]], first: S) -> list[str]:
     ]
 
 
-def _members(statuses: type[IntEnum]) -> Iterator[tuple[object, ...]]:
-    words = attribute_words(statuses)
-    for one in statuses:
-        yield one.value, one.name, words.get(one.name, "As its name says.")
+def _enum_rows(enum: type[IntEnum]) -> Iterator[tuple[object, ...]]:
+    descriptions = attribute_words(enum)
+    for member in enum:
+        yield member.value, member.name, descriptions[member.name]
 
 
-def _limits() -> Iterator[tuple[str, ...]]:
-    for module, name, what in LIMITS:
-        yield what, f"{getattr(module, name):,}", attribute_words(module).get(name, ""), f"`{name}`"
+def _limit_rows() -> Iterator[tuple[str, ...]]:
+    for module, name, description in LIMITS:
+        yield description, f"{getattr(module, name):,}", attribute_words(module).get(name, ""), f"`{name}`"

@@ -1,4 +1,4 @@
-"""What the generated pages are written with."""
+"""Markdown helpers shared by the documentation generators."""
 
 from collections.abc import Iterable, Sequence
 
@@ -6,11 +6,11 @@ NOTE = "<!-- Written by docs/generate.py from the code: change the code, then ru
 
 
 def table(head: Sequence[str], rows: Iterable[Sequence[object]]) -> list[str]:
-    """A Markdown table and the empty line after it."""
+    """Return the lines of a Markdown table, followed by a blank line."""
     return [
         f"| {' | '.join(head)} |",
         f"|{'---|' * len(head)}",
-        *(f"| {' | '.join(_cell(one) for one in row)} |" for row in rows),
+        *(f"| {' | '.join(_cell(value) for value in row)} |" for row in rows),
         "",
     ]
 
@@ -20,5 +20,5 @@ def _cell(value: object) -> str:
 
 
 def linked(module_file: str) -> str:
-    """A link from docs/reference to a file of the project."""
+    """Return a Markdown link from a page in docs/reference to a file in the repository."""
     return f"[{module_file.rpartition('/')[2]}](../../{module_file})"

@@ -1,34 +1,48 @@
-"""What programs import: classes and functions in the words of their docstrings."""
+"""Generates the Python API reference from signatures and docstrings.
+
+`tests/surface` reads the page: each backticked level-3 heading publishes that name from the section's module.
+"""
 
 import inspect
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from dataclasses import dataclass, fields, is_dataclass
 from typing import Any
 
 import hourglass
+from generators.docstrings import parse_docstring, render_function, render_signature
 from generators.prose import NOTE, table
 from hourglass import client
-from hourglass.cli.config.schema import attribute_words, one_line
+from hourglass.cli.config.schema import attribute_words
 from hourglass.testing import handlers, network, story
+from hourglass.workflow.starting_event import StartingEvent
 
 
 @dataclass(frozen=True, slots=True)
 class Section:
-    """Some names that are imported from one module."""
+    """A section of the page, with classes and functions that are imported from the same module."""
 
     title: str
     module: str
-    names: tuple[Any, ...]
+    objects: tuple[Any, ...]
+    unexported: tuple[type, ...] = ()
+    """Classes whose instances users receive, but which the module does not export."""
 
 
 SECTIONS = (
     Section(
-        "Workflows",
+        "Defining workflows",
         "hourglass",
-        (hourglass.Workflow, hourglass.Consumer, hourglass.contract_address, hourglass.contract_approval),
+        (
+            hourglass.Workflow,
+            hourglass.Phase,
+            hourglass.Consumer,
+            hourglass.moved_by,
+            hourglass.contract_address,
+            hourglass.contract_approval,
+        ),
     ),
     Section(
-        "What handlers are given",
+        "Handler inputs",
         "hourglass",
         (
             hourglass.Context,
@@ -38,6 +52,7 @@ SECTIONS = (
             hourglass.Latest,
             hourglass.TaskContext,
         ),
+        unexported=(StartingEvent,),
     ),
     Section(
         "Exceptions",
@@ -45,97 +60,113 @@ SECTIONS = (
         (hourglass.EarlyStop, hourglass.NoResultError, hourglass.ContractError, hourglass.ChainReadError),
     ),
     Section(
-        "Tests of handlers",
+        "Custom reducers",
+        "hourglass",
+        (
+            hourglass.reducer,
+            hourglass.Reducer,
+            hourglass.Weighed,
+            hourglass.with_stake,
+            hourglass.tally_votes,
+            hourglass.VoteTally,
+            hourglass.merkle_root_of,
+            hourglass.merkle_proof,
+        ),
+    ),
+    Section(
+        "Application client",
+        "hourglass.client",
+        (client.Client, client.Execution, client.Result, client.Streamed, client.Registration),
+    ),
+    Section(
+        "Testing handlers",
         "hourglass.testing.handlers",
         (handlers.context_for, handlers.agreed, handlers.logged),
     ),
     Section(
-        "Tests of networks",
+        "Testing on an in-memory network",
         "hourglass.testing.network",
         (network.memory_network, network.MemoryNetwork),
     ),
-    Section("Stories of local networks", "hourglass.testing.story", (story.LocalChain, story.calldata)),
-    Section(
-        "Programs",
-        "hourglass.client",
-        (client.Client, client.Execution, client.Result, client.Registration),
-    ),
+    Section("Scripting a local network", "hourglass.testing.story", (story.LocalChain, story.calldata)),
 )
 INTRODUCTION = """\
-What workflows, their tests and programs import. How to use it: [write a workflow](../developers/write-a-workflow.md),
-[act on results](../developers/act-on-results.md). [Conditions](triggers.md) and [reducers](reducers.md) have pages of
-their own.
+This page documents the classes and functions for defining workflows, testing them, and using them from applications.
+[Trigger conditions](triggers.md) and [built-in reducers](reducers.md) have their own pages. For an introduction, see
+[Write a workflow](../developers/write-a-workflow.md) and [Act on results](../developers/act-on-results.md).
+
+In the examples, `workflow` and `oracle` are `Workflow` objects, and names such as `fetch_price` and `token` stand for
+your own code and addresses. `DefinitionError`, `ConfigError`, `ChainError` and `ExecutionError` are defined in
+`hourglass.errors`.
 """
 
 
 def page() -> str:
-    """docs/reference/python.md."""
-    lines = [NOTE + "# Python\n", INTRODUCTION]
+    """Render docs/reference/python.md."""
+    lines = [NOTE + "# Python API\n", INTRODUCTION]
+    lines += table(
+        ("Section", "Module", "Names"),
+        ((section.title, f"`{section.module}`", _links(section)) for section in SECTIONS),
+    )
     for section in SECTIONS:
         lines += [f"## {section.title}\n", f"`from {section.module} import …`\n"]
-        for one in section.names:
-            lines += [f"### `{one.__name__}`\n", *_described(one)]
+        for documented in section.objects:
+            lines += [f"### `{documented.__name__}`\n"]
+            lines += _render_class(documented) if inspect.isclass(documented) else render_function(documented)
+        for owner in section.unexported:
+            lines += [f"### {owner.__name__}\n", f"`{section.module}` does not export this class.\n"]
+            lines += _render_class(owner)
     return "\n".join(lines)
 
 
-def _described(one: Any) -> Iterator[str]:
-    if not inspect.isclass(one):
-        yield f"`{_call(one.__name__, one)}`\n"
-    yield (inspect.getdoc(one) or "") + "\n"
-    if inspect.isclass(one):
-        members = list(_members(one))
-        if any(words for _, words in members):
-            yield from table(("", "meaning"), (member for member in members if member[1]))
-        if plain := [name for name, words in members if not words]:
-            yield f"Also: {', '.join(plain)}.\n"
+def _links(section: Section) -> str:
+    names = [documented.__name__ for documented in section.objects]
+    anchors = [name.lower() for name in names]
+    # Markdown renderers number repeated anchors, as for `reducer` and `Reducer`.
+    suffixes = ("-1" if anchor in anchors[:index] else "" for index, anchor in enumerate(anchors))
+    return ", ".join(
+        f"[`{name}`](#{name.lower()}{suffix})" for name, suffix in zip(names, suffixes, strict=True)
+    )
 
 
-def _members(owner: type) -> Iterator[tuple[str, str]]:
-    """Its fields and methods, as they are used, with their words. What no `repr` shows is its own business."""
-    if is_dataclass(owner):
-        words = attribute_words(owner)
-        shown = [one.name for one in fields(owner) if one.repr and not one.name.startswith("_")]
-        yield from ((f"`{name}`", words.get(name, "")) for name in shown)
-    classes = [one for one in owner.__mro__ if one.__module__.startswith("hourglass")]
-    found = {name: member for one in reversed(classes) for name, member in vars(one).items()}
-    for name, member in found.items():
-        if name.startswith("_"):
-            continue
+def _render_class(owner: type[Any]) -> Iterator[str]:
+    """Yield a class's docstring, its attribute table, and one subsection per public method or property."""
+    docstring = parse_docstring(owner)
+    if "__init__" in vars(owner) and "Args" in docstring.sections and not is_dataclass(owner):
+        yield render_signature(vars(owner)["__init__"])
+    yield from docstring.render()
+    attributes = _attributes(owner)
+    if rows := [(f"`{name}`", text) for name, text in attributes.items() if text]:
+        yield from table(("Attribute", "Description"), rows)
+    if undocumented := [f"`{name}`" for name, text in attributes.items() if not text]:
+        yield f"Other attributes: {', '.join(undocumented)}.\n"
+    for name, member in _members(owner).items():
         if isinstance(member, property):
-            yield f"`{name}`", one_line(member.__doc__)
+            yield f"#### `{owner.__name__}.{name}`\n"
+            yield "*Property.*\n"
+            yield from parse_docstring(member).render()
         elif inspect.isfunction(member):
-            yield f"`{_call(name, member)}`", one_line(member.__doc__)
+            yield f"#### `{owner.__name__}.{name}`\n"
+            yield from render_function(member)
 
 
-def _call(name: str, function: Callable[..., Any]) -> str:
-    """With its parameters' names and defaults: types stand in the code, where editors show them."""
-    signature = inspect.signature(function)
-    parameters = [
-        one.replace(annotation=inspect.Parameter.empty, default=_default(one.default))
-        for one in signature.parameters.values()
-        if one.name != "self"
-    ]
-    shown = signature.replace(parameters=parameters, return_annotation=inspect.Signature.empty)
-    is_generator = inspect.isasyncgenfunction(function)
-    how = "async for … in " if is_generator else "await " if inspect.iscoroutinefunction(function) else ""
-    return f"{how}{name}{shown}"
+def _attributes(owner: type) -> dict[str, str]:
+    """Return the descriptions of a class's public attributes. Dataclass fields with `repr=False` are internal."""
+    descriptions: dict[str, str] = {}
+    for base in reversed(_project_classes(owner)):
+        descriptions |= attribute_words(base) | parse_docstring(base).entries("Attributes")
+    if not is_dataclass(owner):
+        return {name: text for name, text in descriptions.items() if not name.startswith("_")}
+    ordered = sorted(fields(owner), key=lambda field: field.kw_only is True)
+    names = [field.name for field in ordered if field.repr and not field.name.startswith("_")]
+    return {name: descriptions.get(name, "") for name in names}
 
 
-@dataclass(frozen=True, slots=True)
-class _Named:
-    """A default that is shown by a name."""
-
-    name: str
-
-    def __repr__(self) -> str:
-        return self.name
+def _members(owner: type) -> dict[str, object]:
+    """Return a class's public members, its own before inherited ones."""
+    names = (name for base in _project_classes(owner) for name in vars(base) if not name.startswith("_"))
+    return {name: inspect.getattr_static(owner, name) for name in names}
 
 
-def _default(value: object) -> object:
-    match value:
-        case hourglass.Reducer(name=name):
-            return _Named(name)
-        case bytes() if value and not any(value):
-            return _Named(f"bytes({len(value)})")
-        case _:
-            return value
+def _project_classes(owner: type) -> list[type]:
+    return [base for base in owner.__mro__ if base.__module__.startswith("hourglass")]

@@ -1,4 +1,4 @@
-"""Every kind of trigger condition: how it is written, what it means, and the bytes that the contract holds."""
+"""Generates the reference page for trigger conditions: their constructors, semantics and on-chain encoding."""
 
 import ast
 import inspect
@@ -6,6 +6,7 @@ import typing
 from collections.abc import Iterator
 
 import hourglass
+from generators.docstrings import render_function
 from generators.prose import NOTE, table
 from hourglass.cli.config.schema import attribute_words, one_line
 from hourglass.workflow import trigger_conditions, trigger_encoding, trigger_rules, triggers
@@ -35,79 +36,110 @@ EXAMPLES = (
     "any_of(price_above(5_000), at_block(21_000_000))",
     "not_(price_above(5_000))",
 )
-"""One for each constructor."""
-WORKED = "price_above(5_000)"
+"""One example call per constructor."""
+ENCODING_EXAMPLE = "price_above(5_000)"
 ALICE, BOB, TOKEN = Address(b"\xa1" * 20), Address(b"\xb0" * 20), Address(b"\x70" * 20)
-SHAPES = {
+COMPOSITE_PARAMS = {
     TriggerConditionType.ALL: f"({', '.join(CHILDREN)})",
     TriggerConditionType.ANY: f"({', '.join(CHILDREN)})",
-    TriggerConditionType.NOT: "the other condition's own bytes",
+    TriggerConditionType.NOT: "the child's encoding, without further wrapping",
 }
-VALUES = {
+COMPOSITE_CLASSES = {
     TriggerConditionType.ALL: trigger_conditions.AllOf,
     TriggerConditionType.ANY: trigger_conditions.AnyOf,
     TriggerConditionType.NOT: trigger_conditions.Not,
 }
 
 INTRODUCTION = """\
-What a CONDITIONAL phase waits for. On-chain a condition is `abi.encode(uint8 type, bytes params)`, exactly as
-`abi.encode` gives it. Who judges it: [protocol.md](../protocol.md#7-conditions).
+A trigger condition determines when a CONDITIONAL phase runs. Build conditions with the [constructors](#constructors)
+and pass one as the phase's `when` option:
+
+```python
+@workflow.conditional(
+    operator_set=1,
+    threshold="67%",
+    timeout="1h",
+    after=[price],
+    when=all_of(result_above(price, 5_000), at_block(21_000_000)),
+)
+async def alert(ctx: Context) -> int:
+    return ctx.result(price)
+```
+
+On-chain, a condition is the canonical encoding `abi.encode(uint8 type, bytes params)`. The
+[protocol](../protocol.md#7-conditions) specifies how operators and the contract evaluate it.
 """
 ARGUMENTS = """\
-A constructor raises `TriggerError`, a `DefinitionError`, for what the contract would refuse. Addresses and hashes
-may be bytes or `0x` text; `result_…` takes a phase or its number. A phase in `after` that returns `bool` is a condition
-by itself, also within `not_`, `all_of` and `any_of`: it holds if the result is True.
+Import the constructors from `hourglass`. A constructor raises `TriggerError`, a subclass of `DefinitionError`, for
+arguments that the contract would reject. Addresses and hashes may be bytes or `0x` strings. The *watched* value is the
+one that the phase's `watch` function returns or, without `watch`, the result of the first phase in `after`. With
+`triggered_by="source"`, the trigger source supplies the value instead.
+
+A phase in `after` that returns `bool` can be used as a condition, including inside `not_`, `all_of` and `any_of`. The
+condition holds if that phase returned True.
 """
 DELIVERIES = """\
-`delivered` is a CHAIN_EVENT, too. Its emitter, the zero address, stands for the network's contract `Deliveries`. Its
-topics are those of the event `Delivered`: any execution, and 2²⁵⁵ plus the phase's number; a fourth is another chain's
-id. Operators look for the delivery in their own execution.
+`delivered` is encoded as a CHAIN_EVENT. Its emitter is the zero address, which stands for the network's `Deliveries`
+contract. Its topics are those of the `Delivered` event: the event's signature hash, a wildcard for the execution, and
+2²⁵⁵ plus the phase index. An optional fourth topic is the destination chain's ID. Operators match only deliveries of
+the current execution.
 """
-BY_CODE = """\
-`when=` also takes a function of the Context that gives one of these conditions: each execution then has its own. And
-`chain_event` takes a function `where` of all arguments of an event. No definition can hold functions: it has
-a CHAIN_EVENT that never happens, with the zero address as emitter and this topic:
-`0x{mark}`.
-Operators ask the workflow's code, and judge what it gives. The same limits hold for that.
+DYNAMIC_CONDITIONS = """\
+`when` also accepts a function that takes the `Context` and returns a condition, so that each execution can have its own
+condition. Likewise, `chain_event` accepts a `where` predicate on the event's arguments. A definition cannot contain
+functions, so in both cases it stores a placeholder: a CHAIN_EVENT that never occurs, with the zero address as its
+emitter and the topic `0x{mark}`.
+Operators run the workflow's code to obtain the real condition, and then evaluate it. The same limits apply.
 """
 COMPARED_RESULTS = """\
-A result that is compared must be one word, an `int256`. A phase that ended without a result, or with one of another
-length, compares as nothing: the condition does not hold.
+A compared result must be a single 32-byte word, which is read as an `int256`. If the phase has no result, or its result
+has a different length, the condition does not hold.
 """
 
 
 def page() -> str:
-    """docs/reference/triggers.md."""
+    """Render docs/reference/triggers.md."""
     lines = [
         NOTE + "# Trigger conditions\n",
         INTRODUCTION,
         "## Types\n",
     ]
-    lines += table(("type", "it holds when", "`params` are `abi.encode` of"), _types())
-    lines += ["## How they are written\n", "All of them are in `hourglass`.\n"]
-    lines += table(("constructor", "meaning", "example", "in words", "bytes"), _constructors())
+    lines += table(("Type", "Holds when", "ABI types of `params`"), _type_rows())
+    lines += ["## Constructors\n", ARGUMENTS]
+    lines += table(("Constructor", "Example", "Meaning of the example", "Encoded bytes"), _constructor_rows())
+    for name in constructors():
+        lines += [f"### `{name}`\n", *render_function(getattr(triggers, name))]
     lines += [
-        ARGUMENTS,
+        "## Delivery conditions\n",
         DELIVERIES,
-        BY_CODE.format(mark=trigger_conditions.DECIDED_BY_CODE.hex()),
-        "## Ways to compare\n",
+        "## Conditions computed by code\n",
+        DYNAMIC_CONDITIONS.format(mark=trigger_conditions.DECIDED_BY_CODE.hex()),
+        "## Comparisons\n",
     ]
     lines += table(
-        ("number", "name", "in words"), ((one.value, one.name, COMPARED[one]) for one in Comparison)
+        ("Value", "Name", "Holds when the result"),
+        ((member.value, member.name, COMPARED[member]) for member in Comparison),
     )
     lines += [
         COMPARED_RESULTS,
-        "## Data\n",
+        "## Trigger data\n",
         (trigger_rules.__doc__ or "").partition("\n\n")[2].strip() + "\n",
         "## Limits\n",
     ]
-    lines += table(("limit", "value", ""), _limits())
-    lines += ["## An example's bytes\n", f"`{WORKED}`, word by word:\n", "```", *_words(WORKED), "```", ""]
+    lines += table(("Limit", "Maximum", "Notes"), _limit_rows())
+    lines += [
+        "## Encoding example\n",
+        f"`{ENCODING_EXAMPLE}` encodes to these 32-byte words:\n",
+        "```",
+        *_encoded_words(ENCODING_EXAMPLE),
+        "```",
+        "",
+    ]
     return "\n".join(lines)
 
 
 def constructors() -> tuple[str, ...]:
-    """What authors call to make a condition, in the source's order."""
+    """Return the names of the public condition constructors, in source order."""
     return tuple(
         name
         for name, value in vars(triggers).items()
@@ -118,39 +150,40 @@ def constructors() -> tuple[str, ...]:
     )
 
 
-def _types() -> Iterator[tuple[object, ...]]:
+def _type_rows() -> Iterator[tuple[object, ...]]:
     for kind in TriggerConditionType:
         leaf = LEAVES.get(kind)
-        value = VALUES[kind] if leaf is None else leaf.python_type
-        words = one_line(value.__doc__).removeprefix(f"{kind.name}: ")
-        shape = SHAPES[kind] if leaf is None else f"({', '.join(_named(value, leaf.params))})"
-        yield f"{kind.value} {kind.name}", words, f"`{shape}`" if shape.startswith("(") else shape
+        value = COMPOSITE_CLASSES[kind] if leaf is None else leaf.python_type
+        description = one_line(value.__doc__)
+        shape = (
+            COMPOSITE_PARAMS[kind] if leaf is None else f"({', '.join(_named_params(value, leaf.params))})"
+        )
+        yield f"{kind.value} {kind.name}", description, f"`{shape}`" if shape.startswith("(") else shape
 
 
-def _named(value: type, types: tuple[str, ...]) -> Iterator[str]:
+def _named_params(value: type, types: tuple[str, ...]) -> Iterator[str]:
     yield from (f"{kind} {name}" for kind, name in zip(types, value.__annotations__, strict=True))
 
 
-def _constructors() -> Iterator[tuple[str, ...]]:
+def _constructor_rows() -> Iterator[tuple[str, ...]]:
     for example in EXAMPLES:
-        condition = made(example)
+        condition = evaluate_example(example)
         encoded = trigger_encoding.encode(condition)
         yield (
-            f"`{_signature(example)}`",
-            one_line(getattr(triggers, called(example)).__doc__),
+            f"[`{constructor_name(example)}`](#{constructor_name(example)})",
             f"`{example}`",
             describe(condition),
             f"{len(encoded)}",
         )
 
 
-def _words(example: str) -> Iterator[str]:
-    data = trigger_encoding.encode(made(example))
+def _encoded_words(example: str) -> Iterator[str]:
+    data = trigger_encoding.encode(evaluate_example(example))
     yield from (data[start : start + WORD_BYTES].hex() for start in range(0, len(data), WORD_BYTES))
 
 
-def made(example: str) -> Condition:
-    """The condition that an example writes."""
+def evaluate_example(example: str) -> Condition:
+    """Evaluate an example expression and return the condition that it builds."""
     from datetime import UTC, datetime
 
     from eth_hash.auto import keccak
@@ -160,41 +193,29 @@ def made(example: str) -> Condition:
     return condition
 
 
-def called(example: str) -> str:
-    """The constructor that an example calls first."""
+def constructor_name(example: str) -> str:
+    """Return the name of the outermost constructor in an example expression."""
     call = ast.parse(example, mode="eval").body
     assert isinstance(call, ast.Call)
     assert isinstance(call.func, ast.Name)
     return call.func.id
 
 
-def _signature(example: str) -> str:
-    name = called(example)
-    parameters = inspect.signature(getattr(triggers, name)).parameters
-    return f"{name}({', '.join(_parameter(one) for one in parameters.values())})"
-
-
-def _parameter(one: inspect.Parameter) -> str:
-    star = "*" if one.kind is inspect.Parameter.VAR_POSITIONAL else ""
-    default = "" if one.default is inspect.Parameter.empty else f"={one.default}"
-    return f"{star}{one.name}{default}"
-
-
-def _limits() -> Iterator[tuple[object, ...]]:
-    yield "bytes of a condition", f"{trigger_encoding.MAX_CONDITION_BYTES:,}", ""
-    words = attribute_words(trigger_encoding) | attribute_words(trigger_conditions)
-    for what, name in (
-        ("depth", "MAX_DEPTH"),
-        ("conditions", "MAX_CONDITIONS"),
+def _limit_rows() -> Iterator[tuple[object, ...]]:
+    yield "Encoded size, in bytes", f"{trigger_encoding.MAX_CONDITION_BYTES:,}", ""
+    notes = attribute_words(trigger_encoding) | attribute_words(trigger_conditions)
+    for label, name in (
+        ("Nesting depth", "MAX_DEPTH"),
+        ("Total number of conditions", "MAX_CONDITIONS"),
     ):
-        yield what, getattr(trigger_encoding, name), words.get(name, "")
-    for what, name in (
-        ("conditions side by side in ALL or ANY", "MAX_CHILDREN"),
-        ("signers of a MULTI_SIG", "MAX_SIGNERS"),
-        ("topics of a CHAIN_EVENT", "MAX_TOPICS"),
+        yield label, getattr(trigger_encoding, name), notes.get(name, "")
+    for label, name in (
+        ("Children of ALL or ANY", "MAX_CHILDREN"),
+        ("Signers of a MULTI_SIG", "MAX_SIGNERS"),
+        ("Topics of a CHAIN_EVENT", "MAX_TOPICS"),
     ):
-        yield what, getattr(trigger_conditions, name), words.get(name, "")
-    yield "a threshold, an expected value", "0 to 2²⁵⁵ − 1", words["MAX_VALUE"]
+        yield label, getattr(trigger_conditions, name), notes.get(name, "")
+    yield "Price threshold or expected value", "2²⁵⁵ − 1", notes["MAX_VALUE"]
 
 
-assert len(ENVELOPE) == 2, "the page says so"
+assert len(ENVELOPE) == 2, "INTRODUCTION describes an envelope of two fields"

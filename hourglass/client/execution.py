@@ -180,7 +180,7 @@ class Execution:
                 await log.read_execution(self.id)
                 return await explain_execution(log, self._connection.sources, self.id)
         except (ChainError, ConfigError, TimeoutError) as error:
-            return Explanation(f"Why is unknown: {str(error) or 'the chain does not answer in time.'}", None)
+            return Explanation(f"The cause is unknown: {str(error) or 'the RPC request timed out.'}", None)
 
     async def _view(self) -> ExecutionView | None:
         """Return the execution's state, or None if its start is not confirmed yet.

@@ -160,8 +160,8 @@ async def _reach(connection: Connection, cursor: Cursor) -> None:
     while (head := (await connection.until(connection.confirmed.head)).number) < cursor.first:
         if clock() - since > BEHIND_S:
             detail = (
-                f"The cursor is at block {cursor.first}, and the newest block is {head}: it is another chain's. "
-                "Delete it to start anew."
+                f"The cursor is at block {cursor.first}, but the head block is {head}. "
+                "The cursor is probably from another chain: delete it to start again."
             )
             raise ConfigError(Reason.INVALID_CONFIG, detail)
         await asyncio.sleep(connection.poll_interval_s)

@@ -68,11 +68,11 @@ async def register(
         ChainError: An RPC request or a transaction failed.
     """
     if definition.consumers and deliveries is None:
-        detail = f"Results of {definition.name!r} are to be delivered: name the contract Deliveries."
+        detail = f"{definition.name!r} has consumer contracts: set the address of the Deliveries contract."
         raise ConfigError(Reason.INVALID_CONFIG, detail)
     if definition.remote_consumers and reports is None:
         detail = (
-            f"Results of {definition.name!r} are to be delivered on another chain: name the contract Reports."
+            f"{definition.name!r} has consumers on another chain: set the address of the Reports contract."
         )
         raise ConfigError(Reason.INVALID_CONFIG, detail)
     consumers = b"".join(consumer.account for consumer in definition.consumers.values())

@@ -92,7 +92,7 @@ class StreamChecks:
         await asyncio.to_thread(proof.check, source, table, view.consensus_threshold, default_backend())
         required, total = workflow.definition.phases[index].required_stake, table.total_weights[0]
         if total < required:
-            detail = f"Its operator table holds {total:,} stake, and the phase requires {required:,}."
+            detail = f"The value's operator table holds {total:,} stake, and the phase requires {required:,}."
             raise RefusedError(Reason.CERTIFICATE_REJECTED, detail)
         await self._check_time(proof.signed.time, view)
 
@@ -104,11 +104,11 @@ class StreamChecks:
         block honest values.
         """
         if signed_at > view.deadline:
-            detail = f"Its time {signed_at} is after its execution's deadline, {view.deadline}."
+            detail = f"The value's time {signed_at} is after its execution's deadline, {view.deadline}."
             raise RefusedError(Reason.CERTIFICATE_REJECTED, detail)
         # A local chain's clock may have been moved forward.
         if signed_at > time.time() + LEAD_S and signed_at > (await self.chain.head()).timestamp + LEAD_S:
-            raise RefusedError(Reason.CERTIFICATE_REJECTED, f"Its time {signed_at} is in the future.")
+            raise RefusedError(Reason.CERTIFICATE_REJECTED, f"The value's time {signed_at} is in the future.")
 
     async def _view(self, execution: ExecutionId, attempt: Attempt) -> PhaseView:
         """Return the attempt's pinned parameters. They never change, so they are cached."""
@@ -160,7 +160,7 @@ async def proofs(
         detail = f"A stream's payload has up to {MAX_STREAM_PAYLOAD_BYTES:,} bytes, not {len(payload):,}."
         raise ConfigError(Reason.INVALID_CONFIG, detail)
     if not urls:
-        raise ConfigError(Reason.INVALID_CONFIG, "Values come from an aggregator: name one in `aggregators`.")
+        raise ConfigError(Reason.INVALID_CONFIG, "Streams need at least one URL in `aggregators`.")
     checks = StreamChecks(connection.chain, registered, phase_index, payload)
     token, latest = connection.sources.token, _Newest()
     headers = {"Authorization": f"Bearer {token}"} if token else {}

@@ -198,7 +198,7 @@ class _Encoded(bytes):
             raise ValueError("the data is incomplete")
         self.left -= size
         if self.left < 0:
-            raise ValueError("its parts share too many bytes")
+            raise ValueError("the data's offsets share too many bytes")
 
 
 def _tuple(parts: tuple[AbiType, ...]) -> AbiType:

@@ -248,7 +248,7 @@ def revert_in(data: bytes) -> str:
     text = function("Error(string)")
     if data.startswith(text.selector):
         try:
-            return f"it refuses: {text.arguments(data)[0]}"
+            return f"the call reverted: {text.arguments(data)[0]}"
         except ValueError:
             pass
-    return f"it refuses with 0x{data.hex()}" if data else "it refuses"
+    return f"the call reverted with 0x{data.hex()}" if data else "the call reverted"

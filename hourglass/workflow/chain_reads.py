@@ -157,7 +157,7 @@ class ChainReader:
             return signature.answer(data)
         except ValueError as error:
             problem = "nothing" if not data else f"another type: {error}"
-            raise ContractError(f"{to} answers {signature.signature} with {problem}") from error
+            raise ContractError(f"{signature.signature} on {to} returned {problem}") from error
 
     async def balance(self, account: Address | bytes | str) -> int:
         """Read an account's ether balance.

@@ -220,7 +220,7 @@ class ContextAhead(Context):
         return ()
 
     def _want(self, name: str) -> None:
-        self.wanted.append(ChainReadError(Reason.NOT_AHEAD, f"Its code reads `ctx.{name}`."))
+        self.wanted.append(ChainReadError(Reason.NOT_AHEAD, f"The handler reads `ctx.{name}`."))
         raise self.wanted[-1]
 
 

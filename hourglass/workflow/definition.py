@@ -18,6 +18,7 @@ class FailurePolicy(IntEnum):
     """The action taken when a phase has used all its attempts or cannot start. The values match the contract's enum."""
 
     FAIL_EXECUTION = 0
+    """The whole execution fails."""
     CONTINUE = 1
     """The phase's dependents continue without its result."""
     FALLBACK = 2

@@ -118,7 +118,7 @@ def _little_time(phase: PhaseDefinition) -> Iterator[str]:
         yield from _little_tick_time(tick_schedule_of(phase.metadata, 0, phase.timeout_s))
     elif plan.observes and phase.timeout_s < ROUNDS * round_patience_s(phase.timeout_s):
         yield (
-            f"A proposer has {round_patience_s(phase.timeout_s)} s before the next one takes over, "
+            f"A leader has {round_patience_s(phase.timeout_s)} s before the next one takes over, "
             f"and the phase has {phase.timeout_s} s: if the first one is down, there is no time for a "
             "second."
         )
@@ -132,7 +132,7 @@ def _little_time(phase: PhaseDefinition) -> Iterator[str]:
 def _little_tick_time(schedule: TickSchedule) -> Iterator[str]:
     if schedule.interval_s < ROUNDS * MIN_PATIENCE_S:
         yield (
-            f"Its ticks are {schedule.interval_s} s apart, and a proposer has {MIN_PATIENCE_S} s "
+            f"Its ticks are {schedule.interval_s} s apart, and a leader has {MIN_PATIENCE_S} s "
             "before the next one takes over: if the first one is down, the tick is missed. An interval of "
             f"{ROUNDS * MIN_PATIENCE_S} s leaves time for both."
         )

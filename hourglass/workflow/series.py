@@ -104,7 +104,7 @@ def decode_series(data: bytes) -> Series[bytes]:
     ticks, count, stopped, certified, values = abi.decode(SERIES_ABI, data)
     present = [Tick(bit + 1) for bit in range(certified.bit_length()) if certified >> bit & 1]
     if not count == len(present) == len(values):
-        raise ValueError("its count, its bitmap and its values disagree")
+        raise ValueError("the series' count, bitmap and values disagree")
     return Series(ticks, dict(zip(present, values, strict=True)), stopped)
 
 
@@ -216,7 +216,7 @@ def decode_continuous(metadata: bytes) -> ContinuousPlan:
             rule = UpdateRule(BasisPoints(int(rule_match[1])), int(rule_match[2]))
         return replace(plan, reducer=reducer, keeps_latest=True, deliver_when=rule)
     if plan.reducer == DEFAULT_REDUCER:
-        raise ValueError("it names the default reducer, which must be omitted")
+        raise ValueError("the metadata names the default reducer, which must be omitted")
     return plan
 
 

@@ -60,7 +60,7 @@ class Latest(Generic[T]):
                 f"the certified count {self.count} must be between 0 and the number of ticks, {self.ticks}"
             )
         if not bool(self.count) == bool(self.time) == (self.value is not None):
-            raise ValueError("its count, its time and its value disagree")
+            raise ValueError("the stream result's count, time and value disagree")
 
 
 @dataclass(frozen=True, slots=True)

@@ -40,5 +40,5 @@ def test_local_node_that_crashes_is_quoted_in_whole_lines() -> None:
 def test_returned_type_is_named_with_its_module() -> None:
     with pytest.raises(HandlerError, match=r"returned numpy\.bool, but declares bool"):
         BOOL.encode(type("bool", (), {"__module__": "numpy"})())
-    with pytest.raises(HandlerError, match=r"Item 1 of its list: It returned numpy\.int64, but"):
+    with pytest.raises(HandlerError, match=r"Item 1 of its list: The handler returned numpy\.int64, but"):
         INTS.encode([1, type("int64", (), {"__module__": "numpy"})()])

@@ -83,7 +83,9 @@ def test_a_reducer_that_gives_another_type_is_blamed_and_not_the_handler() -> No
         return 1
 
     asked = {"phase": agree.index, "observations": [(INT.encode(4), "1")]}
-    with pytest.raises(HandlerError, match="'average/1': It returned float, but declares int") as caught:
+    with pytest.raises(
+        HandlerError, match="'average/1': The handler returned float, but declares int"
+    ) as caught:
         python_worker.reduce(workflow, asked)
     assert caught.value.reason is Reason.REDUCER_FAILED
 

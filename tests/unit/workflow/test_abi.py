@@ -88,7 +88,7 @@ def test_only_contracts_may_order_parts_freely_and_append_bytes() -> None:
     assert decode_loosely(types, swapped) == reference_decode(types, swapped) == (b"\x08", b"\x07")
     assert decode_loosely(["uint256"], bytes(64)) == (0,)
     for kinds, data in ((types, swapped), (["uint256"], bytes(64))):
-        with pytest.raises(ValueError, match="not encoded as"):
+        with pytest.raises(ValueError, match="not a canonical ABI encoding"):
             decode(kinds, data)
 
 

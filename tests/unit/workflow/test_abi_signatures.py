@@ -129,6 +129,6 @@ def test_other_signatures_without_marks_are_read_as_ever(marked: str, values: tu
 
 
 def test_a_refusal_is_told_in_the_contract_s_own_words() -> None:
-    assert revert_in(function("Error(string)").calldata(["paused"])) == "it refuses: paused"
-    assert revert_in(b"\x01\x02") == "it refuses with 0x0102"
-    assert revert_in(b"") == "it refuses"
+    assert revert_in(function("Error(string)").calldata(["paused"])) == "the call reverted: paused"
+    assert revert_in(b"\x01\x02") == "the call reverted with 0x0102"
+    assert revert_in(b"") == "the call reverted"

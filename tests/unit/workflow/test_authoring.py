@@ -325,7 +325,7 @@ def test_a_condition_without_a_value_needs_none() -> None:
         ({"deliver_to": OTHER_AVS}, {"after": []}, "does not depend on that phase: add it to `after`"),
         ({}, {}, "'update' has no consumer: give it a `deliver_to`"),
         ({"deliver_to": Consumer(OTHER_AVS, chain_id=8_453)}, {}, "no consumer on the workflow's own chain"),
-        ({"deliver_to": OTHER_AVS}, {"triggered_by": "source"}, 'leave out `triggered_by="source"`'),
+        ({"deliver_to": OTHER_AVS}, {"triggered_by": "source"}, 'remove `triggered_by="source"`'),
         ({"deliver_to": OTHER_AVS, "on_failure": "plan_b"}, {}, "'plan_b' has no consumer"),
         ({"deliver_to": OTHER_AVS}, {}, ""),
         ({"deliver_to": OTHER_AVS}, {"chain": 8_453}, "has no consumer there: name one in its `deliver_to`"),
@@ -376,7 +376,7 @@ def test_a_function_that_gives_the_condition_leaves_a_mark_in_the_definition() -
     assert decode(compiled.trigger_condition, ()) == DecidedByCode()
     assert phase.when is not None
     assert phase.when(context_for(phase, b"5")) == at_time(5)
-    with pytest.raises(DefinitionError, match="a source can't"):
+    with pytest.raises(DefinitionError, match="only operators can run that function"):
         workflow.conditional(**COMMON, when=lambda ctx: always(), triggered_by="source")(act)
     wrong: Any = lambda: always()  # noqa: E731
     with pytest.raises(DefinitionError, match="called with the context only"):

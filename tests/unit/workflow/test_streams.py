@@ -247,5 +247,5 @@ def test_numbers_that_contradict_each_other_are_no_result(numbers: Any) -> None:
     from hourglass.workflow import abi
     from hourglass.workflow.streams import LATEST_ABI
 
-    with pytest.raises(ValueError, match=r"can't have|disagree|no tick"):
+    with pytest.raises(ValueError, match=r"must be between|disagree|no certified tick"):
         decode_latest(abi.encode(LATEST_ABI, numbers))

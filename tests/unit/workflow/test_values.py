@@ -106,9 +106,11 @@ def test_a_handler_may_return_the_operator_that_its_context_names() -> None:
 
 
 def test_a_refusal_says_what_came_and_what_was_declared() -> None:
-    with pytest.raises(HandlerError, match=r"It returned tuple, but declares list\[int\]\."):
+    with pytest.raises(HandlerError, match=r"The handler returned tuple, but declares list\[int\]\."):
         INTS.encode((1,))
-    with pytest.raises(HandlerError, match=r"Item 1 of its list: It returned bool, but declares int\."):
+    with pytest.raises(
+        HandlerError, match=r"Item 1 of its list: The handler returned bool, but declares int\."
+    ):
         INTS.encode([1, True])
 
 
