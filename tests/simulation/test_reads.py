@@ -101,7 +101,7 @@ async def test_a_handler_alone_reads_what_its_test_plays() -> None:
     assert context.chain.time == 77
     with pytest.raises(ContractError, match="it refuses"):
         await context.chain.call(TOKEN, "balanceOf(address)(uint256)", BOB)
-    with pytest.raises(ContractError, match="with nothing"):
+    with pytest.raises(ContractError, match="returned nothing"):
         await context.chain.call(ALICE, "balanceOf(address)(uint256)", BOB)
     with pytest.raises(ChainReadError, match="chain="):
         _ = context_for(holdings).chain

@@ -72,7 +72,7 @@ async def test_everything_is_as_of_the_same_block(reading, quorum: int) -> None:
         assert len(await chain.call(machine, "aggregators()(address[])")) == 1
         with pytest.raises(ContractError, match=r"refuses with 0x[0-9a-f]{8}"):
             await chain.call(machine, "getExecution(bytes32)(uint256)", bytes(32))
-        with pytest.raises(ContractError, match="with nothing"):
+        with pytest.raises(ContractError, match="returned nothing"):
             await chain.call(rich, "verifier()(address)")
         topic = (bytes(31) + b"\x01",)
         assert not await chain.source.logs(emitter, topic, 10)

@@ -112,7 +112,7 @@ async def test_an_address_without_a_state_machine_is_refused(world: ChainUnderTe
 
 async def test_without_an_account_a_client_reads_only(world: ChainUnderTest) -> None:
     async with client_of(world, account=None) as client:
-        with pytest.raises(ConfigError, match="only reads"):
+        with pytest.raises(ConfigError, match="read-only"):
             await client.register(oracle)
         with pytest.raises(ConfigError) as unusable:
             await client_of(world, account="0x1234").__aenter__()

@@ -87,7 +87,7 @@ async def test_a_cursor_of_another_chain_is_refused(
 ) -> None:
     monkeypatch.setattr("hourglass.client.following.BEHIND_S", 0.1)
     async with client_of(world) as client:
-        with pytest.raises(ConfigError, match="at block 1000000, and the newest block is"):
+        with pytest.raises(ConfigError, match="at block 1000000, but the head block is"):
             await anext(client.results(oracle, agree, after="1:1000000:"))
 
 
