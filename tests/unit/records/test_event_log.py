@@ -55,7 +55,7 @@ async def test_an_aggregator_that_is_away_is_asked_about_one_execution_and_not_a
         url = "http://{}:{}".format(*server.sockets[0].getsockname())
         nothing = EventLog(cast(Chain, None))
         assert await read_timeline(nothing, Sources([url]), [EXECUTION] * 9, with_bus=False) == []
-    assert asked == 2  # one request, which aiohttp repeats once after a disconnect
+    assert asked in (1, 2)  # one request, which aiohttp may repeat once after a disconnect
 
 
 async def test_what_an_endpoint_failed_to_tell_is_asked_for_again_and_nothing_is_told_twice() -> None:
