@@ -1,6 +1,6 @@
-"""The aggregator node: solicits, tallies, certifies and submits.
+"""The aggregator node, which collects operators' signatures and submits quorum certificates to the chain.
 
-`attempt/` decides, pure, one object per phase attempt; `node.py` joins it to the bus and the chain. It keeps
-nothing that it cannot rebuild: open phases come from the chain, signatures from asking the agents again. What
-travels lives in `messages`, what a certificate is in `hourglass.certificate`.
+`attempt/` holds the pure state machine for one phase attempt, and `node.py` connects it to the message bus and the
+chain. The node has no persistent state: after a restart it reads open phases from the chain and requests signatures
+from the agents again. Wire messages are defined in `messages`, and certificates in `hourglass.certificate`.
 """

@@ -1,4 +1,4 @@
-"""What an aggregator's account has and has spent, and whether it can pay for results."""
+"""Tracks the balance and spending of the aggregator's account, and checks that it can pay for gas."""
 
 import asyncio
 from collections.abc import Awaitable, Iterator
@@ -28,20 +28,20 @@ T = TypeVar("T")
 
 @dataclass(slots=True)
 class AccountBalance:
-    """Asked for its balance when somebody wants to know."""
+    """The aggregator account's balance, read from the chain on demand."""
 
     chain: Chain
     sender: TransactionSender
     balance_wei: int | None = None
-    """When the chain last said so."""
+    """The last balance that was read, or None before the first successful read."""
 
     async def look(self) -> None:
-        """Ask the chain for the balance."""
+        """Read the balance from the chain, keeping the previous value if the read fails."""
         balance_wei = await self._answer(self.chain.balance(self.sender.account.address))
         self.balance_wei = self.balance_wei if balance_wei is None else balance_wei
 
     async def ask(self, costs: RecentRead[GasCosts]) -> None:
-        """Raises ChainError if the account can't pay for a result now."""
+        """Raise ChainError if the account cannot currently pay for a result submission."""
         _, found = await asyncio.gather(self.look(), self._answer(costs.read()))
         if self.balance_wei is None or found is None:
             return
@@ -56,14 +56,19 @@ class AccountBalance:
             raise problem
 
     async def ask_listed(self) -> None:
-        """Raises ChainError if agents refuse its proposals, since the state machine does not list the account."""
+        """Raise ChainError if the account is missing from the state machine's aggregator allowlist.
+
+        Agents reject proposals from an aggregator that is not allowlisted.
+        """
         me, listed = self.sender.account.address, await self._answer(self.chain.aggregators())
         if listed is not None and me not in listed:
-            raise ChainError(Reason.AGGREGATOR_UNLISTED, f"Its account is {me}.")
+            raise ChainError(Reason.AGGREGATOR_UNLISTED, f"The aggregator's account is {me}.")
 
     async def _answer(self, asked: Awaitable[T]) -> T | None:
-        """None if there is none in time, or the endpoint serves another chain: the node's check of the chain reports
-        that."""
+        """Await a chain read. Return None if it fails, times out, or the endpoint serves the wrong chain.
+
+        The node's separate readiness check for the chain reports those failures.
+        """
         with suppress(ChainError, TimeoutError):
             async with asyncio.timeout(0.9 * ANSWER_S):
                 found = await asked
@@ -72,7 +77,7 @@ class AccountBalance:
         return None
 
     def families(self) -> Iterator[Family]:
-        """The same as metrics."""
+        """Yield the balance and spending as metric families."""
         yield BALANCE.one(None if self.balance_wei is None else self.balance_wei / WEI_PER_ETHER)
         spending = self.sender.spending
         yield GAS.one(spending.gas_used)
@@ -84,10 +89,10 @@ class AccountBalance:
 def payment_problem(
     balance_wei: int, quote: FeeQuote, gas: int, max_fee_gwei: float, budget_wei: int | None
 ) -> ChainError | None:
-    """Why an account can't pay for a result that takes this much gas; None if it can."""
+    """Return the error that prevents the account from paying for `gas`, or None if it can pay."""
     cost = gas * (quote.base_fee_wei + quote.priority_fee_wei)
     told = f"{balance_wei / WEI_PER_ETHER:.4f} ether; a result costs about {cost / WEI_PER_ETHER:.6f}"
-    # Nodes require the balance for the highest price that is offered, though less is paid.
+    # Ethereum nodes require a balance that covers the maximum fee, even though the actual fee is lower.
     if balance_wei < worst_cost(plan(0, gas, quote, int(max_fee_gwei * WEI_PER_GWEI))):
         return ChainError(Reason.INSUFFICIENT_FUNDS, f"{told}.")
     if quote.base_fee_wei > max_fee_gwei * WEI_PER_GWEI:

@@ -1,10 +1,12 @@
-"""The aggregator's status API: what every node tells (`hourglass.monitoring.status_server`), and
+"""The aggregator's HTTP status API.
 
-GET  /executions/{id}            every phase attempt of one execution that this node has worked
-POST /executions/{id}/approvals  hands in an approval that a phase waits for: {"phase": 2, "approval": "0x…"}
-GET  /streams/{workflow}/…       a stream's values with their proofs: `aggregator/stream_routes.py`
-GET  /evidence                   of operators that signed two digests in one slot, each as `hourglass evidence` reads it
-GET  /console/                   the same and more, for people: `aggregator/console/routes.py`
+In addition to the routes that every node serves (`hourglass.monitoring.status_server`), it provides:
+
+    GET  /executions/{id}            the phase attempts of an execution that this node has processed
+    POST /executions/{id}/approvals  submit an approval for a waiting phase: {"phase": 2, "approval": "0x…"}
+    GET  /streams/{workflow}/…       a stream's values and proofs: `aggregator/stream_routes.py`
+    GET  /evidence                   equivocation evidence, in the format that `hourglass evidence` reads
+    GET  /console/                   the web console: `aggregator/console/routes.py`
 
 Extensions add their own routes.
 """
@@ -30,14 +32,14 @@ from hourglass.workflow.identifiers import WORD_BYTES, ExecutionId, PhaseIndex
 
 
 class Observable(Watched, Protocol):
-    """What the API may look at."""
+    """The read-only view of the node that the status API uses."""
 
     def evidence(self) -> list[dict[str, Any]]:
-        """Pieces of evidence, as plain data."""
+        """Return the stored equivocation evidence as JSON-compatible data."""
         ...
 
     def execution_status(self, execution_id: ExecutionId) -> dict[str, Any]:
-        """One execution, as plain data; `phases` is an asynchronous iterator."""
+        """Return an execution's status as JSON-compatible data, with `phases` as an asynchronous iterator."""
         ...
 
 
@@ -51,7 +53,7 @@ async def serve_status(
     extension_routes: Sequence[web.RouteDef] = (),
     streams: Streams | None = None,
 ) -> AsyncIterator[int | None]:
-    """Serve while the context lasts; gives the port, as `serving` does."""
+    """Serve the status API for the duration of the context, and yield its port (None if the API is off)."""
 
     async def evidence(_: web.Request) -> web.Response:
         return await json_answer(node.evidence())
@@ -70,7 +72,7 @@ async def serve_status(
             refusal = {"reason": error.reason.code, "detail": error.detail}
             return web.json_response(refusal, status=HTTPStatus.CONFLICT)
         except ChainError as error:
-            # Other details may name the node's endpoints.
+            # The details of other errors may contain the node's RPC endpoint URLs.
             detail = error.detail if error.reason is Reason.BUSY else error.reason.summary
             refusal = {"reason": error.reason.code, "detail": detail}
             return web.json_response(refusal, status=HTTPStatus.SERVICE_UNAVAILABLE)
@@ -88,7 +90,7 @@ async def serve_status(
         routes.append(web.route(route.method, route.path, guarded(route.handler), **route.kwargs))
     if streams is not None:
         waiting = refuse_websites if console is None else console.guarded
-        # A HEAD request would never end.
+        # Disable HEAD: on an event stream, such a request would never complete.
         routes += [
             web.get(path, waiting(answer), allow_head=False) for path, answer in stream_routes(streams)
         ]
@@ -111,7 +113,7 @@ def parse_execution_id(text: str) -> ExecutionId:
     except ValueError:
         raw = b""
     if len(raw) != WORD_BYTES:
-        raise web.HTTPBadRequest(text="An execution id is 0x and 64 hexadecimal digits.")
+        raise web.HTTPBadRequest(text="Invalid execution ID: expected 0x followed by 64 hexadecimal digits.")
     return ExecutionId(raw)
 
 
@@ -124,4 +126,6 @@ def _approval(body: str) -> tuple[PhaseIndex, bytes]:
                 pass
     except (ValueError, RecursionError):
         pass
-    raise web.HTTPBadRequest(text='Send {"phase": its number, "approval": the signature in hexadecimal}.')
+    raise web.HTTPBadRequest(
+        text='Invalid request body: expected {"phase": <phase index>, "approval": <hex-encoded signature>}.'
+    )

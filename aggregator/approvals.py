@@ -1,7 +1,8 @@
-"""Approvals that people hand in for phases that wait for them, so that others see who has approved.
+"""Collects approval signatures for waiting phases, so that users can see who has approved.
 
-The contract decides: a trigger source takes them there, and each is checked again. Anybody who reaches the status API
-may hand one in, so only listed approvers' count, one each, and only for attempts that are open.
+This store is not authoritative: a trigger source submits the approvals to the contract, which verifies them again.
+Anyone who can reach the status API can post an approval, so the store keeps only one per allowlisted approver, and only
+for open attempts.
 """
 
 import asyncio
@@ -21,41 +22,43 @@ from hourglass.workflow.execution import OPEN
 from hourglass.workflow.identifiers import Address, Attempt, Digest, ExecutionId, PhaseIndex
 
 PATIENCE_S = 2.0
-"""How long the chain may take for a definition that is not known yet."""
+"""Timeout for reading a workflow definition that is not cached yet."""
 MAX_CONTRACT_CHECKS = 20
 CHECK_WINDOW_S = 60.0
-"""Anybody may post a contract account's approval, and each check costs two RPC requests."""
+"""Rate-limit window for contract-account approvals. Anyone can post one, and each check costs two RPC requests."""
 
 AttemptId = tuple[ExecutionId, PhaseIndex, Attempt]
 
 
 @dataclass(slots=True)
 class Approvals:
-    """One aggregator's."""
+    """The approvals submitted to this aggregator, by phase attempt and signer."""
 
     source: PhaseSource
     _given: dict[AttemptId, dict[Address, bytes]] = field(default_factory=dict)
     _checked_at: deque[float] = field(default_factory=lambda: deque(maxlen=MAX_CONTRACT_CHECKS))
 
     async def hand_in(self, execution_id: ExecutionId, index: PhaseIndex, approval: bytes) -> Address:
-        """Keep an approval; returns its signer.
+        """Verify and store an approval, and return its signer.
 
-        Raises ConfigError(NOT_WAITING) for a phase that waits for none, and ConfigError(UNAUTHORIZED) for a signature
-        that is no listed approver's of this attempt. Raises ChainError if a contract account's cannot be checked now.
+        Raises:
+            ConfigError: NOT_WAITING if the phase is not waiting for an approval, or UNAUTHORIZED if the signature is
+                not from an allowlisted approver for this attempt.
+            ChainError: A contract account's signature cannot be checked at the moment.
         """
         phase, started = await self._phase(execution_id, index), self._open(execution_id, index)
         conditions = () if phase is None else approvals_of(phase)
         if started is None or not conditions:
-            raise ConfigError(Reason.NOT_WAITING, f"Phase {index} waits for no approval.")
+            raise ConfigError(Reason.NOT_WAITING, f"Phase {index} is not waiting for an approval.")
         digest = approval_digest(self.source.slot(started))
         listed = {signer for condition in conditions for signer in condition.signers}
         valid = await verified_approvals([approval], digest, listed, self._contract_accepts)
         if not valid:
-            detail = f"The signature is no listed approver's for attempt {started.attempt}."
+            detail = f"The signature is not from an allowlisted approver for attempt {started.attempt}."
             raise ConfigError(Reason.UNAUTHORIZED, detail)
         ((approval, signer),) = valid.items()
         earlier = self._given.get((execution_id, index, started.attempt), {}).get(signer, approval)
-        # Anybody can pad a contract's signature, and a long one may not fit into a trigger's data.
+        # Keep the shorter signature: anyone can pad a contract signature until it overflows the trigger data.
         if len(earlier) < len(approval) and await verified_approvals(
             [earlier], digest, listed, self._contract_accepts
         ):
@@ -65,7 +68,7 @@ class Approvals:
         return signer
 
     def given_for(self, execution_id: ExecutionId) -> list[dict[str, Any]]:
-        """What was handed in for an execution's open attempts, as plain data."""
+        """Return the approvals stored for an execution's open attempts as JSON-compatible data."""
         return [
             {
                 "phase": index,
@@ -96,7 +99,7 @@ class Approvals:
         return definition.phases[index] if definition and index < len(definition.phases) else None
 
     def _open(self, execution_id: ExecutionId, index: PhaseIndex) -> PhaseStarted | None:
-        """The phase's open attempt."""
+        """Return the start event of the phase's open attempt, or None if no attempt is open."""
         execution = self.source.history.running.get(execution_id)
         phase = None if execution is None else execution.phase(index)
         return phase.started if phase is not None and phase.status in OPEN else None

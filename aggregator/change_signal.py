@@ -1,4 +1,4 @@
-"""Tells whoever watches that something has changed, and not what: they look again, so none can miss anything."""
+"""Notifies watchers that state has changed. Notifications carry no data, so watchers reread and miss nothing."""
 
 import asyncio
 from collections.abc import Iterator
@@ -10,26 +10,26 @@ from hourglass.workflow.identifiers import ExecutionId
 
 @dataclass(slots=True)
 class ChangeSignal:
-    """One node's. Owned by the event loop; without watchers it costs nothing."""
+    """Change notifications for one node. Use it only from the event loop."""
 
     _watchers: dict[asyncio.Event, ExecutionId | None] = field(default_factory=dict)
     closed: bool = False
-    """The node stops: whoever watches should go."""
+    """True once the node is shutting down and watchers should exit."""
 
     def tell(self, execution_id: ExecutionId | None = None) -> None:
-        """Something about this execution has changed; None: about the node or the chain, which concerns everybody."""
+        """Wake the watchers of an execution. With None, for a change to the node or chain, wake all watchers."""
         for event, wanted in self._watchers.items():
             if execution_id is None or wanted is None or wanted == execution_id:
                 event.set()
 
     def close(self) -> None:
-        """Wake everybody for the last time."""
+        """Mark the signal as closed and wake all watchers."""
         self.closed = True
         self.tell()
 
     @contextmanager
     def watched(self, execution_id: ExecutionId | None) -> Iterator[asyncio.Event]:
-        """Set whenever something has changed about this execution, or about anything; the watcher clears it."""
+        """Yield an event that is set when the execution changes, or on any change for None. The caller clears it."""
         event = asyncio.Event()
         self._watchers[event] = execution_id
         try:
@@ -39,5 +39,5 @@ class ChangeSignal:
 
     @property
     def watchers(self) -> int:
-        """How many watch."""
+        """The number of registered watchers."""
         return len(self._watchers)

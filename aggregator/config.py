@@ -1,4 +1,4 @@
-"""An aggregator's settings: one YAML file per node."""
+"""The aggregator's configuration, loaded from one YAML file per node."""
 
 from pydantic import Field, model_validator
 
@@ -12,7 +12,7 @@ from hourglass.settings.types import FilePath, StrictModel, WrittenAddress
 
 
 class PaceConfig(StrictModel):
-    """How long the aggregator waits, in seconds. The defaults suit a public network."""
+    """The aggregator's timeouts and retry intervals, in seconds. The defaults suit a public network."""
 
     solicit_s: float = Field(default=2.0, gt=0)
     turn_s: float = Field(default=5.0, gt=0)
@@ -24,25 +24,26 @@ class PaceConfig(StrictModel):
     redeliver_s: float = Field(default=15.0, gt=0)
 
     def pace(self) -> Pace:
-        """The same in the form that sessions take."""
+        """Convert these settings to the `Pace` object that sessions use."""
         return Pace(**self.model_dump())
 
 
 class TasksConfig(StrictModel):
-    """Plain tasks that the aggregator serves beside workflows, from `chain.task_mailbox`."""
+    """Settings for serving TaskMailbox tasks from `chain.task_mailbox`, in addition to workflows."""
 
     avss: tuple[WrittenAddress, ...] = Field(min_length=1)
-    """The AVSs whose tasks it serves. All AVSs of a chain share one mailbox."""
+    """The AVSs whose tasks the aggregator serves. All AVSs on a chain share one mailbox."""
 
 
 class ConsoleConfig(StrictModel):
-    """The web console, on the status API's port."""
+    """Settings for the web console, which is served on the status API's port."""
 
     token_file: FilePath | None = None
-    """A file with the token that visitors enter, at least 16 characters. Without it the console answers only on this
-    machine."""
+    """Path to a file containing the access token, at least 16 characters long. Without a token, the console accepts
+    only local requests.
+    """
     names: dict[WrittenAddress, str] = Field(default={})
-    """Operators' names by address, for display."""
+    """Display names for operators, by address."""
 
 
 class AggregatorConfig(StrictModel):
@@ -63,24 +64,30 @@ class AggregatorConfig(StrictModel):
     pace: PaceConfig = PaceConfig()
     tasks: TasksConfig | None = None
     chains: tuple[OtherChainConfig, ...] = ()
-    """Other chains on which results take effect: the aggregator brings them there."""
+    """Destination chains to which the aggregator relays cross-chain reports."""
     deliver_unpaid: bool = True
-    """Whether to deliver results to consumer contracts when nobody pays for the gas."""
+    """Whether to deliver results to consumer contracts when the gas is not reimbursed."""
     feeds_of: tuple[WrittenAddress, ...] = ()
-    """Creators of workflows whose streams' feeds (`deliver_to`) this aggregator keeps up to date. It pays the gas, on
-    every chain, and nobody pays it back."""
+    """Allowlist of workflow creators whose stream feeds (`deliver_to`) this aggregator updates. The aggregator pays the
+    gas on every chain and is not reimbursed.
+    """
     strangers_ether_per_day: float | None = Field(default=1.0, gt=0)
-    """The most that gas for strangers may cost in any 24 hours of this process, less what is paid back: for executions
-    that neither the workflow's creator nor an account that the creator trusts has started. Executions without a fee may
-    use half of it. null: no limit."""
+    """Limit on the gas cost of unsponsored executions, net of reimbursements, in any 24 hours of this process. An
+    execution is unsponsored if it was started neither by the workflow's creator nor by an account that the creator
+    trusts. Executions that pay no fee can use half of the limit. null means no limit.
+    """
     stop_grace_s: float = Field(default=7.0, ge=0)
-    """How long a stopping aggregator waits for its transactions. Docker kills a container after 10 s, Kubernetes after
-    30 s."""
+    """Seconds that the aggregator waits for in-flight transactions at shutdown. Docker kills a container after 10 s,
+    Kubernetes after 30 s.
+    """
     evidence: FilePath | None = None
-    """A folder for evidence against operators that signed two results for one slot. `GET /evidence` has the same."""
+    """Directory for evidence against operators that signed two results for one slot. `GET /evidence` serves the same
+    evidence.
+    """
     judge: WrittenAddress | None = None
-    """Address of the `EquivocationJudge`. With it, the aggregator also collects evidence across rounds, against
-    operators that have committed there."""
+    """Address of the `EquivocationJudge`. If set, the aggregator also collects evidence of equivocation across rounds,
+    against operators that have committed to that contract.
+    """
 
     @model_validator(mode="after")
     def _has_reports_for_other_chains(self) -> "AggregatorConfig":
@@ -90,5 +97,5 @@ class AggregatorConfig(StrictModel):
     @model_validator(mode="after")
     def _has_a_mailbox_for_tasks(self) -> "AggregatorConfig":
         if self.tasks is not None and self.chain.task_mailbox is None:
-            raise ValueError("`tasks` needs `chain.task_mailbox`")
+            raise ValueError("`tasks` requires `chain.task_mailbox`: set it to the TaskMailbox address")
         return self

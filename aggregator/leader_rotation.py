@@ -1,7 +1,13 @@
-"""Turns and waits: which aggregator does what is due, when it is tried again, and when it is given up.
+"""Leader rotation and retry policy: which aggregator acts first, when a backup takes over, and how failures back off.
 
-Each aggregator computes its turn alone, from the contract's list. A pause is twice as long after each further failure,
-up to a limit. What others refuse is given up in the end; our own trouble never is a reason for that.
+There is no election and no communication between aggregators. For each job, every node derives the same order from the
+contract's aggregator allowlist, the execution ID and the phase index. The first node is the leader. The node at
+position n acts after n turns if the job is still open on-chain, which provides failover. If two nodes act at once, the
+contract accepts only one, so a collision wastes gas but does not affect safety.
+
+Failed jobs are retried with capped exponential backoff. A job that a contract keeps rejecting can be abandoned,
+depending on its policy. Local failures, such as high fees or an unreachable endpoint, never cause a job to be
+abandoned.
 """
 
 import asyncio
@@ -23,77 +29,82 @@ from messages.subjects import VERB_OF
 from messages.types import Attestation
 
 BLOCKS_A_TURN = 2
-"""A transaction may just miss the next block. Not every endpoint shows what waits in the pool, so whoever steps in
-sooner may pay for a revert."""
+"""Minimum turn length in blocks. The leader's transaction can just miss the next block, and not every endpoint exposes
+the mempool, so an earlier failover could pay for a revert.
+"""
 COMPARED = 8
-"""Phases. Of so many that lose messages, one is quick; when nodes are busy, none is."""
+"""Number of recent phases sampled for load. We use the fastest: message loss slows some phases, overload slows all."""
 REPEATS_PER_S = 10
-"""Requests that are repeated in a second, at most, while nobody has answered them."""
+"""Maximum rate, across all sessions, of repeating requests that have had no response."""
 DAY_S = 86_400.0
 FIRST_DELAY_S = 2.0
-"""After the first failure for a reason of our own: fees, the budget, the endpoint."""
+"""Initial backoff after a local failure, such as high fees, an exhausted budget or an endpoint error."""
 CAPPED_S = 60.0
-"""Until a transaction is tried again that costs more than strangers may: thousands can wait for that."""
+"""Retry delay for a transaction blocked by the spending limit for unsponsored executions. Thousands may be waiting."""
 LAST_TRY_S = 600.0
-"""Before the last transaction that may fail: an endpoint that lags still simulates by an earlier state."""
+"""Delay before the last permitted paid attempt, so that a lagging endpoint no longer simulates on stale state."""
 LONGER_LOOK = 4
-"""What was done is looked at again, each time so much later: a reorg may have taken it back."""
+"""Backoff factor for rechecking a completed job, which a reorg may have undone."""
 LONGEST_LOOK_S = 1_800.0
 FIRST_PAUSE_S, LONGEST_PAUSE_S = 0.1, 5.0
-"""Between questions to an endpoint, where nothing else can be done meanwhile."""
+"""Initial and maximum backoff for `insist`, which retries a chain read that blocks its caller."""
 
 
 @dataclass(slots=True)
 class OperatorLoad:
-    """All sessions of a node share it, so that those that are open follow it, too."""
+    """An estimate of how busy the operators are, shared by all sessions so that open ones also adapt."""
 
     unanswered: set[int] = field(default_factory=set)
-    """Sessions that have asked, and heard nobody yet."""
+    """IDs of the sessions that have sent a request and received no response yet."""
     quorums_s: deque[float] = field(default_factory=lambda: deque(maxlen=COMPARED))
-    """How soon the latest phases had their quorum."""
+    """Time from request to quorum in the most recent phases."""
 
     @property
     def pause_s(self) -> float:
-        """Before this time a repeated request only adds to the work."""
+        """The minimum interval between repeated requests. Repeating sooner would only add load."""
         quickest_s = min(self.quorums_s, default=0.0)
         return max(2 * quickest_s, len(self.unanswered) / REPEATS_PER_S)
 
 
 @dataclass(frozen=True, slots=True)
 class Pace:
-    """How long an aggregator waits, in seconds of loop time."""
+    """The aggregator's timeouts and retry intervals, in seconds of event loop time."""
 
     solicit_s: float = 2.0
-    """Between requests to operators that have not answered."""
+    """Interval between repeated requests to operators that have not responded."""
     turn_s: float = 5.0
-    """Between one aggregator's turn to submit and the next one's. It is two blocks if they take longer."""
+    """Time that each aggregator has to submit before the next one takes over. Extended to two blocks on slower chains.
+    """
     gather_s: float = 0.1
-    """For late observations, once a quorum has observed."""
+    """Time to wait for further observations after a quorum of them has arrived."""
     gather_any_s: float = 1.0
-    """For late observations and signatures where any positive stake suffices (threshold `none`). A longer wait counts
-    more operators; a short one lets the fastest decide."""
+    """Time to wait for further observations and signatures when any positive stake suffices (threshold `none`). A
+    longer wait includes more operators; a short one lets the fastest decide.
+    """
     grace_s: float | None = None
-    """For late signatures, once enough stake has signed: each missing operator costs gas to prove. At most a twentieth
-    of the phase. Default: by gas price and deadline."""
+    """Time to wait for late signatures after quorum, because each non-signer costs gas to prove. Capped at 1/20 of the
+    phase's duration. By default it is derived from the gas price and the deadline.
+    """
     recall_s: float = 5.0
-    """For agents to answer about a tick that ended without a quorum, before it counts as missed. After an aggregator's
-    restart they answer from their journals. Keep it above `solicit_s`."""
+    """Minimum time to wait for responses before a tick without quorum counts as missed. After an aggregator restart,
+    agents resend them from their journals. Keep it above `solicit_s`.
+    """
     resubmit_s: float = 3.0
-    """Before a failed submission is retried."""
+    """Delay before a failed submission is retried."""
     redeliver_s: float = 15.0
-    """Before a failed consumer contract is called again. The pause doubles with each failure, up to an hour."""
+    """Delay before a failed delivery to a consumer contract is retried. It doubles with each failure, up to an hour."""
     block_s: float = 0.0
     """Seconds per block, measured; 0 until known."""
     load: OperatorLoad = field(default_factory=OperatorLoad)
-    """Measured. Requests are repeated less often while operators are busy."""
+    """The measured operator load. Requests are repeated less often while operators are busy."""
 
     @property
     def mined_s(self) -> float:
-        """Within this time a transaction is mined, if its fee suffices."""
+        """The time within which a transaction with a sufficient fee is expected to be mined."""
         return BLOCKS_A_TURN * self.block_s
 
     def turn_of(self, aggregators: int, left_s: float) -> float:
-        """How long each of so many aggregators has to submit, `left_s` before the deadline."""
+        """Return each aggregator's turn length, given their number and the seconds left until the deadline."""
         mined_s = self.mined_s
         if left_s >= 0:
             mined_s = min(mined_s, left_s / 2 / max(1, aggregators))
@@ -102,26 +113,28 @@ class Pace:
 
 @dataclass(frozen=True, slots=True)
 class Waits:
-    """The patience with one kind of work. Times are seconds."""
+    """The retry policy of a job type. All times are in seconds."""
 
     first_s: float
-    """The pause after the first refusal."""
+    """Initial backoff after a contract rejects the job."""
     longest_s: float
     longest_delay_s: float = 300.0
-    """The longest pause for a reason of our own."""
+    """Maximum backoff after a local failure."""
     seen_s: float = 30.0
-    """The wait for the events of what was done, confirmations included. After it the contract is asked again."""
+    """Time to wait for a completed job's events, including confirmations, before querying the contract again."""
     most_tries: float = float("inf")
     most_paid: float = float("inf")
-    """Transactions that may fail after their simulation succeeded: each costs gas, and some cause that on purpose."""
+    """Maximum transactions that may revert after a successful simulation. Each costs gas, and a contract can force
+    this.
+    """
 
 
 DELIVERY = Waits(first_s=15.0, longest_s=3_600.0, seen_s=60.0, most_tries=32, most_paid=3)
-"""These pauses give a consumer a day to recover. The settings may change the first one."""
+"""Retry policy for deliveries, which gives a consumer about a day to recover. `redeliver_s` overrides `first_s`."""
 MOST_PAID_FOR_STRANGERS = 2
-"""Failed transactions for strangers' results to one consumer, since it last took one."""
+"""Maximum failed transactions for unsponsored results to one consumer since its last successful delivery."""
 FEED = Waits(first_s=5.0, longest_s=60.0, longest_delay_s=60.0)
-"""A stream's feed is never given up: each value is another chance."""
+"""Retry policy for stream feeds. A feed is never abandoned, because the next value may succeed."""
 START = Waits(first_s=5.0, longest_s=300.0)
 PAYMENT = Waits(first_s=30.0, longest_s=30.0)
 CLOSING = Waits(first_s=3.0, longest_s=3_600.0, longest_delay_s=10.0, seen_s=6.0)
@@ -129,26 +142,26 @@ SESSION = Waits(first_s=1.0, longest_s=1.0, longest_delay_s=10.0)
 
 
 def pause_s(failures: int, first_s: float, longest_s: float) -> float:
-    """The pause after so many failures."""
+    """Return the exponential backoff after `failures` failures, starting at `first_s` and capped at `longest_s`."""
     return float(min(first_s * 2 ** min(max(failures - 1, 0), 64), longest_s))
 
 
 def least_pause_s(reason: Reason) -> float:
-    """The shortest pause after a transaction has failed for this reason."""
+    """Return the minimum retry delay for a transaction that failed for `reason`."""
     return CAPPED_S if reason is Reason.STRANGERS_CAPPED else 0.0
 
 
 class WorkState(Enum):
-    """How far something has come that is due."""
+    """The state of a pending job."""
 
     DUE = "due"
     FAILING = "failing"
-    """It was refused, and is tried again."""
+    """A contract rejected the job, and it will be retried."""
     GIVEN_UP = "given up"
     DECLINED = "declined"
-    """Nobody needs it, or only strangers do."""
+    """The job is not needed, or is needed only by unsponsored third parties."""
     SENT = "sent"
-    """It is done, by whomever. No event has told of it yet."""
+    """This node or another has completed the job, but its event has not been seen yet."""
 
 
 OVER = (WorkState.GIVEN_UP, WorkState.DECLINED)
@@ -156,10 +169,10 @@ OVER = (WorkState.GIVEN_UP, WorkState.DECLINED)
 
 @dataclass(slots=True)
 class Progress:
-    """How one thing stands that is due. Times are loop time."""
+    """The retry state of one pending job. Times are event loop time."""
 
     since: float
-    """From when on the aggregators' turns count."""
+    """The time from which the leader rotation's turns are counted."""
     waits: Waits
     state: WorkState = WorkState.DUE
     next_try: float = 0.0
@@ -174,21 +187,21 @@ class Progress:
     """Why the latest try failed."""
     is_under_way: bool = False
     turn: tuple[Sequence[Address], int] | None = None
-    """The list of aggregators by which turns were counted last, and how many come before this one."""
+    """Cache of this node's rotation position, together with the aggregator list that it was computed from."""
 
     def begin_again(self, now: float) -> None:
-        """Treat it as if it had just become due."""
+        """Reset the retry state as if the job had just become due."""
         self.state, self.since, self.next_try, self.error = WorkState.DUE, now, 0.0, ""
         self.tries = self.paid = self.delays = self.looks = 0
 
     def done(self, now: float) -> None:
-        """Somebody has done it. It is looked at again unless events tell of it before."""
+        """Mark the job as completed, and schedule a recheck in case its event never arrives."""
         self.state, self.error = WorkState.SENT, ""
         self.next_try = now + min(self.waits.seen_s * LONGER_LOOK**self.looks, LONGEST_LOOK_S)
         self.looks = min(self.looks + 1, 8)
 
     def refused(self, now: float, error: str, is_paid: bool = False) -> None:
-        """Somebody else does not take it. `is_paid`: that was found out by a transaction."""
+        """Record a rejection, and back off or abandon the job. `is_paid` is True if a mined transaction reverted."""
         waits = self.waits
         self.tries += 1
         self.paid += is_paid
@@ -200,37 +213,37 @@ class Progress:
         self.state = WorkState.GIVEN_UP if is_hopeless else WorkState.FAILING
 
     def delayed(self, now: float, error: str, least_s: float = 0.0) -> None:
-        """It could not be tried, or not be sent, which is nobody else's fault."""
+        """Record a local failure and back off. Local failures do not count toward abandoning the job."""
         self.delays += 1
         self.error = error
         self.next_try = now + max(least_s, pause_s(self.delays, FIRST_DELAY_S, self.waits.longest_delay_s))
 
     def end(self, state: WorkState, error: str) -> None:
-        """It is tried no more."""
+        """Put the job in a terminal state, so that it is not retried."""
         self.tries += 1
         self.state, self.error = state, error
 
 
 @dataclass(slots=True)
 class Rests:
-    """Pauses for all that somebody has due, after one of them has failed."""
+    """Per-address backoff: after one job fails, all jobs for the same address are delayed."""
 
     first_s: float
     longest_s: float
     _of: dict[Address, tuple[int, float]] = field(default_factory=dict)
-    """The number of failures, and when the pause ends."""
+    """The failure count and the end of the backoff, by address."""
 
     def until(self, who: Address) -> float:
-        """When it may be tried again."""
+        """Return the time at which jobs for the address may be retried."""
         return self._of.get(who, (0, 0.0))[1]
 
     def failed(self, who: Address, now: float) -> None:
-        """Pause."""
+        """Count a failure and extend the address's backoff."""
         times = min(self._of.get(who, (0, 0.0))[0] + 1, 64)
         self._of[who] = times, now + pause_s(times, self.first_s, self.longest_s)
 
     def succeeded(self, who: Address) -> None:
-        """Forgive one failure: on purpose, one might follow each success."""
+        """Reduce the failure count by one. A full reset would let a malicious contract alternate success and failure."""
         times, until = self._of.pop(who, (0, 0.0))
         if times > 1:
             self._of[who] = times - 1, until
@@ -242,9 +255,9 @@ log = structlog.get_logger(__name__)
 
 
 async def insist(read: Callable[[], Awaitable[T]], **what_for: object) -> T:
-    """The answer, for whoever has nothing else to do meanwhile.
+    """Call `read` until it stops raising ChainError, with exponential backoff, and return its result.
 
-    `what_for`: for the log, which says ever more seldom why it still waits.
+    The keyword arguments are added to the warning that is logged, at doubling intervals, while the retries continue.
     """
     failures = 0
     while True:
@@ -252,7 +265,7 @@ async def insist(read: Callable[[], Awaitable[T]], **what_for: object) -> T:
             return await read()
         except ChainError as error:
             failures, reason = failures + 1, error.reason
-            # Not after the first: one endpoint may know an event before the next one knows its block.
+            # Do not log the first failure: one endpoint can report an event before another has its block.
             if failures > 1 == failures.bit_count():
                 log.warning(
                     "waiting for the chain",
@@ -266,35 +279,35 @@ async def insist(read: Callable[[], Awaitable[T]], **what_for: object) -> T:
 
 FIRST = PhaseIndex(0)
 LIST_EVERY_S = 60.0
-"""Between looks at whom the contract lists."""
+"""Interval between reads of the contract's aggregator allowlist."""
 LONGEST_SHARE = 4
-"""One part in so many of the time until its deadline is the longest that a phase is left to others."""
+"""A busy leader can postpone failover for at most 1/4 of the time until the phase's deadline."""
 MAX_LEFT = 4_096
-"""Phases that are remembered: late answers come after their end."""
+"""Maximum phases remembered as led by other nodes. They are kept after ending, because responses can arrive late."""
 
 SIGNED = VERB_OF[Attestation]
 
 
 @dataclass(slots=True)
 class Turns:
-    """One aggregator's. The next one steps in when a turn has passed and nothing was done."""
+    """This aggregator's view of the leader rotation. The next node takes over when a turn passes without a result."""
 
     me: Address
     pace: Pace = field(default_factory=Pace)
     listed: tuple[Address, ...] = ()
-    """Nobody until the list has been read."""
+    """The contract's aggregator allowlist. Empty until it has been read."""
 
     @property
     def turn_s(self) -> float:
-        """How long one aggregator has to send what the next one would send otherwise."""
+        """The time that an aggregator has to act before the next one in the rotation takes over."""
         return max(self.pace.turn_s, self.pace.mined_s)
 
     def before(self, drawn_by: ExecutionId, index: PhaseIndex = FIRST) -> tuple[Address, ...]:
-        """The aggregators whose turn comes before this one's, which is the last if it is not listed."""
+        """Return the aggregators that precede this node in the rotation. A node that is not allowlisted comes last."""
         return aggregators_before(self.me, self.listed, drawn_by, index)
 
     def begins_at(self, progress: Progress, drawn_by: ExecutionId, index: PhaseIndex = FIRST) -> float:
-        """When this one's turn comes. After a failure all take turns again."""
+        """Return the time at which this node's turn for a job starts. The rotation restarts after each failure."""
         if not self.listed:
             return float("inf")
         if progress.turn is None or progress.turn[0] is not self.listed:
@@ -302,13 +315,13 @@ class Turns:
         return max(progress.since, progress.next_try) + progress.turn[1] * self.turn_s
 
     def blocks_take(self, block_s: float) -> None:
-        """A turn lasts until a transaction can be mined."""
+        """Update the measured block time, so that a turn is long enough to mine a transaction."""
         self.pace = replace(self.pace, block_s=block_s)
 
     async def follow_list(
         self, read: Callable[[], Awaitable[tuple[Address, ...]]], was_read: Callable[[], None]
     ) -> None:
-        """Read the contract's list now and then, for ever."""
+        """Poll the contract's aggregator allowlist until cancelled, calling `was_read` after each read."""
         while True:
             listed = await insist(read, what="aggregators")
             if listed != self.listed:
@@ -319,48 +332,54 @@ class Turns:
 
 @dataclass(slots=True)
 class _Left:
-    """One phase."""
+    """A phase that another aggregator leads."""
 
     to: Address
-    """The aggregator whose turn comes first."""
+    """The phase's leader."""
     signed_at: float | None = None
-    """When an operator last signed; None: nobody has."""
+    """The time of the latest operator signature, or None if there has been none."""
 
 
 @dataclass(slots=True)
 class LeftToOthers:
-    """The latest phases whose turn is another aggregator's. Times are the event loop's."""
+    """Failure detector for the phases that other aggregators lead. Times are event loop time.
+
+    Operators' responses and on-chain submissions serve as heartbeats that show that a leader is alive.
+    """
 
     _phases: BoundedCache[str, _Left] = field(default_factory=lambda: BoundedCache(MAX_LEFT))
-    """The phases, by the part of a subject that names them."""
+    """The tracked phases, keyed by the part of the bus subject that identifies a phase."""
     _at_work: dict[Address, float] = field(default_factory=dict)
-    """When there was last a sign that an aggregator works."""
+    """The time of the latest sign of activity from each aggregator."""
 
     def submitted(self, who: Address, now: float) -> None:
-        """An aggregator has completed a phase."""
+        """Record a submitted phase result as a sign that its aggregator is alive."""
         self._at_work[who] = now
 
     def begins_at(self, seen_at: float, delay_s: float, left_s: float, before: Iterable[Address]) -> float:
-        """When this node begins a phase that it has seen with `left_s` until its deadline.
+        """Return the time at which this node takes over a phase first seen with `left_s` until its deadline.
 
-        That is `delay_s` later, or after the last sign that one of those before it works: where all are busy, a phase
-        that waits is no reason to do its work twice.
+        Failover occurs `delay_s` after the phase was seen, or after the latest activity of a preceding aggregator, up
+        to a cap. A leader that is merely busy therefore does not cause duplicate work.
         """
         latest = max((self._at_work.get(who, seen_at) for who in before), default=seen_at)
         longest_s = max(delay_s, left_s / LONGEST_SHARE)
         return min(max(seen_at, latest) + delay_s, seen_at + longest_s)
 
     def add(self, slot: ObservationSlot, to: Address) -> None:
-        """Others begin."""
+        """Start tracking a phase that another aggregator leads."""
         self._phases[_named(slot)] = _Left(to)
 
     def take_over(self, slot: ObservationSlot) -> float | None:
-        """This node begins. When an operator last signed for the others."""
+        """Stop tracking a phase that this node takes over, and return the time of its latest signature, if any."""
         left = self._phases.pop(_named(slot), None)
         return None if left is None else left.signed_at
 
     def has(self, subject: str, now: float) -> bool:
-        """Is an answer with this subject, just heard, about one of them? Operators answer whom they are asked by."""
+        """Return True if a response with this subject belongs to a tracked phase, and record the leader's activity.
+
+        Operators respond only to requests, so a response shows that the phase's leader is alive.
+        """
         if not self._phases:
             return False
         verb, _, phase = subject.partition(".")

@@ -1,4 +1,5 @@
-"""One phase attempt as an aggregator works it, pure: who is asked, what counts, and when it is decided.
+"""The aggregator's state machine for one phase attempt: request responses, tally stake, and certify a result.
 
-`session.py` is the way in: events in, effects out. Nothing here waits, reads a clock or sends anything.
+Start with `session.py`, which consumes events and returns effects. The state machine performs no I/O and never waits;
+its caller supplies the time.
 """

@@ -1,12 +1,15 @@
-"""The answers to one slot, pure, until they make a decision: asks, observes, proposes, tallies, certifies.
+"""Collects operators' responses for one slot until a stake quorum certifies a result. Performs no I/O.
 
-    ask ─▶ Attestation… ─▶ stake suffices ─▶ Certify ─▶ Certified ─▶ decision
-     │                         ▲                └─▶ BadSigners: dropped, named
-     └─▶ Observation… ─▶ stake suffices ─▶ SignProposal of this round, if it is our turn ─▶ Publish
+    request ─▶ Attestation… ─▶ stake quorum ─▶ Certify ─▶ CertificateHolds ─▶ decision
+     │                              ▲             └─▶ BadSigners: invalid signatures are dropped
+     └─▶ Observation… ─▶ stake quorum ─▶ SignProposal, if this node leads the round ─▶ PublishRequest
 
-A phase of one tick has one collection; a CONTINUOUS one has one per tick and one for the series. A collection is
-level-triggered: `sweep` asks "what is missing now?" of the state, so a lost message costs time and nothing else. Time
-is an argument: `now` is loop time, for pacing; `clock` is what rounds follow, the chain's or ticks' time.
+A single-result phase has one collection. A CONTINUOUS phase has one per tick and one for the final series. A collection
+is level-triggered: `sweep` derives the outstanding actions from the current state, so a lost message only causes a
+delay.
+
+The caller supplies the time. `now` is event loop time, used for retries and grace periods. `clock` is the chain time or
+tick time that determines the current round.
 """
 
 from collections import Counter
@@ -58,21 +61,21 @@ from hourglass.workflow.speculation import FIRST_ROUND_AHEAD
 from messages.types import Attestation, Observation, Proposal, Refusal, SeriesProposal
 
 USED_ROUND_SHARE = 3
-"""More than one part in so many of the stake has signed in a round: somebody proposed in it. Fewer may lie."""
+"""A round counts as already proposed once more than 1/3 of the stake has signed in it. Less could be Byzantine."""
 
 MAX_ACCUSATIONS = 4
-"""Accusations of one operator in one slot: each takes pairings, and somebody else may speak in its name."""
+"""Maximum equivocation checks per operator and slot. Each costs pairings, and the sender could be an impostor."""
 
 MAX_WANTED = 64
-"""Named at most: beyond it everybody is asked, so that the largest inputs still fit into one message."""
+"""Maximum operators named in a request. Beyond this it addresses everyone, so the largest inputs still fit."""
 
 
 Signed = tuple[Slot, OperatorSetId, InputsHash, ReferenceTimestamp, bytes]
-"""What an operator signs: a result, and all that its digest binds it to."""
+"""The content of an attestation: the result, and the context that its digest commits to."""
 
 
 class Agreement(Enum):
-    """What decides the bytes that operators sign in this slot."""
+    """The way in which operators arrive at the result that they sign for a slot."""
 
     HANDLER = "every handler computes them"
     OBSERVATIONS = "a proposal of the operators' observations"
@@ -81,7 +84,7 @@ class Agreement(Enum):
 
 @dataclass(slots=True)
 class Collection:
-    """One slot's answers, seen by one aggregator. Never raises for anything that came from outside."""
+    """The responses that this aggregator has received for one slot. Invalid responses never raise."""
 
     terms: AttemptTerms
     pace: Pace
@@ -95,7 +98,7 @@ class Collection:
     decision: Decision | None = None
     observations: dict[Address, SignedObservation] = field(default_factory=dict)
     objections: dict[Address, Reason] = field(default_factory=dict)
-    """Per operator, why its answer is missing or does not count: the latest reason that `says_more`."""
+    """The reason why each operator's response is missing or was rejected. `says_more` decides which is kept."""
     double_signers: set[Address] = field(default_factory=set)
     """Operators proven to have signed two results across rounds. Their signatures still count."""
     used_up: set[Address] = field(default_factory=set)
@@ -104,14 +107,14 @@ class Collection:
     """Operators that signed a handler's result in another speculative round. Earlier releases sign only the first."""
     _candidates: dict[Digest, Candidate] = field(default_factory=dict)
     _latest: tuple[Signed, MessageHash, Digest] | None = None
-    """The latest that was signed and may count, with its hashes: most operators sign the same."""
+    """The last valid attestation content and its hashes, cached because most operators sign the same result."""
     _proposal: Proposal | SeriesProposal | None = None
-    """Our own latest. Of the earlier ones there may be thousands: a phase may last a week, and a round seconds."""
+    """This node's latest proposal. Earlier ones are dropped, since a week-long phase can have thousands of rounds."""
     _accused: Counter[Address] = field(default_factory=Counter)
     _certifying: Digest | None = None
     _stuck: tuple[Digest, int] | None = None
     _spoilers: set[Address] = field(default_factory=set)
-    """Operators whose signatures have turned out invalid before."""
+    """Operators that have already sent an invalid signature for this slot."""
 
     def __post_init__(self) -> None:
         self.tally = Tally(self.terms.table, self.terms.phase.consensus_threshold)
@@ -122,20 +125,20 @@ class Collection:
         self._turns = OwnRounds(self.terms, self.slot, FIRST_ROUND_AHEAD if self.terms.is_ahead else None)
 
     def signed(self, proposal: Proposal | SeriesProposal) -> Effects:
-        """Our own proposal is signed: send it."""
+        """Record this node's newly signed proposal and return the effect that publishes it."""
         if self._proposal is None or proposal.slot.round > self._proposal.slot.round:
             self._proposal = proposal
         return (PublishRequest(proposal),)
 
-    # ── Answers ───────────────────────────────────────────────────────────────────────────────────────
+    # ── Responses ──
 
     def observed(self, message: Observation) -> Effects:
-        """An operator observed."""
+        """Validate and record an operator's observation."""
         terms, observation = self.terms, message.observation
         who = observation.operator
         slot = self.slot.at_tick(OBSERVED_AHEAD) if terms.is_ahead else self.slot
         if message.slot != slot and message.slot.at_tick(self.slot.tick) == self.slot:
-            return ()  # It was for the session before or after the phase's start.
+            return ()  # The message belongs to the phase's other session (speculative or regular).
         if terms.is_ahead and (who in self.used_up or message.inputs_hash != terms.inputs_hash):
             return self._note_used_up(who)
         reason = self._misplaced(
@@ -155,21 +158,21 @@ class Collection:
         return ()
 
     def attested(self, message: Attestation, now: float, clock: float) -> Effects:
-        """An operator signed."""
+        """Validate an operator's attestation, add it to the tally, and check it for equivocation."""
         who, slot, result = message.operator, message.slot, message.result
         if (slot.round >= FIRST_ROUND_AHEAD) != self.terms.is_ahead:
-            return ()  # It was for the session before or after the phase's start.
+            return ()  # The message belongs to the phase's other session (speculative or regular).
         if (
             self.terms.is_ahead
             and self.agreement is Agreement.HANDLER
             and slot.round != self.terms.round_ahead
         ):
-            # Not an objection: it may answer an earlier request, or another aggregator's.
+            # Not a rejection: the attestation may respond to an earlier request or to another aggregator.
             self.in_other_round |= {who} & self.terms.table.members
             return ()
         pinned = self.terms.inputs_hash, self.terms.started.reference_timestamp
         if self.terms.is_ahead and (message.inputs_hash, message.reference_timestamp) != pinned:
-            # Operators repeat what they signed for a failed forecast. Another aggregator's round leaves ours free.
+            # Operators resend what they signed for a failed forecast. That blocks only this node's own round.
             return self._note_used_up(who) if self._is_own_round(slot) else ()
         signed = slot, message.operator_set, message.inputs_hash, message.reference_timestamp, result
         if self._latest is None or self._latest[0] != signed:
@@ -208,10 +211,12 @@ class Collection:
             return ()
         if who in self.terms.table.members:
             self.used_up.add(who)
-        return self._object(who, Reason.NOT_AHEAD, "It has signed for a forecast that failed.")
+        return self._object(
+            who, Reason.NOT_AHEAD, "The operator has already signed for a speculative forecast that failed."
+        )
 
     def _why_not(self, message: Attestation, now: float, clock: float) -> Reason | None:
-        """Why what was signed does not count, whoever signed it."""
+        """Return the reason for rejecting the attestation's content, regardless of its signer, or None if valid."""
         slot, result = message.slot, message.result
         reason = self._misplaced(slot.observation_slot, message.operator_set, message.inputs_hash)
         if reason is None and message.reference_timestamp != self.terms.started.reference_timestamp:
@@ -225,7 +230,10 @@ class Collection:
         return reason
 
     def _accusation(self, message: Attestation, digest: Digest) -> Effects:
-        """Has this operator signed another digest in the same slot? Then both are evidence, if both are really its."""
+        """Return an `Accuse` effect if the operator has signed a different digest in the same slot.
+
+        The two signatures are evidence of equivocation only after the driver has verified both.
+        """
         table, who = self.terms.table, message.operator
         other = self.tally.contradicted(who, digest, message.slot.round)
         if other is None or self._accused[who] >= MAX_ACCUSATIONS:
@@ -251,7 +259,7 @@ class Collection:
                 return ()
             case TallyOutcome.LATE:
                 decided = self.decision
-                # The same result in another round is another digest, and no other opinion.
+                # Compare results, not digests: the same result has a different digest in another round.
                 outvoted = decided is not None and result != decided.result
                 return self._object(who, Reason.OUTVOTED if outvoted else Reason.LATE)
             case TallyOutcome.CONFLICTING:
@@ -262,11 +270,11 @@ class Collection:
                 return self._object(who, Reason.FLOODING)
 
     def refused(self, message: Refusal) -> Effects:
-        """An operator says why it does not sign."""
+        """Record the reason that an operator gave for refusing to sign."""
         reason = self._misplaced(message.slot, message.operator_set, self.terms.inputs_hash)
         if reason is None and self.terms.table.index_of(message.operator) is None:
             reason = Reason.NOT_A_MEMBER
-        # A newer agent may refuse for a reason that this release has not heard of.
+        # A newer agent may send a reason code that this release does not know.
         said = reason_by_code(message.reason_code) or Reason.UNKNOWN_MESSAGE
         if self.terms.is_ahead and said in UNABLE_AHEAD:
             said = Reason.NOT_AHEAD
@@ -296,12 +304,12 @@ class Collection:
 
     @property
     def is_hopeless(self) -> bool:
-        """Do so many refuse that the others are no quorum?"""
+        """True if so much stake has refused or been rejected that the remaining operators cannot reach quorum."""
         refusing = {who for who, reason in self.objections.items() if reason is not Reason.STILL_WORKING}
         return not self._is_quorum(self.terms.table.weight_of(self.terms.table.members - refusing))
 
     def _forget_candidates(self) -> None:
-        """Those of which the tally has let go: of lost rounds, or with nothing but bad signatures."""
+        """Drop candidates that the tally has discarded, because their round was abandoned or all signatures failed."""
         kept = set(self.tally.digests)
         for digest in [digest for digest in self._candidates if digest not in kept]:
             del self._candidates[digest]
@@ -314,7 +322,7 @@ class Collection:
     # ── Outcomes ──────────────────────────────────────────────────────────────────────────────────────
 
     def certified(self, event: CertificateHolds) -> Effects:
-        """One pairing held: this is the decision, or a better certificate of the one that there is."""
+        """Record a verified certificate as the decision, or as a cheaper certificate for the existing decision."""
         self._certifying = None
         if self.decision is not None:
             if event.digest == self.decision.digest:
@@ -322,7 +330,7 @@ class Collection:
             return ()
         candidate = self._candidates.get(event.digest)
         if candidate is None:
-            # Its signers have moved on to later rounds while it was being certified: the round is lost.
+            # The signers moved to later rounds during verification, so this round is abandoned.
             return ()
         self.decision = Decision(event.slot, event.digest, candidate.result, event.certificate, event.signers)
         self.tally.freeze(event.digest)
@@ -335,7 +343,7 @@ class Collection:
         return tuple(note for who in outvoted for note in self._object(who, Reason.OUTVOTED))
 
     def bad_signers(self, event: BadSigners) -> Effects:
-        """The sum did not verify: drop these."""
+        """Drop the invalid signatures that made the aggregate signature fail verification."""
         self._certifying = None
         if not event.operators:
             self._stuck = (event.digest, len(self.tally.signers_of(event.digest)))
@@ -343,15 +351,15 @@ class Collection:
         for operator in event.operators:
             self.tally.drop(operator, event.digest)
         notes = tuple(note for who in event.operators for note in self._object(who, Reason.INVALID_SIGNATURE))
-        # At once: with the next submission the same operators may have sent more of the same.
+        # Recertify immediately: by the next submission, these operators may have sent more invalid signatures.
         return notes + (self.reinforce() if event.operators else ())
 
     def reinforce(self) -> Effects:
-        """The decision's certificate costs too much: make a cheaper one.
+        """Request a cheaper certificate for the decision, after the current one proved too expensive.
 
-        On BN254 with those who have signed since: each operator that is missing is proven on-chain, and what a
-        transaction may use suffices for some 150. On ECDSA with no more than it takes: each signer is looked for among
-        all members. But a task's hook may want more signers than its mailbox does: so first with whoever is new.
+        On BN254, add the late signatures: each non-signer needs an on-chain proof, and one transaction has gas for
+        about 150. On ECDSA, use as few signers as possible, because the verifier searches all members for each signer.
+        A task's hook may require more signers than the mailbox does, so for tasks any new signers are tried first.
         """
         decided = self.decision
         if decided is None or self._certifying is not None:
@@ -374,7 +382,7 @@ class Collection:
         return without_spoilers(signatures, self._spoilers, self.terms.table, threshold)
 
     def _fewest(self, signatures: Mapping[Address, Signature]) -> dict[Address, Signature]:
-        """Those with most stake, until it suffices."""
+        """Select signatures in descending order of stake until they form a quorum."""
         table, chosen = self.terms.table, dict[Address, Signature]()
         for who in sorted(signatures, key=lambda one: table.operator(one).weights, reverse=True):
             chosen[who] = signatures[who]
@@ -383,15 +391,18 @@ class Collection:
         return chosen
 
     def silent(self) -> Effects:
-        """It ends: who has said nothing at all?"""
+        """Report `NO_ANSWER` for every operator that had not responded when the collection ended."""
         heard = self.tally.answered | self.objections.keys()
         missing = [one.address for one in self.terms.table.operators if one.address not in heard]
         return tuple(note for who in missing for note in self._object(who, Reason.NO_ANSWER))
 
-    # ── What is missing now? ──────────────────────────────────────────────────────────────────────────
+    # ── Reconciliation ──
 
     def sweep(self, now: float, clock: float, series: ProposedSeries | None = None) -> Effects:
-        """Everything that should be under way in this state and is not. `series`: what there is to propose."""
+        """Return the effects that the current state calls for: certify, resend the request, or propose.
+
+        `series` is the completed tick series to propose, if this collection is for a series.
+        """
         self.patience.wake_at = float("inf")
         if self.decision is not None:
             return ()
@@ -408,7 +419,7 @@ class Collection:
             return ()
         if not self._has_waited(digest, now, clock):
             return (ReadProofCost(),) if not self.slot.tick and self.patience.asks_proof_cost() else ()
-        # Nothing to blame and still no valid sum: keys that cancel out. Only another signer can change that.
+        # All signatures are valid but their keys cancel out in the aggregate. Only an additional signer can fix that.
         if self._stuck == (digest, len(self.tally.signers_of(digest))):
             return ()
         self._certifying = digest
@@ -417,33 +428,38 @@ class Collection:
         return (Certify(candidate.slot, digest, candidate.message_hash, signatures),)
 
     def _has_heard(self, now: float) -> bool:
-        """Where any stake suffices: has everybody had a moment to sign, so that most stake decides and not haste?"""
+        """Return False while a phase without a threshold is still gathering signatures.
+
+        The wait lets the result with the most stake win, instead of the fastest response.
+        """
         if self.terms.phase.consensus_threshold:
             return True
         everybody = len(self.tally.answered) == len(self.terms.table.operators)
         return everybody or self.patience.is_over(Grace.ANYBODY, now)
 
     def _has_waited(self, digest: Digest, now: float, clock: float) -> bool:
-        """Have those who are a moment late had it? Only where a further signer makes the certificate cheaper."""
+        """Return True if the grace period for late signatures is over, or they would not make the certificate cheaper."""
         table = self.terms.table
         if table.curve is not CurveType.BN254 or not self.terms.phase.consensus_threshold:
-            # An ECDSA certificate pays for each signer, not for the others; and where any stake suffices everybody has
-            # had a moment already.
+            # An ECDSA certificate costs gas per signer, not per non-signer. A phase without a threshold has already
+            # waited.
             return True
         missing = self.missing()
         if self.slot.tick:
-            # A tick's certificate stays off the chain, unless somebody brings a stream's value there.
+            # Tick certificates stay off-chain, except when someone submits a stream's value.
             is_streamed = self._schedule.keeps_latest
             return not is_streamed or not missing or self.patience.is_over(Grace.LAST_SIGNATURES, now)
         return not missing or self.patience.is_grace_over(missing, self._left_s(now, clock), now)
 
     def missing(self) -> set[Address]:
-        """Who has neither signed anything nor said that it will not."""
+        """Return the operators that have neither signed nor refused."""
         refuse = {who for who, reason in self.objections.items() if reason is not Reason.STILL_WORKING}
         return set(self.terms.table.members - self.tally.answered - refuse)
 
     def _left_s(self, now: float, clock: float) -> float:
-        """Until the deadline, by whichever clock says less: the chain's stands still between two blocks."""
+        """Return the seconds until the deadline: the lower of the local estimate and chain time, which lags between
+        blocks.
+        """
         terms = self.terms
         return terms.length_s - max(now - self.opened_at, clock - terms.started_at)
 
@@ -451,17 +467,17 @@ class Collection:
         answered = self.observations.keys() if self.observes else self.tally.answered
         missing = tuple(o.address for o in self.terms.table.operators if o.address not in answered)
         effects: Effects = ()
-        # Even with all observations in, an aggregator that restarted must hear of attestations given before.
+        # Send the request even with all observations present: after a restart, it recovers earlier attestations.
         if missing or self._proposal is None:
             wanted = missing if answered and len(missing) <= MAX_WANTED else ()
             effects += (PublishRequest(self.terms.request(self.slot, wanted)),)
         if self._proposal is not None:
-            # Agents take an earlier round's as well, and whose turn it is now may be down.
+            # Resend our proposal: agents also accept earlier rounds, and the current leader may be down.
             effects += (PublishRequest(self._proposal),)
         return effects
 
     def _propose(self, now: float, clock: float, series: ProposedSeries | None) -> Effects:
-        """Propose, if it is our turn, nothing was proposed in this round, and there is something to propose."""
+        """Propose a value if this node leads an unused round and has enough observations or a complete series."""
         match self.agreement:
             case Agreement.HANDLER:
                 return ()
@@ -481,7 +497,7 @@ class Collection:
             return (SignSeries(self.slot.in_round(round), series.ticks, series.certified),)
         before = self._proposal
         if self.slot.tick and isinstance(before, Proposal) and self.tally.answered:
-            # Operators that have signed its value sign no other for this tick.
+            # Reuse the earlier observations: operators that signed that value will not sign another for this tick.
             return (SignProposal(self.slot.in_round(round), before.observations),)
         chosen = tuple(self.observations[who] for who in sorted(self.observations))
         return (SignProposal(self.slot.in_round(round), chosen),)
@@ -503,16 +519,16 @@ class Collection:
         )
 
     def _has_gathered(self, now: float) -> bool:
-        """Has a quorum observed, and have the last ones had their moment?"""
+        """Return True once a quorum has sent observations and the grace period for the remaining ones is over."""
         if not self._is_quorum(self.observed_weight):
             return False
         everybody = len(self.observations) == len(self.terms.table.operators)
         return everybody or self.patience.is_over(Grace.LAST_OBSERVATIONS, now)
 
     def _is_used(self, round: Round) -> bool:
-        """Has somebody proposed in this round, perhaps ourselves before a restart? Then agents have signed in it."""
+        """Return True if signatures show that the round already had a proposal, possibly ours before a restart."""
         total, threshold = self.terms.table.total_weights[0], self.terms.phase.consensus_threshold
-        # Liars may have any stake below the threshold that is also below what is left beside it.
+        # Byzantine stake is assumed to be below both the threshold and its complement.
         liars = min(threshold, FULL - threshold)
         stakes = (
             self.tally.stake_of(digest)[0]
@@ -524,7 +540,7 @@ class Collection:
     # ── Views ─────────────────────────────────────────────────────────────────────────────────────────
 
     def candidate(self, digest: Digest) -> Candidate:
-        """What a digest that operators have signed is about. Raises KeyError for any other digest."""
+        """Return the slot and result behind a signed digest. Raises KeyError for an unknown digest."""
         return self._candidates[digest]
 
     def reason_of(self, operator: Address) -> Reason | None:
@@ -533,17 +549,17 @@ class Collection:
 
     @property
     def is_certifying(self) -> bool:
-        """Is a quorum being checked right now?"""
+        """True while a quorum's aggregate signature is being verified."""
         return self._certifying is not None
 
     @property
     def observes(self) -> bool:
-        """Do operators observe and agree before they attest?"""
+        """True if operators exchange observations and agree on a value before they attest."""
         return self.agreement is Agreement.OBSERVATIONS
 
     @property
     def observed_weight(self) -> tuple[StakeWeight, ...]:
-        """The stake that has observed, per column."""
+        """The total stake of the operators that sent observations, per stake weight type."""
         return self.terms.table.weight_of(self.observations.keys())
 
     def _is_quorum(self, weights: Sequence[StakeWeight]) -> bool:
@@ -552,7 +568,7 @@ class Collection:
 
     def _round(self, now: float, clock: float) -> Round:
         if self.terms.is_ahead:
-            # Each aggregator has one of them, at any time.
+            # Each aggregator owns one speculative round, and all of those rounds are open at once.
             return Round(FIRST_ROUND_AHEAD + max(0, len(self.terms.aggregators) - 1))
         return self.rounds.at(now - self.opened_at, clock)
 
@@ -562,7 +578,7 @@ class Collection:
         return tick_schedule_of(terms.phase.metadata, terms.started_at, terms.started.deadline)
 
     def _is_tick_value(self, result: bytes) -> bool:
-        """Is it one that the series has room for? One that is too large would keep it from ever being signed."""
+        """Return True if `result` is a valid tick value. An oversized one would make the series impossible to sign."""
         try:
             self._schedule.certified_value(result)
         except ValueError:

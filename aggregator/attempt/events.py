@@ -1,6 +1,7 @@
-"""What a phase session hears and wishes: its events are facts, its effects are wishes.
+"""The inputs (events) and outputs (effects) of a `PhaseSession`.
 
-Anything slow or unsafe is an effect, performed by the node; its outcome comes back as an event.
+The session performs no I/O. It returns effects for the driver to execute, and the driver feeds their outcomes back as
+events.
 """
 
 from collections.abc import Mapping
@@ -23,31 +24,31 @@ from messages.types import (
     TickCertificate,
 )
 
-# ── Events: facts ─────────────────────────────────────────────────────────────────────────────────────
+# ── Events ──
 
 
 @dataclass(frozen=True, slots=True)
 class Opened:
-    """The session begins; also after a restart."""
+    """The session has started, either for a new attempt or after a node restart."""
 
 
 @dataclass(frozen=True, slots=True)
 class ObservationReceived:
-    """An operator observed."""
+    """An operator's observation has arrived."""
 
     message: Observation
 
 
 @dataclass(frozen=True, slots=True)
 class AttestationReceived:
-    """An operator signed."""
+    """An operator's attestation (signed result) has arrived."""
 
     message: Attestation
 
 
 @dataclass(frozen=True, slots=True)
 class RefusalReceived:
-    """An operator says why it does not sign."""
+    """An operator's refusal to sign has arrived."""
 
     message: Refusal
 
@@ -62,7 +63,7 @@ class ConflictProven:
 
 @dataclass(frozen=True, slots=True)
 class CertificateHolds:
-    """One pairing held: this certificate is valid."""
+    """The aggregate signature passed verification, so the certificate is valid."""
 
     slot: Slot
     digest: Digest
@@ -72,7 +73,7 @@ class CertificateHolds:
 
 @dataclass(frozen=True, slots=True)
 class BadSigners:
-    """The sum did not verify; these are the signatures that are invalid."""
+    """The aggregate signature failed verification. `operators` lists those whose signatures are invalid."""
 
     slot: Slot
     digest: Digest
@@ -81,39 +82,39 @@ class BadSigners:
 
 @dataclass(frozen=True, slots=True)
 class ProposalSigned:
-    """Our own proposal, ready to send."""
+    """This aggregator's proposal has been signed and can be published."""
 
     proposal: Proposal | SeriesProposal
 
 
 @dataclass(frozen=True, slots=True)
 class ClockMoved:
-    """There is a new block."""
+    """A new block has advanced the chain time."""
 
     chain_time: ChainTime
     tick_time: float = 0.0
-    """The time by which ticks are due; 0: the chain's."""
+    """The clock that schedules ticks, or 0 to use the chain time."""
 
 
 @dataclass(frozen=True, slots=True)
 class ResultArrived:
-    """A consumer has acted on a result of the execution. The phase's condition waits for such a delivery."""
+    """A result of this execution was delivered to a consumer contract, which may satisfy the phase's condition."""
 
 
 @dataclass(frozen=True, slots=True)
 class ProofCostRead:
-    """What it costs now to prove operators that did not sign."""
+    """The current gas cost of proving non-signers to the verifier has been read."""
 
     gas_price_wei: int
     operator_gas: int
-    """What each costs that the verifier has not seen."""
+    """Gas per non-signer that the verifier has not stored yet."""
     proven: frozenset[Address]
-    """Operators that the verifier knows from an earlier certificate under the same table: they cost next to nothing."""
+    """Non-signers that the verifier has already stored for this operator table. They cost almost no gas."""
 
 
 @dataclass(frozen=True, slots=True)
 class SubmissionFailed:
-    """A transaction of this session did not do what it was for."""
+    """A transaction sent for this session failed."""
 
     reason: Reason
     detail: str
@@ -121,15 +122,15 @@ class SubmissionFailed:
 
 @dataclass(frozen=True, slots=True)
 class SubmissionMined:
-    """A transaction of this session is in a block. A reorg may take it out again before anybody has seen it."""
+    """A transaction sent for this session was mined. A reorg can still remove it before its events are read."""
 
 
 @dataclass(frozen=True, slots=True)
 class Woken:
-    """Some time has passed: what is missing now?"""
+    """The timer requested with `WakeAfter` has fired."""
 
     tick_time: float = 0.0
-    """Like `ClockMoved.tick_time`; 0: as before."""
+    """The clock that schedules ticks, or 0 to keep its previous value."""
 
 
 Event = (
@@ -149,26 +150,26 @@ Event = (
     | Woken
 )
 
-# ── Effects: wishes ───────────────────────────────────────────────────────────────────────────────────
+# ── Effects ──
 
 
 @dataclass(frozen=True, slots=True)
 class PublishRequest:
-    """Send to the operator set."""
+    """Publish a message to the operator set over the bus."""
 
     message: PhaseRequest | Proposal | SeriesProposal | TickCertificate
 
 
 @dataclass(frozen=True, slots=True)
 class TellValue:
-    """Tell whoever waits for this stream's next value."""
+    """Publish a newly certified stream value to the stream's subscribers."""
 
     decision: "Decision"
 
 
 @dataclass(frozen=True, slots=True)
 class SignProposal:
-    """Sign a proposal with this aggregator's key; comes back as `ProposalSigned`."""
+    """Sign a proposal with this aggregator's key. The driver responds with `ProposalSigned`."""
 
     slot: Slot
     observations: tuple[SignedObservation, ...]
@@ -176,7 +177,7 @@ class SignProposal:
 
 @dataclass(frozen=True, slots=True)
 class SignSeries:
-    """Sign a proposal of a series with this aggregator's key; comes back as `ProposalSigned`."""
+    """Sign a tick series proposal with this aggregator's key. The driver responds with `ProposalSigned`."""
 
     slot: Slot
     ticks: Tick
@@ -185,7 +186,7 @@ class SignSeries:
 
 @dataclass(frozen=True, slots=True)
 class Certify:
-    """Sum, check once, and build the certificate; comes back as `CertificateHolds` or `BadSigners`."""
+    """Aggregate and verify the signatures. The driver responds with `CertificateHolds` or `BadSigners`."""
 
     slot: Slot
     digest: Digest
@@ -195,37 +196,37 @@ class Certify:
 
 @dataclass(frozen=True, slots=True)
 class ReadProofCost:
-    """Ask what missing operators would cost; comes back as `ProofCostRead`, or not at all."""
+    """Read the gas cost of non-signer proofs. The driver responds with `ProofCostRead` if the read succeeds."""
 
 
 @dataclass(frozen=True, slots=True)
 class Submit:
-    """Send the certificate to the contract; a failure comes back as `SubmissionFailed`."""
+    """Submit the certificate to the contract. The driver responds with `SubmissionMined` or `SubmissionFailed`."""
 
     round: Round
     result: bytes
     certificate: AnyCertificate
     is_contested: bool
-    """May another aggregator have sent it?"""
+    """True if another aggregator may already have submitted the result."""
 
 
 @dataclass(frozen=True, slots=True)
 class Accuse:
-    """Keep this evidence, if it holds: its signatures have not been checked."""
+    """Verify the signatures in this equivocation evidence, and store it if they are valid."""
 
     evidence: Equivocation
 
 
 @dataclass(frozen=True, slots=True)
 class WakeAfter:
-    """Send `Woken` in this many seconds."""
+    """Deliver a `Woken` event after this many seconds."""
 
     seconds: float
 
 
 @dataclass(frozen=True, slots=True)
 class NoteProblem:
-    """Tell whoever watches why an operator's answer, or our own step, did not count."""
+    """Log and record why an operator's response was rejected, or why a step of this node failed."""
 
     operator: Address | None
     reason: Reason
@@ -249,7 +250,7 @@ Effects = tuple[Effect, ...]
 
 @dataclass(slots=True)
 class Candidate:
-    """A digest that operators have signed: what it is about."""
+    """A result that at least one operator has signed, with its slot and message hash."""
 
     slot: Slot
     message_hash: MessageHash
@@ -258,7 +259,7 @@ class Candidate:
 
 @dataclass(frozen=True, slots=True)
 class Decision:
-    """The digest that has its quorum. It never changes again, whatever arrives."""
+    """The result that reached quorum, with its certificate. Later responses never change the result."""
 
     slot: Slot
     digest: Digest
@@ -269,7 +270,7 @@ class Decision:
 
 @dataclass(frozen=True, slots=True)
 class ProposedSeries:
-    """A series that is over: how many ticks it has, and which of them are certified."""
+    """A finished tick series: its total number of ticks, and the ticks that were certified."""
 
     ticks: Tick
     certified: tuple[CertifiedTick, ...]

@@ -1,4 +1,4 @@
-"""What a session noted, for whoever asks why: the latest about each operator, and the aggregator's own troubles."""
+"""Diagnostics for a session: the latest problem with each operator, and the aggregator's own errors."""
 
 import time
 from collections.abc import Mapping
@@ -9,38 +9,38 @@ from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address
 
 MAX_OPERATORS = 1_024
-"""More than any set has members: anybody on the bus may speak, and be noted as no member."""
+"""Cap on the operators tracked. It is needed because non-members can also publish on the bus."""
 
 
 @dataclass(frozen=True, slots=True)
 class Remark:
-    """One thing that was noted, perhaps again and again."""
+    """The latest occurrence of a problem, with its reason code and detail."""
 
     reason: Reason
     detail: str
     at: float
-    """When it was noted last, in seconds since 1970."""
+    """Unix time of the latest occurrence."""
 
 
 @dataclass(slots=True)
 class SessionNotes:
-    """The notes of one session."""
+    """The problems recorded for one session, by operator and for the aggregator itself."""
 
     operators: dict[Address, Remark] = field(default_factory=dict)
     own: dict[Reason, Remark] = field(default_factory=dict)
 
     def note(self, who: Address | None, reason: Reason, detail: str) -> None:
-        """`who`: None for the aggregator itself."""
+        """Record a problem with `operator`, or with the aggregator itself if `operator` is None."""
         remark = Remark(reason, detail, time.time())
         if who is None:
-            # Told anew it goes to the end: the latest is the likeliest to matter.
+            # Move a repeated problem to the end, since the most recent one is the most relevant.
             self.own.pop(reason, None)
             self.own[reason] = remark
         elif who in self.operators or len(self.operators) < MAX_OPERATORS:
             self.operators[who] = remark
 
     def added_to(self, snapshot: Mapping[str, Any]) -> dict[str, Any]:
-        """The session's snapshot, with details and times for its operators' reasons, and with `troubles`."""
+        """Return the session snapshot with details and times added to its operators, and with a `troubles` list."""
         troubles = [
             {"reason": one.reason.code, "detail": one.detail, "at": one.at} for one in self.own.values()
         ]

@@ -1,11 +1,12 @@
-"""How long one slot's answers are waited for, and when operators are asked again. Pure.
+"""Grace periods and request backoff for one slot. Performs no I/O.
 
-Each moment begins when it is first asked about, and ends by itself: an operator that says nothing costs time once.
+Each grace period starts the first time it is queried and then expires on its own, so an unresponsive operator delays
+the slot only once.
 
-Late signatures are waited for as long as that is worth the gas it may save. The wait is never longer than a twentieth
-of the time left until the deadline, nor than a quarter of an aggregator's turn. There is none once the time left is
-only enough for every aggregator's turn, or for a transaction to be mined. An operator that was absent from
-an earlier phase of the execution gets only the allowance for network jitter.
+After quorum, the aggregator waits for late signatures as long as the gas they could save justifies. That wait is capped
+at 1/20 of the time left until the deadline, and at 1/4 of a leader's turn. It is skipped when the remaining time is
+only enough for every aggregator's turn, or for a transaction to be mined. An operator that missed an earlier phase of
+the execution gets only the allowance for network jitter.
 """
 
 from collections.abc import Set
@@ -18,31 +19,31 @@ from aggregator.leader_rotation import Pace
 from hourglass.workflow.identifiers import Address
 
 WEI_PER_SECOND = 10**14
-"""What a second's wait must be able to save: 0.0001 ether."""
+"""The gas saving that justifies waiting one second for late signatures: 0.0001 ether."""
 GRACE_S = 0.5
-"""For late signatures while nobody knows what they would save."""
+"""Grace period for late signatures while the gas price is unknown."""
 LEAST_GRACE_S = 0.1
-"""For late signatures that save next to nothing: a network's jitter should not decide who is in the certificate."""
+"""Minimum grace period, so that network jitter does not decide which operators are in the certificate."""
 GRACE_SHARE = 20
-"""No more than one part in so many of a phase is spent on waiting for what it can do without."""
+"""The grace period for late signatures lasts at most 1/20 of the phase's time."""
 TURN_SHARE = 4
-"""The same, of an aggregator's turn: the next one may have waited less, and must not step in too early."""
+"""The grace period lasts at most 1/4 of a leader's turn, so that a backup that waited less does not fail over early."""
 PROPOSER_SHARE = 3
-"""The same, of a stream's tick, for its first proposer: a tick may be over before a second round has begun."""
+"""The first proposer of a stream's tick gets 1/3 of the tick, which may end before a second round would start."""
 
 LOOKS = 300
-"""How often operators look at a condition until the deadline, at the least."""
+"""Target minimum number of times that operators are asked to evaluate a condition before the deadline."""
 MAX_WATCH_S = 15.0
-"""However long the phase, a condition is seen to hold this soon."""
+"""Maximum normal polling interval for a condition, however long the phase is."""
 
 RAREST = 8
-"""The longest pause between asking again for results, in first pauses."""
+"""Maximum backoff between repeated requests for results, as a multiple of the initial interval."""
 LEAST_REQUESTS = 20
-"""In the time of a long phase, however busy operators are: messages get lost, too."""
+"""Minimum number of requests during a long phase, even when operators are overloaded, because messages can be lost."""
 
 
 class Grace(Enum):
-    """What a moment is granted for, though it could go on without."""
+    """The kinds of grace period: optional waits before the aggregator proceeds."""
 
     LAST_OBSERVATIONS = "a quorum has observed: the more are in a value, the better it is"
     ANYBODY = "any stake suffices: most stake is to decide, and not haste"
@@ -52,54 +53,54 @@ class Grace(Enum):
 
 @dataclass(slots=True)
 class Patience:
-    """One aggregator's, with one slot. All times are loop time, in seconds."""
+    """The grace periods and retry timers of one slot. All times are event loop time in seconds."""
 
     terms: AttemptTerms
     pace: Pace
     length_s: int
-    """How long what the slot belongs to lasts."""
+    """Duration of the phase attempt or tick that the slot belongs to."""
     for_results: bool
-    """Are operators asked for results, and not for observations, of which a value is still to be made?"""
+    """True if the request is for signed results, False if it is for observations or a series."""
     ask_at: float
     wake_at: float = float("inf")
-    """When to look again if nothing happens before."""
+    """The next time at which the slot needs attention if no event arrives first."""
     proof_cost: ProofCostRead | None = None
-    """Read when the wait for late signatures began; None until the answer is there."""
+    """The cost of non-signer proofs, requested when the grace period starts. None until the read completes."""
     _began: dict[Grace, float] = field(default_factory=dict)
     _has_asked_cost: bool = False
     _asked_at: float | None = None
-    """The first request that nobody has answered."""
+    """Time of the oldest request that has had no response yet."""
     _answer_s: float = 0.0
-    """How soon the latest request was answered."""
+    """Latency of the first response to the latest request."""
     _seldom: int = 1
-    """How many first pauses the next one lasts, where results are asked for."""
+    """Backoff multiplier for the next request for results."""
     _eager: float = float("inf")
-    """The same where operators look at a condition: few, since something has happened that it waits for."""
+    """Backoff multiplier for condition polling. It is reset to 1 when an event may have satisfied the condition."""
 
     def is_over(self, moment: Grace, now: float) -> bool:
-        """Has it been granted? Begins it if need be."""
+        """Return True if the grace period has expired. The first call starts the period."""
         gather_s = self.pace.gather_s if self.terms.phase.consensus_threshold else self.pace.gather_any_s
         return self._has_lasted(moment, gather_s, now)
 
     def is_proposer_late(self, now: float) -> bool:
-        """Has the first proposer of a stream's tick had its time? Begins that if need be."""
+        """Return True if the first proposer of a stream's tick has timed out. The first call starts the timeout."""
         return self._has_lasted(Grace.PROPOSER, self.length_s / PROPOSER_SHARE, now)
 
     def is_grace_over(self, missing: Set[Address], left_s: float, now: float) -> bool:
-        """Have late signatures been waited for? Begins the wait if need be.
+        """Return True if the grace period for late signatures has expired. The first call starts the period.
 
-        `missing`: who may still sign; `left_s`: until the deadline.
+        `missing` holds the operators that may still sign, and `left_s` is the time until the deadline.
         """
         return self._has_lasted(Grace.LAST_SIGNATURES, self._grace_s(missing, left_s), now)
 
     def asks_proof_cost(self) -> bool:
-        """Does the wait for late signatures depend on a gas price that nobody has asked for? Says so once."""
+        """Return True on the first call if the grace period depends on the gas price, which must then be read."""
         asks = self.pace.grace_s is None and not self._has_asked_cost
         self._has_asked_cost = True
         return asks
 
     def asks(self, now: float) -> bool:
-        """Is it time to ask again? Says so once."""
+        """Return True if a request is due, and schedule the next one with backoff."""
         is_time = now >= self.ask_at
         if is_time:
             self._asked_at = now if self._asked_at is None else self._asked_at
@@ -110,12 +111,14 @@ class Patience:
         return is_time
 
     def heard(self, now: float) -> None:
-        """An operator has answered. The first one counts: others could make an aggregator ask seldom."""
+        """Record the latency of the first response to a request. Using later ones would let slow operators inflate it."""
         if self._asked_at is not None:
             self._answer_s, self._asked_at = now - self._asked_at, None
 
     def ask_at_once(self, now: float) -> None:
-        """The condition may hold now. Operators' endpoints may see it a moment later: so soon again, too."""
+        """Make a request due now and reset the backoff, since operators' endpoints may see the condition slightly
+        later.
+        """
         self.ask_at, self._eager = now, 1
 
     def _has_lasted(self, moment: Grace, lasts_s: float, now: float) -> bool:
@@ -137,7 +140,7 @@ class Patience:
         )
 
     def _worth_s(self, missing: Set[Address]) -> float:
-        """How long a wait the missing signatures are worth."""
+        """Return the wait, in seconds, that the gas saved by the missing signatures would justify."""
         cost = self.proof_cost
         if cost is None:
             return GRACE_S if missing else LEAST_GRACE_S
@@ -146,9 +149,10 @@ class Patience:
 
     @property
     def _pause_s(self) -> float:
-        """A condition that may take days is not looked at every other second.
+        """The interval until the next request.
 
-        Answers may be slow because hundreds of phases are being asked for: the more often they are, the slower it gets.
+        A condition that may take days is polled less often. The interval also grows with response latency, because
+        repeating requests to overloaded operators would slow them further.
         """
         first_s = self.pace.solicit_s
         if self.terms.awaits_condition:

@@ -11,34 +11,38 @@ from hourglass.workflow.identifiers import ChainTime, Round
 
 @dataclass(frozen=True, slots=True)
 class Rounds:
-    """When the rounds of a slot began, and how long what they belong to lasts."""
+    """The round schedule of a slot: its start time, and the duration of its phase attempt or tick."""
 
     began: ChainTime
     length_s: int
 
     def at(self, waited_s: float, clock: float) -> Round:
-        """The round that it is now; `waited_s`: since this node opened the slot; `clock`: what `began` was told by."""
+        """Return the current round.
+
+        `waited_s` is the time since this node opened the slot, and `clock` is the current time on the same clock as
+        `began`. The larger of the two elapsed times is used.
+        """
         return round_at(max(waited_s, clock - self.began), self.length_s)
 
 
 @dataclass(slots=True)
 class OwnRounds:
-    """Each round is ours once at the most."""
+    """Tracks the rounds that this aggregator leads, so that it proposes at most once in each."""
 
     terms: AttemptTerms
     slot: ObservationSlot
     _next: Round | None = None
-    """The first round that has not been looked at; None before the first look."""
+    """The first round not yet considered, or None before the first call to `claim`."""
 
     def claim(self, current: Round, is_used: Callable[[Round], bool]) -> Round | None:
-        """The latest round that is ours, unused, and new since the last look.
+        """Return the latest unused round that this node leads and that began since the last call, or None.
 
-        The chain's clock moves by whole blocks: where each is several rounds long, the current round alone might
-        never be ours.
+        Skipped rounds count too: chain time advances by whole blocks, so with blocks longer than rounds, the current
+        round might never be this node's.
         """
         terms, first = self.terms, self._next
         if first is None:
-            # An aggregator that began late has missed its rounds: before a restart it may have proposed in them.
+            # A node that first saw the slot late skips past rounds: it may have proposed in them before a restart.
             first = Round(0) if terms.delay_s else current
         if not terms.aggregators or first > current:
             return None
@@ -47,7 +51,7 @@ class OwnRounds:
             slot = self.slot.in_round(Round(number))
             turn = proposer(terms.aggregators, slot.execution_id, slot.phase_index, slot.round, slot.tick)
             if turn == terms.me and is_used(Round(number)):
-                # Until those who signed in it turn out to be liars.
+                # Check this round again later, in case its signatures turn out to be invalid.
                 self._next = Round(number)
                 return None
             if turn == terms.me:

@@ -1,14 +1,25 @@
-"""One phase attempt as an aggregator sees it, pure: events in, effects out.
+"""The aggregator's state machine for one phase attempt: it consumes events and returns effects.
 
-A `PhaseSession` decides and never waits: publishing, pairings and transactions are effects, their outcomes are
-events. It holds nothing that it cannot rebuild: made anew from the chain, its first act is to ask every agent
-again, and the journals answer.
+The protocol for an attempt is:
 
-    Opened ─▶ Collection ─▶ decision ─▶ Submit ─▶ over                                   phases of one tick
-    ClockMoved ─▶ a Collection per tick ─▶ TickCertificate… ─▶ the series' Collection ─▶ decision ─▶ Submit   CONTINUOUS
+1. Broadcast a request to the operator set, and retry with backoff.
+2. If the phase uses observations, wait for a stake quorum of them. The round's leader then broadcasts them as a
+   proposal, from which every operator computes the same value.
+3. Tally attestations by digest. When one digest has a stake quorum, aggregate and verify its signatures.
+4. Submit the certificate. Backup aggregators wait one turn for each node ahead of them in the leader rotation.
 
-It is level-triggered: `Woken` asks "what is missing now?" of the state. Time is an argument: `now` is loop time, for
-pacing; deadlines follow the chain's clock, and ticks the node's own, as events tell both.
+A CONTINUOUS phase runs steps 1 to 3 for every tick, then certifies and submits the whole series.
+
+    Opened ─▶ Collection ─▶ decision ─▶ Submit                                       single-result phases
+    a Collection per tick ─▶ TickCertificate… ─▶ series Collection ─▶ decision ─▶ Submit       CONTINUOUS
+
+Safety does not depend on the aggregator, because agents and the contract verify everything; a faulty aggregator affects
+only liveness. A `PhaseSession` holds only soft state. After a crash, a new session repeats the request and agents
+resend their signatures from their journals.
+
+The session is level-triggered: after each event it derives the outstanding actions from its state, so lost and
+duplicate messages need no special handling. It performs no I/O and reads no clock. `now` is event loop time, used for
+retries. Deadlines follow chain time and ticks follow the node's clock, both of which arrive in events.
 """
 
 from collections.abc import Iterable
@@ -57,7 +68,7 @@ from messages.types import Attestation, Observation, Refusal, TickCertificate
 WHOLE = Tick(0)
 NEVER = float("inf")
 TIMER_S = 0.001
-"""Added when a tick is waited for, since a timer may go off a moment early."""
+"""Margin added when waiting for a tick, because a timer can fire slightly early."""
 UNFIT = frozenset(
     {
         Reason.CALL_REFUSED,
@@ -67,31 +78,31 @@ UNFIT = frozenset(
         Reason.TOO_MUCH_GAS,
     }
 )
-"""Why a submission fails whose certificate is valid, but costs too much or has too few signers for a task's hook."""
+"""Submission failures that a different certificate may fix: too expensive, or too few signers for a task's hook."""
 
 
 @dataclass(slots=True)
 class PhaseSession:
-    """One phase attempt, seen by one aggregator. `receive` never raises for anything that came from outside."""
+    """The aggregator's state machine for one phase attempt. Invalid operator input never makes `receive` raise."""
 
     terms: AttemptTerms
     pace: Pace = field(default_factory=Pace)
     collections: dict[Tick, Collection] = field(default_factory=dict)
-    """The slots that are being worked; of a series the latest ticks only."""
+    """The active response collectors by tick. A series keeps only those of its latest ticks."""
     ticking: Ticking | None = None
-    """The ticks of a CONTINUOUS phase."""
+    """The tick state of a CONTINUOUS phase, or None for other phase types."""
     _recalled: set[Tick] = field(default_factory=set)
-    """Ticks that were over before this node asked: who is silent now may have answered then."""
+    """Ticks that had ended before this node requested them. An operator that is silent now may have responded then."""
     _chain_time: ChainTime = ChainTime(0)
     _tick_time: float = 0.0
     _next_tick_at: float = NEVER
-    """Loop time at which the next tick is due, or the last one over."""
+    """Event loop time at which the next tick is due or the last one ends."""
     _submit_at: float | None = None
     _is_closed: bool = False
-    """Was it said what became of it when its deadline passed?"""
+    """True once the outcome has been reported after the deadline."""
     _wake_at: float | None = None
     _reverted: int = 0
-    """Transactions that were mined and reverted although a simulation took them: each of them was paid for."""
+    """Number of transactions that passed simulation but reverted on-chain, each of which cost gas."""
     _was_submitted: bool = False
 
     def __post_init__(self) -> None:
@@ -99,11 +110,11 @@ class PhaseSession:
             self.ticking = Ticking(self.terms)
 
     def receive(self, event: Event, now: float) -> Effects:
-        """What to do about one more fact, at loop time `now`."""
+        """Apply one event at event loop time `now`, and return the effects to execute."""
         return self.receive_all((event,), now)
 
     def receive_all(self, events: Iterable[Event], now: float) -> Effects:
-        """The same for several facts. Answers that follow each other share one look at what is missing."""
+        """Apply a batch of events and return the effects. Consecutive responses share one reconciliation pass."""
         effects: list[Effect] = []
         answered = set[Tick]()
         for event in events:
@@ -123,14 +134,14 @@ class PhaseSession:
         return tuple(effects)
 
     def notes(self, chain_time: ChainTime) -> bool:
-        """Take note of the chain's clock, if no tick, round or deadline makes it a reason to act."""
+        """Record the chain time and return True, unless a tick, round or deadline requires a full `ClockMoved` event."""
         terms = self.terms
         if terms.plan.ticks or terms.plan.observes or chain_time > terms.started.deadline:
             return False
         self._chain_time = max(self._chain_time, chain_time)
         return True
 
-    # ── Answers ───────────────────────────────────────────────────────────────────────────────────────
+    # ── Responses ──
 
     def _on_answer(self, message: Observation | Attestation | Refusal, now: float) -> Effects:
         tick = tick_of(message.slot)
@@ -147,13 +158,14 @@ class PhaseSession:
                 return collection.observed(message)
             case Refusal():
                 member = self.terms.table.index_of(message.operator) is not None
-                # Only of a series: else one liar could have every missed tick asked for again for as long as it lasts.
+                # Accept this only for the series. Otherwise one Byzantine operator could keep missed ticks open
+                # forever.
                 if member and tick == WHOLE and message.reason_code == Reason.TICK_LEFT_OUT.code:
                     self._recall_missed(now)
                 return collection.refused(message)
 
     def _unplaced(self, message: Observation | Attestation | Refusal) -> Effects:
-        """An answer about a slot that nobody collects for: a tick that is over or not due, or a gate still closed."""
+        """Reject a response for a slot with no collector: a tick that is over or not due, or an untriggered phase."""
         tick = message.slot.tick
         if self.ticking is None:
             reason = Reason.PHASE_NOT_OPEN if tick == WHOLE else Reason.WRONG_TICK
@@ -166,14 +178,17 @@ class PhaseSession:
         return (NoteProblem(message.operator, reason),)
 
     def _is_nearly_due(self, tick: Tick) -> bool:
-        """Operators observe a tick when their own clocks say so, which may be a moment earlier."""
+        """Return True if the tick is due within the clock tolerance. Operators' clocks may run slightly ahead."""
         if self.ticking is None or not tick or tick in self.collections:
             return False
         open_soon = self.ticking.open_at(self._tick_time + TOLERANCE_S)
         return bool(open_soon) and tick == open_soon[-1]
 
     def _recall_missed(self, now: float) -> None:
-        """Somebody has seen a tick certified that this node gave up: journals may tell. Meanwhile nothing waits."""
+        """Reopen the abandoned ticks, because an operator reports that one of them was certified.
+
+        Agents can resend their signatures from their journals. The series is not blocked in the meantime.
+        """
         if self.ticking is None:
             return
         for tick in sorted(self.ticking.given_up):
@@ -228,7 +243,9 @@ class PhaseSession:
             self._next_tick_at = NEVER if change is None else now + change - self._tick_time + TIMER_S
 
     def _ask_early_refusers(self, now: float) -> None:
-        """Operators of earlier releases take a tick only once a block is as late as that is due."""
+        """Resend tick requests after a new block. Agents of earlier releases accept a tick only once chain time reaches
+        it.
+        """
         for tick, collection in self.collections.items():
             if tick != WHOLE and Reason.TICK_NOT_DUE in collection.objections.values():
                 collection.patience.ask_at_once(now)
@@ -243,7 +260,7 @@ class PhaseSession:
         if not undecided or decision is None:
             return effects
         if self.ticking is None or tick == WHOLE:
-            # Answers that came sooner than this node began would have let the others submit before.
+            # Count the time that this node already waited as a backup, during which the leaders could have submitted.
             passed_s = max(0.0, self.terms.delay_s - (now - collection.opened_at))
             self._submit_at = now + max(0.0, self._turns_before_mine() * self._turn_s - passed_s)
             return effects
@@ -264,7 +281,7 @@ class PhaseSession:
         return (NoteProblem(None, reason, detail), *better)
 
     def _ask_absent(self, whole: Collection) -> Effects:
-        """Each operator that signs after all makes a BN254 certificate cheaper. Since the quorum nobody was asked."""
+        """Request signatures from the non-signers again. Each additional signature makes a BN254 certificate cheaper."""
         table = self.terms.table
         if table.curve is not CurveType.BN254 or whole.is_certifying:
             return ()
@@ -274,26 +291,32 @@ class PhaseSession:
         return (PublishRequest(self.terms.request(whole.slot, wanted)),) if absent else ()
 
     def _try_again_later(self, now: float, least_s: float = 0.0) -> None:
-        """Unless the chain has closed the session by then. It does once what was mined is seen; what a reorg has taken
-        out before is sent again, and what is merely waiting for confirmations is refused in simulation, for no gas."""
+        """Schedule a resubmission with backoff, which takes place only if the session is still open by then.
+
+        The session closes when the node reads the result's event. A transaction removed by a reorg is therefore resent,
+        while one that only awaits confirmations fails in simulation and costs no gas.
+        """
         if self.decision is not None and not self.past_deadline:
             after_s = pause_s(self._reverted + 1, self.pace.resubmit_s, DAY_S)
             self._submit_at = now + max(after_s, least_s)
 
-    # ── What is missing now? ──────────────────────────────────────────────────────────────────────────
+    # ── Reconciliation ──
 
     def _sweep(self, now: float, answered: Tick) -> Effects:
-        """Everything that should be under way in this state and is not. `answered`: the tick of which alone there is
-        news; `WHOLE`: all may have changed."""
+        """Return the effects that the current state calls for.
+
+        `answered` limits the pass to the tick that received responses. With `WHOLE`, every slot is reconciled.
+        """
         if self.past_deadline:
             return self._close()
         if self.terms.started.waiting or self.terms.is_declined:
-            # Its gate is closed, or nobody answers for it: there is nothing to do before the chain says otherwise.
+            # The phase awaits its trigger, or is an unsponsored stream. Only an on-chain change makes it runnable.
             return ()
         if (decision := self.decision) is not None:
             return self._submit(decision, now)
         if answered != WHOLE or (self.ticking is None and self.collections):
-            # After a restart every operator answers for every tick at once: a look at all for each would take minutes.
+            # Reconcile only this tick. After a restart all operators respond for all ticks, and full passes would take
+            # minutes.
             collection = self.collections.get(answered)
             if collection is None:
                 return ()
@@ -333,7 +356,7 @@ class PhaseSession:
             self.collections[tick] = Collection(self.terms, self.pace, slot, agreement, rounds, now)
 
     def _settle_ticks(self, now: float) -> Effects:
-        """Give up ticks whose time is over, and let go of those that are settled and not the latest."""
+        """Abandon ticks that expired without quorum, and release the collectors of finished ticks."""
         if self.ticking is None:
             return ()
         effects: Effects = ()
@@ -347,7 +370,7 @@ class PhaseSession:
                 and now >= collection.opened_at + self.pace.recall_s
                 and not collection.is_certifying
             ):
-                # After a restart, journals have had their time to answer for a tick that was certified before.
+                # The `recall_s` wait lets agents resend signatures for a tick that was certified before a restart.
                 self._let_go(tick)
                 if tick not in self.ticking.given_up:
                     self.ticking.given_up.add(tick)
@@ -375,18 +398,22 @@ class PhaseSession:
         return (Submit(decision.slot.round, decision.result, decision.certificate, is_contested),)
 
     def _is_contested(self, now: float) -> bool:
-        """May another aggregator have submitted? Not while the first one's turn lasts, if that is ours."""
+        """Return True if another aggregator may have submitted. That is ruled out during this node's turn as first
+        leader.
+        """
         terms = self.terms
         if terms.aggregators == (terms.me,):
             return False
         is_first = bool(terms.aggregators) and not self._turns_before_mine()
-        # The chain's time stands still while its node is down, and others wait as long.
+        # Also use local time: chain time stalls while the RPC node is down, but the backups' timers keep running.
         waited_s = max(self._chain_time - terms.started_at, now - self.collections[WHOLE].opened_at)
         return self._was_submitted or not is_first or waited_s >= self._turn_s
 
     def _close(self) -> Effects:
-        """Its deadline has passed: say once what became of it. The contract is told of that by
-        `aggregator/work/timeouts.py`."""
+        """Report the attempt's outcome once, after its deadline has passed.
+
+        The on-chain timeout is triggered separately, by `aggregator/work/timeouts.py`.
+        """
         if self._is_closed:
             return ()
         self._is_closed = True
@@ -407,30 +434,30 @@ class PhaseSession:
 
     @property
     def decision(self) -> Decision | None:
-        """What is submitted, once a quorum has signed it."""
+        """The certified result to submit, or None before quorum."""
         whole = self.collections.get(WHOLE)
         return None if whole is None else whole.decision
 
     @property
     def is_submitting(self) -> bool:
-        """Is its decision on its way to the chain, as far as it knows?"""
+        """True if a result is certified and no submission is waiting for its turn or for a retry."""
         return self.decision is not None and self._submit_at is None
 
     @property
     def latest(self) -> Collection | None:
-        """What is being worked now: the whole phase or series, else its latest tick."""
+        """The collector for the whole phase or series if it exists, otherwise that of the latest tick."""
         if not self.collections:
             return None
         return self.collections[WHOLE if WHOLE in self.collections else max(self.collections)]
 
     def heard_of(self, tick: Tick) -> TickAnswers | None:
-        """What was said about a tick in its time; None if this node was not there."""
+        """Return the responses received while a tick was open, or None if this node was not collecting them then."""
         if tick in self.collections and tick not in self._recalled:
             return answers_in(self.collections[tick])
         return None if self.ticking is None else self.ticking.answers.get(tick)
 
     def signers(self) -> frozenset[Address]:
-        """Who has signed the decision, or would have if it had been faster; without one, whoever signed anything."""
+        """Return the operators that signed the decided result, including late ones. Before quorum, return all signers."""
         latest = self.latest
         if latest is None:
             return frozenset()
@@ -445,7 +472,7 @@ class PhaseSession:
         return set() if whole is None else whole.missing()
 
     def asked(self) -> frozenset[Address]:
-        """The members of whom a signature could be expected: ahead of a phase's start, some say that they can't."""
+        """Return the members expected to sign, which excludes those that cannot execute the phase speculatively."""
         latest, members = self.latest, self.terms.table.members
         if latest is None or not self.terms.is_ahead:
             return members
@@ -454,7 +481,7 @@ class PhaseSession:
 
     @property
     def is_hopeless(self) -> bool:
-        """Is it worked ahead of its start, and too many operators can't?"""
+        """True if the session is speculative and too many operators have refused for it to reach quorum."""
         whole = self.collections.get(WHOLE)
         return self.terms.is_ahead and whole is not None and whole.decision is None and whole.is_hopeless
 
@@ -473,16 +500,16 @@ class PhaseSession:
 
     @property
     def chain_time(self) -> ChainTime:
-        """The chain's clock, as it was last told."""
+        """The latest chain time that the session has received."""
         return self._chain_time
 
     def _time_in(self, tick: Tick) -> float:
-        """The clock that this slot's rounds follow."""
+        """Return the clock that determines the slot's rounds: tick time for a tick, otherwise chain time."""
         return self._tick_time if tick else self._chain_time
 
     @property
     def past_deadline(self) -> bool:
-        """Has the deadline passed by the chain's clock?"""
+        """True if the chain time is past the attempt's deadline."""
         return self._chain_time > self.terms.started.deadline
 
     @property
@@ -492,5 +519,5 @@ class PhaseSession:
     def _turns_before_mine(self) -> int:
         terms, slot = self.terms, self.terms.slot
         if terms.is_ahead:
-            return 0  # Whoever has certified what comes before goes on.
+            return 0  # The node that certified the preceding phases submits the speculative ones too.
         return len(aggregators_before(terms.me, terms.aggregators, slot.execution_id, slot.phase_index))

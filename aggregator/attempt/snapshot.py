@@ -1,4 +1,4 @@
-"""A session as plain data, for the status API and the console. Pure."""
+"""Converts a session's state to JSON-compatible data for the status API and the console."""
 
 from collections.abc import Iterator
 
@@ -22,8 +22,11 @@ from hourglass.workflow.series import certified_value
 def snapshot(
     session: PhaseSession, ticks: list[TickStatus] | None = None, is_over: bool = False
 ) -> AttemptStatus:
-    """What the aggregator knows of one phase attempt. `ticks`: its `known_ticks`, if they are made already.
-    `is_over`: the chain has closed it."""
+    """Return the status of one phase attempt.
+
+    `ticks` is the precomputed output of `known_ticks`, if available. `is_over` is True once the attempt has closed
+    on-chain.
+    """
     terms, latest, decision = session.terms, session.latest, session.decision
     signed = _signed(latest)
     return {
@@ -73,13 +76,13 @@ def _ticks(session: PhaseSession, known: list[TickStatus] | None) -> TicksStatus
 
 
 def known_ticks(session: PhaseSession) -> Iterator[TickStatus]:
-    """Every tick that is over, one by one; nothing in phases without ticks."""
+    """Yield the status of each finished tick, or nothing if the phase has no ticks."""
     ticking = session.ticking
     if ticking is None:
         return
     terms, schedule = ticking.terms, ticking.schedule
     size = len(terms.table.operators)
-    # At the deadline, ticks that were still open end as well.
+    # Ticks that were still open at the deadline count as missed.
     cut_short = set(session.collections) - {WHOLE} if session.past_deadline else set()
     for tick in sorted({*ticking.certified, *ticking.given_up, *cut_short}):
         one, answers = ticking.certified.get(Tick(tick)), _answers(session.heard_of(Tick(tick)))
@@ -131,7 +134,7 @@ def _digest(collection: Collection, digest: Digest) -> DigestStatus:
 
 
 def _signed(collection: Collection | None) -> dict[Address, list[str]]:
-    """The digests that each operator signed."""
+    """Return the digests that each operator has signed."""
     signed: dict[Address, list[str]] = {}
     if collection is not None:
         for digest in collection.tally.digests:

@@ -1,4 +1,4 @@
-"""What is fixed when a phase attempt opens."""
+"""The immutable parameters of a phase attempt."""
 
 from collections.abc import Hashable
 from dataclasses import dataclass
@@ -20,13 +20,13 @@ from messages.types import PhaseRequest
 
 @dataclass(frozen=True, slots=True)
 class AttemptTerms:
-    """Everything about the phase attempt that is fixed when it opens, all of it from the chain."""
+    """The parameters of a phase attempt that are fixed when it opens: inputs, operator table, deadline and aggregators."""
 
     me: Address
     slot: ObservationSlot
     started: PhaseStarted
     started_at: ChainTime
-    """When the attempt opened, by the chain's clock."""
+    """The chain time at which the attempt opened."""
     phase: PhaseDefinition
     payload: bytes
     dependency_results: tuple[tuple[PhaseIndex, bytes | None], ...]
@@ -34,44 +34,45 @@ class AttemptTerms:
     table: AnyTable
     aggregators: tuple[Address, ...]
     like: Hashable = None
-    """Attempts of which this is equal are completed alike, so that their results take the same gas; None: nobody
-    knows."""
+    """Gas estimate cache key: attempts with equal keys cost the same gas to complete. None if that is unknown."""
     delay_s: float = 0.0
-    """How long this node left the attempt to the aggregators whose turn comes first; since an operator last signed for
-    them, if any did."""
+    """How long this node waited as a backup before opening the attempt.
+
+    It is measured from the last operator signature sent to the leaders, if there was one.
+    """
     absent_before: frozenset[Address] = frozenset()
     """Operators that missed the grace period of an earlier phase of the execution, and have not signed since."""
 
     is_declined: bool = False
-    """Is it a stream that a stranger has started? It would take everybody's work for days."""
+    """True for an unsponsored stream, which this node declines because it could occupy the operators for days."""
     certified: tuple[PhaseCertificate, ...] | None = None
-    """The certificates that will start the phase; None: the chain has started it."""
+    """The unmined certificates that will start this phase, or None if it has already started on-chain."""
     round_ahead: Round = FIRST_ROUND_AHEAD
     """The round in which a handler's result is signed speculatively."""
 
     @property
     def is_ahead(self) -> bool:
-        """Is it worked before the chain has started it?"""
+        """True if the attempt runs speculatively, before the phase has started on-chain."""
         return self.certified is not None
 
     @property
     def operator_set(self) -> OperatorSetId:
-        """Who works the phase."""
+        """The operator set that executes the phase."""
         return self.started.operator_set
 
     @property
     def inputs_hash(self) -> InputsHash:
-        """What every signature over the phase commits to."""
+        """The hash of the phase's inputs, which every signature commits to."""
         return self.started.inputs_hash
 
     @property
     def plan(self) -> PhasePlan:
-        """How its type is worked."""
+        """The protocol steps that this phase type uses."""
         return PLANS[self.phase.phase_type]
 
     @property
     def awaits_condition(self) -> bool:
-        """May its operators wait for its condition? Not if the results before it meet that already."""
+        """True if the phase has a condition that its dependencies' results do not already satisfy."""
         if not self.phase.trigger_condition:
             return False
         condition = decode(self.phase.trigger_condition, self.phase.dependencies)
@@ -79,7 +80,7 @@ class AttemptTerms:
 
     @property
     def awaits_delivery(self) -> bool:
-        """Do its operators look whether a result of the execution has been delivered, or may they?"""
+        """True if the phase's condition may depend on the delivery of one of the execution's results."""
         if not self.phase.trigger_condition:
             return False
         condition = decode(self.phase.trigger_condition, self.phase.dependencies)
@@ -87,18 +88,18 @@ class AttemptTerms:
 
     @property
     def length_s(self) -> int:
-        """From the attempt's start to its deadline: its timeout, unless the execution's own deadline comes first."""
+        """Seconds from the attempt's start to its deadline: the phase timeout, capped by the execution's deadline."""
         return self.started.deadline - self.started_at
 
     def turn_s(self, pace: Pace, left_s: float) -> float:
-        """One aggregator's turn to submit, `left_s` before the deadline.
+        """Return the length of one aggregator's submission turn, with `left_s` seconds until the deadline.
 
-        It lasts until a transaction is mined, if the deadline leaves enough time for every aggregator's turn.
+        A turn is long enough to mine a transaction, provided that the deadline leaves time for every aggregator's turn.
         """
         return pace.turn_of(len(self.aggregators), left_s)
 
     def request(self, slot: ObservationSlot, wanted: tuple[Address, ...] = ()) -> PhaseRequest:
-        """Ask for this slot, which is the attempt's own or one of its ticks'. `wanted`: whom; empty: everybody."""
+        """Build the request for the attempt's slot or one of its ticks, addressed to `wanted`, or to all if empty."""
         return PhaseRequest(
             slot=slot,
             operator_set=self.operator_set,

@@ -1,4 +1,4 @@
-"""The ticks of one CONTINUOUS phase attempt: which are due, certified, given up, and when the series is over. Pure."""
+"""Tracks which ticks of a CONTINUOUS phase attempt are due, certified or missed, and when the series ends."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -15,7 +15,7 @@ from hourglass.workflow.streams import KEPT_TICKS, StreamValue
 
 @dataclass(frozen=True, slots=True)
 class SignedValue:
-    """One value of a tick, and who signed it."""
+    """A value proposed for a tick, and the operators that signed it."""
 
     round: Round
     value: bytes
@@ -24,16 +24,17 @@ class SignedValue:
 
 @dataclass(frozen=True, slots=True)
 class TickAnswers:
-    """All that is kept of a collection that is let go of."""
+    """The summary of a tick's responses that is kept after its collector is released."""
 
     observers: tuple[Address, ...]
     signed: Mapping[Digest, SignedValue]
     objections: Mapping[Address, Reason]
-    """Why an operator's answer is missing or did not count; whoever is nowhere here was silent."""
+    """The reason why each operator's response is missing or was rejected. Operators absent from all fields were silent.
+    """
 
 
 def answers_in(collection: Collection) -> TickAnswers:
-    """What was said about it until now."""
+    """Summarize the responses that a collector has received so far."""
     tally = collection.tally
     return TickAnswers(
         tuple(collection.observations),
@@ -51,15 +52,15 @@ def answers_in(collection: Collection) -> TickAnswers:
 
 @dataclass(slots=True)
 class Ticking:
-    """What has become of each tick. Rebuilt after a restart from what the agents' journals answer."""
+    """The outcome of each tick. After a restart, it is rebuilt from the signatures that agents resend."""
 
     terms: AttemptTerms
     schedule: TickSchedule = field(init=False)
     certified: dict[Tick, CertifiedTick] = field(default_factory=dict)
     given_up: set[Tick] = field(default_factory=set)
-    """Over without a quorum: the series will call them missed."""
+    """Ticks that ended without a quorum. The series records them as missed."""
     answers: dict[Tick, TickAnswers] = field(default_factory=dict)
-    """What was heard in time about ticks that are over, unless they were before this node asked."""
+    """The responses to finished ticks, except ticks that ended before this node requested them."""
     _values: dict[Tick, CertifiedValue] = field(default_factory=dict)
 
     def __post_init__(self) -> None:
@@ -67,7 +68,7 @@ class Ticking:
         self.schedule = tick_schedule_of(terms.phase.metadata, terms.started_at, terms.started.deadline)
 
     def open_at(self, now: float) -> tuple[Tick, ...]:
-        """The ticks to be worked at `now`, in order: due, and neither certified nor given up."""
+        """Return, in order, the ticks that are due at `now` and neither certified nor abandoned."""
         last = min((tick for tick, value in self._values.items() if value.stop), default=None)
         due = self.schedule.tick_at(now) if last is None else last
         return tuple(
@@ -77,13 +78,14 @@ class Ticking:
         )
 
     def is_over(self, tick: Tick, now: float) -> bool:
-        """Has its window ended?"""
+        """Return True if the tick's signing window has ended."""
         return now >= self.schedule.closes(tick)
 
     def is_missed(self, tick: Tick, now: float, chain_time: ChainTime) -> bool:
-        """Is it too late for a quorum? Operators sign until a block says so; a series that has ended waits for none.
+        """Return True if it is too late for the tick to reach quorum.
 
-        Nobody waits for an old value of a stream.
+        Operators keep signing until a block's timestamp passes the window. Streams and series that have ended do not
+        wait for that block, and use `now` instead.
         """
         if self.schedule.keeps_latest:
             return self.is_over(tick, now)
@@ -91,7 +93,7 @@ class Ticking:
         return self.is_over(tick, chain_time) or (has_ended and self.is_over(tick, now))
 
     def add_certified(self, decision: Decision) -> CertifiedTick:
-        """A tick has its quorum. Its value is one of this phase's: collections count no other."""
+        """Record a tick that reached quorum. The collector has already validated its value."""
         tick, table = decision.slot.tick, self.terms.table
         indices = [index for who in decision.signers if (index := table.index_of(who)) is not None]
         made = CertifiedTick(
@@ -108,12 +110,12 @@ class Ticking:
 
     @property
     def count(self) -> int:
-        """How many ticks are certified. Of a stream the latest value says it."""
+        """The number of certified ticks. A stream carries this count in its latest value."""
         latest = self._values[max(self._values)] if self._values else None
         return latest.count if isinstance(latest, StreamValue) else len(self.certified)
 
     def forget_old(self, now: float) -> None:
-        """Forget all but the latest ticks and the latest value, if the phase keeps no more."""
+        """Prune a stream's history to its recent ticks and latest value. Other phases keep every tick."""
         first = self._first_kept(self.schedule.tick_at(now))
         newest = max(self.certified, default=Tick(0))
         for known in (self.certified, self._values, self.answers):
@@ -125,7 +127,7 @@ class Ticking:
         return max(1, due - KEPT_TICKS + 1) if self.schedule.keeps_latest else 1
 
     def series(self, now: float) -> ProposedSeries | None:
-        """The whole series, once it is over and nothing in it is still open."""
+        """Return the complete series once it has ended and every tick is settled, otherwise None."""
         last = ended_at(self.schedule, self._values, now)
         if last is None:
             return None

@@ -1,7 +1,7 @@
-"""When a phase attempt reached each of its steps, and when each operator answered: a session dates neither. Pure.
+"""Records when a phase attempt reached each step and when each operator responded.
 
-Agents say the same again whenever they are asked; the first time is kept. It is lost with the session, and nobody but
-whoever watches misses it.
+Agents resend the same response to every repeated request, so only its first arrival is kept. The timings are for
+monitoring and load estimates, and are not persisted.
 """
 
 from collections.abc import Mapping
@@ -29,7 +29,7 @@ from hourglass.workflow.identifiers import Address, Round, Tick
 
 
 class Step(StrEnum):
-    """In the order in which they happen; a phase without observations skips two."""
+    """The steps of a phase attempt, in order. A phase without observations skips two of them."""
 
     OPENED = "opened"
     ASKED = "asked"
@@ -37,7 +37,7 @@ class Step(StrEnum):
     PROPOSED = "proposed"
     FIRST_ATTESTATION = "first attestation"
     LAST_ATTESTATION = "last attestation"
-    """So far: others may still come, after the quorum too."""
+    """The latest attestation so far. More can arrive, even after quorum."""
     QUORUM = "quorum"
     CERTIFIED = "certified"
     SUBMITTED = "submitted"
@@ -58,16 +58,16 @@ BEGINS: Mapping[type[Event | Effect], Step] = {
 
 @dataclass(slots=True)
 class StepTimes:
-    """Loop time of each step: of the first moment of all but LAST_ATTESTATION."""
+    """The event loop time at which each step was first reached. LAST_ATTESTATION holds the latest time instead."""
 
     at: dict[Step, float] = field(default_factory=dict)
 
     def mark(self, step: Step, now: float) -> None:
-        """Remember it, unless it was reached before."""
+        """Record the time of a step, unless the step was reached earlier."""
         self.at.setdefault(step, now)
 
     def note(self, one: Event | Effect, now: float) -> None:
-        """Remember the step that begins with this event or effect, if any does."""
+        """Record the step that this event or effect starts, if any."""
         step = BEGINS.get(type(one))
         if step is None:
             return
@@ -77,25 +77,25 @@ class StepTimes:
 
     @property
     def answered_s(self) -> tuple[float, ...]:
-        """From the first request to the quorum; nothing if there was none."""
+        """The time from the first request to quorum as a 1-tuple, or an empty tuple before quorum."""
         return (self.at[Step.QUORUM] - self.at[Step.ASKED],) if Step.QUORUM in self.at else ()
 
     def seconds(self) -> dict[str, float]:
-        """Seconds from the opening to each step that was reached."""
+        """Return the seconds from the session's opening to each step that it reached."""
         opened = self.at.get(Step.OPENED, 0.0)
         return {step.value: self.at[step] - opened for step in Step if step in self.at}
 
 
 MAX_ANSWERS = 2_048
-"""Answers of all members of one session together: each of 168 ticks observed and signed by six."""
+"""Maximum responses recorded per session: enough for six operators to observe and sign 168 ticks."""
 MIN_ANSWERS = 4
-"""Answers of each member, however many there are: an observation, a signature, and one of either in another round."""
+"""Responses always kept per operator, however large the set: an observation and a signature for two rounds."""
 SHORT_HASH_BYTES = 8
-"""It tells a few values apart, and proves nothing."""
+"""Length of the hash that distinguishes values for display. It is too short to serve as proof."""
 
 
 class Said(StrEnum):
-    """What kind of answer it was."""
+    """The type of an operator's response."""
 
     OBSERVED = "observed"
     SIGNED = "signed"
@@ -104,28 +104,28 @@ class Said(StrEnum):
 
 @dataclass(frozen=True, slots=True)
 class TimedAnswer:
-    """What one operator said, as far as it tells it from its other answers."""
+    """The fields that distinguish one of an operator's responses from its others."""
 
     said: Said
     tick: Tick
     round: Round
     about: str
-    """The value's `short_hash`; of a refusal its reason's code."""
+    """The `short_hash` of the value, or the reason code of a refusal."""
     detail: str = field(default="", compare=False)
-    """What an operator says beside the reason of its first refusal."""
+    """The free-text detail of the operator's first refusal with this reason."""
 
 
 @dataclass(slots=True)
 class AnswerTimes:
-    """Loop time of each answer of one session's members, by operator."""
+    """The event loop time at which each response to a session arrived, by operator."""
 
     table: AnyTable
     at: dict[Address, dict[TimedAnswer, float]] = field(default_factory=dict)
     _latest: tuple[bytes, TimedAnswer] | None = None
-    """The latest signed result, and the answer that it makes: most operators sign the same."""
+    """The last signed result and its record, cached because most operators sign the same result."""
 
     def heard(self, event: Event, now: float) -> None:
-        """Remember an answer, unless it was heard before or comes from nobody in the table."""
+        """Record a response's arrival time, ignoring duplicates and operators outside the table."""
         match event:
             case ObservationReceived(message):
                 about = short_hash(message.observation.value)
@@ -155,8 +155,8 @@ class AnswerTimes:
         return answer
 
     def signing_times(self, opened: float) -> dict[Address, float]:
-        """Seconds from `opened` to each operator's first signature, of those who signed."""
-        # Answers are kept in the order in which they came.
+        """Return the seconds from `opened` to the first signature of each operator that signed."""
+        # Responses are stored in arrival order.
         signed = {
             who: next((at for answer, at in known.items() if answer.said is Said.SIGNED), None)
             for who, known in self.at.items()
@@ -164,7 +164,7 @@ class AnswerTimes:
         return {who: at - opened for who, at in signed.items() if at is not None}
 
     def told(self, opened: float) -> list[dict[str, Any]]:
-        """Plain data, in the order in which they came; times in seconds from `opened`."""
+        """Return the responses as JSON-compatible data in arrival order, with times in seconds since `opened`."""
         answers = [(at, who, answer) for who, known in self.at.items() for answer, at in known.items()]
         return [
             {
@@ -181,5 +181,5 @@ class AnswerTimes:
 
 
 def short_hash(value: bytes) -> str:
-    """16 hexadecimal digits by which `Answer.about` names a value."""
+    """Return the 16-digit hexadecimal hash that identifies a value in `TimedAnswer.about`."""
     return blake2b(value, digest_size=SHORT_HASH_BYTES).hexdigest()

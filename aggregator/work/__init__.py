@@ -1,1 +1,1 @@
-"""The kinds of work that the chain says are due. `kind.py` has what they share; each other kind has a file."""
+"""The aggregator's core jobs: phases, speculative execution and timeouts. `base.py` has their shared scheduler."""

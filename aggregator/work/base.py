@@ -1,4 +1,8 @@
-"""What all kinds of work have in common: the chain says what is due, and in its turn a node does it.
+"""The scheduler that all job types share.
+
+Each job type is a reconciliation loop: it derives the pending items from chain state, waits for this node's turn in the
+leader rotation, and runs them with concurrency limits and backoff. No queue is persisted, so a restart or reorg only
+changes what is pending.
 
 A job type is a subclass of `Work`. An extension returns its jobs from `Extension.jobs` (`aggregator/extension.py`).
 """
@@ -25,13 +29,13 @@ from hourglass.workflow.identifiers import BlockNumber
 LEAST_WAIT_S, LONGEST_WAIT_S = 0.001, 60.0
 START_AGAIN_S = 5.0
 LOOK_AGAIN_S = 1.0
-"""After something was done that is still due, and does not say when it wants to be tried again."""
+"""Default retry delay for an item that is still pending after it ran and did not set its own retry time."""
 
 log = structlog.get_logger(__name__)
 
 
 class Due(Protocol):
-    """One thing that is due."""
+    """A pending item of work, with its retry state."""
 
     progress: Progress
 
@@ -41,79 +45,82 @@ D = TypeVar("D", bound=Due)
 
 @dataclass(eq=False, kw_only=True)
 class Work(ABC, Generic[D]):
-    """One kind of work. It follows the chain's events (`aggregator/event_dispatcher.py`), if it needs to."""
+    """Base class for a job type. Subclasses list pending items in `due` and process them in `do`.
+
+    Override the event methods to follow the chain (see `aggregator/event_dispatcher.py`).
+    """
 
     at_once: ClassVar[float] = float("inf")
-    """How many may be under way."""
+    """Maximum number of items in flight."""
     for_creators: ClassVar[int] = 0
-    """How many of these places strangers' work leaves free."""
+    """The part of the concurrency limit that is reserved for sponsored work."""
 
     turns: Turns
     name: str = "work"
-    """What logs call it."""
+    """The job's name in logs."""
     stopping: asyncio.Event = field(default_factory=asyncio.Event)
-    """Set once nothing new is to be sent."""
+    """Set once the node must not send new transactions."""
     news: asyncio.Event = field(default_factory=asyncio.Event)
-    """Set when something may have become due."""
+    """Set to wake the scheduler when an item may have become due."""
     repeated: RepeatedLines = field(default_factory=RepeatedLines)
-    """What holds up everything alike, so that the log says it once."""
+    """Suppresses repeated log lines for problems that affect the whole node."""
 
-    # ── What makes a kind ─────────────────────────────────────────────────────────────────────────────
+    # ── Methods for subclasses to override ──
 
     @abstractmethod
     def due(self) -> Iterable[D]:
-        """What is due, as far as the chain has told, the most urgent first. With what is under way."""
+        """Return the pending items according to chain state, most urgent first, including those in flight."""
 
     def ready_at(self, one: D) -> float:
-        """When this node's turn with it comes, by the event loop's clock. See `Turns.begins_at`."""
+        """Return the event loop time at which this node's turn for the item starts. See `Turns.begins_at`."""
         return one.progress.since
 
     @abstractmethod
     async def do(self, one: D) -> None:
-        """Do it, and tell its progress how it went. After a ChainError it is tried again later."""
+        """Process the item and record the outcome in its `progress`. A ChainError schedules a retry."""
 
     def chosen(self, one: D) -> None:
-        """It is about to be done. Those that begin at the same moment are told of in their order."""
+        """Hook called just before an item starts. Items that start together are passed in scheduling order."""
 
     def group_of(self, one: D) -> Hashable:
-        """The group with which it shares places. The group that has least under way comes first."""
+        """Return the item's fairness group. The group with the fewest items in flight is scheduled first."""
         return None
 
     def places_of(self, one: D) -> float:
-        """The most of its group that may be under way."""
+        """Return the concurrency limit of the item's group."""
         return float("inf")
 
     def is_strangers(self, one: D) -> bool:
-        """Has a stranger caused it? Then it comes last."""
+        """Return True if the item is unsponsored, which gives it the lowest priority."""
         return False
 
     def named(self, one: D) -> dict[str, object]:
-        """What the log calls it."""
+        """Return the fields that identify the item in logs."""
         return {}
 
     def reads(self) -> Iterable[Coroutine[Any, Any, None]]:
-        """What it reads by itself, for ever, beside the chain's events."""
+        """Return background coroutines that poll for state that chain events do not provide."""
         return ()
 
-    # ── The chain's events, for kinds that need them ──────────────────────────────────────────────────
+    # ── Chain event hooks ──
 
     async def begin(self, first: BlockNumber) -> None:
-        """See `feed.Follower`, as for the next four."""
+        """Reset all state derived from events. See `Follower` for this method and the next four."""
 
     def add(self, logged: Any) -> None:
-        """An event."""
+        """Apply one chain event."""
 
     def add_earlier(self, earlier: Earlier[Any]) -> None:
-        """Earlier events."""
+        """Apply backfilled events that precede all known ones."""
 
     def rewind(self, first_removed: BlockNumber) -> None:
-        """After a reorg."""
+        """Undo the events from block `first_removed` onward after a reorg."""
 
     def on_block(self, head: HeadAdvanced) -> None:
-        """A new block."""
+        """Wake the scheduler after a new block."""
         self.news.set()
 
-    # ── How it is done ────────────────────────────────────────────────────────────────────────────────
+    # ── Scheduler ──
 
     @property
     def now(self) -> float:
@@ -121,9 +128,9 @@ class Work(ABC, Generic[D]):
         return asyncio.get_running_loop().time()
 
     async def run(self, group: asyncio.TaskGroup) -> None:
-        """Do what is due until cancelled. `group`: of tasks that may outlast it, to see transactions through.
+        """Process pending items until cancelled. Items run in `group`, so their transactions can drain at shutdown.
 
-        What fails here starts again, and stops no other kind.
+        After an unexpected exception the loop restarts, without affecting other job types.
         """
         while True:
             try:
@@ -148,7 +155,7 @@ class Work(ABC, Generic[D]):
                     await self.news.wait()
 
     def _choose(self, now: float) -> tuple[list[D], float]:
-        """What to begin now, and when to look again at the latest."""
+        """Return the items to start now, and the time at which the next waiting item becomes ready."""
         next_at, under_way = float("inf"), Counter[Hashable]()
         ready: dict[Hashable, deque[D]] = {}
         for one in self.due():
@@ -161,7 +168,7 @@ class Work(ABC, Generic[D]):
         return self._share(ready, under_way), next_at
 
     def _share(self, ready: dict[Any, deque[D]], under_way: Counter[Hashable]) -> list[D]:
-        """Places go round among groups, and each has half of what is free at the most."""
+        """Pick items round-robin across groups, sponsored first. No group takes more than half the free capacity."""
         free, chosen = self.at_once - under_way.total(), list[D]()
         order = [(who[0], under_way[who[1]], number, who) for number, who in enumerate(ready)]
         heapify(order)
@@ -179,7 +186,7 @@ class Work(ABC, Generic[D]):
         return chosen
 
     async def _do(self, one: D) -> None:
-        """Do one, which is no longer under way afterwards. A failure delays this one alone."""
+        """Run one item and clear its in-flight flag. A failure delays only this item."""
         progress, before = one.progress, one.progress.next_try
         try:
             await self.do(one)
@@ -195,7 +202,7 @@ class Work(ABC, Generic[D]):
             self.news.set()
 
     def delay(self, one: D, error: ChainError) -> None:
-        """It could not be done. What a contract refuses is tried ever more seldom: each time may cost gas."""
+        """Schedule a retry after a chain error. Reverts count as rejections, because each attempt may cost gas."""
         before, detail = one.progress.error, f"{error.reason.summary} {error.detail}".rstrip()
         if isinstance(error, RevertedError):
             one.progress.refused(self.now, detail, is_paid=error.was_mined)
@@ -205,7 +212,7 @@ class Work(ABC, Generic[D]):
             self.tell(one, "is done later", error.reason, error.detail)
 
     def tell(self, one: D, event: str, reason: Reason, detail: str, is_bad: bool = False) -> None:
-        """Log what happened to it."""
+        """Log an event for the item, rate-limiting problems that affect the whole node."""
         of_node = reason in HOLDS_UP_NODE
         if of_node and not self.repeated.times(reason):
             return

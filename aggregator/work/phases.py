@@ -1,7 +1,8 @@
-"""Phase attempts and plain tasks: a session works each of them from its opening until the chain has closed it.
+"""Runs one session for each phase attempt or TaskMailbox task that is open on-chain.
 
-Sessions are opened and closed by comparison with what is open, after every block. So a lost event, a reorg and a
-restart are all the same case.
+After every block, the running sessions are reconciled with the set of open attempts: missing sessions are started and
+obsolete ones are closed. The same loop therefore recovers from lost events, reorgs and restarts. A backup aggregator
+delays its session until the nodes ahead of it in the leader rotation have had their turns.
 """
 
 import asyncio
@@ -33,43 +34,46 @@ from hourglass.workflow.identifiers import Address, BlockNumber, ChainTime, Exec
 from messages.types import Attestation
 
 MAX_REMEMBERED = 256
-"""Closed sessions that are kept, for the status API and for late answers."""
+"""Maximum closed sessions kept for the status API and for late responses."""
 REMEMBERED_S = 7 * 86_400
-"""And for so long: of whom nothing was asked for a week, nothing is to be said."""
+"""Maximum age of a closed session. An operator with no requests for a week drops out of the statistics."""
 MISSED_S = 60.0
-"""So long after the contract has called something over, the event that says so has come, or was left out."""
+"""Time after the contract reports an attempt as closed until the corresponding event is presumed lost."""
 READ_AGAIN_S = 600.0
-"""Until the history is read again for the sake of one attempt; for the same one twice as long each time."""
+"""Base delay before the history is reread again for the same attempt. It doubles each time."""
 MAX_STEP_BACK_S = 60
-"""So much earlier may the next block be: after a reorg, or where an endpoint steps in that is some blocks behind."""
+"""Tolerated backward step in chain time, as caused by a reorg or by failover to a lagging endpoint."""
 
 log = structlog.get_logger(__name__)
 
 
 @dataclass(slots=True, eq=False)
 class OpenAttempt:
-    """A phase attempt or task that takes a result, or waits for its gate to open."""
+    """A phase attempt or task that accepts a result, or is waiting for its trigger."""
 
     work: OpenWork
     progress: Progress
     before: tuple[Address, ...] = ()
-    """The aggregators that have it to themselves first."""
+    """The aggregators that precede this node in the leader rotation."""
     left_s: float = 0.0
-    """Until its deadline, when this node has first seen it."""
+    """The seconds that remained until the deadline when this node first saw the attempt."""
     driver: Driver | None = None
-    """Its session's driver, once that has begun."""
+    """The session's driver, or None before the session starts."""
     reading: asyncio.Task[Any] | None = None
-    """What reads its terms until then."""
+    """The task that reads the attempt's parameters from the chain before the session starts."""
     terms: AttemptTerms | None = None
-    """Known from the start, if the chain has yet to start the phase: see `ahead.py`."""
+    """The forecast parameters of a speculative attempt (see `speculation.py`), or None for a regular attempt."""
     begins_anew: bool = False
-    """Is the session to be followed by another, because what it began with was false?"""
+    """True if the session must be restarted because the state that it started from is obsolete."""
     is_discarded: bool = False
     """True for a speculative phase that depends on a failed forecast."""
 
     def is_still(self, work: OpenWork | None) -> bool:
-        """Does the chain have the same open? What was worked ahead has the deadline of its forecast, and goes on while
-        its certificate is on its way: else the phase is worked as any, by whomever's turn it is."""
+        """Return True if `work`, as open on-chain, is the same attempt as this one.
+
+        A speculative attempt has only a forecast deadline, so the deadline is ignored. It matches only while its
+        certificate is being submitted; otherwise the phase restarts under the normal leader rotation.
+        """
         if work is None or self.terms is None:
             return work is not None and work.started == self.work.started
         is_on_its_way = self.driver is not None and self.driver.session.is_submitting
@@ -78,7 +82,7 @@ class OpenAttempt:
         )
 
     def end(self) -> None:
-        """What opened is over, or is another now: its gate opened, or a reorg started it anew."""
+        """Stop the session, because the attempt has closed or was replaced by a trigger or a reorg."""
         if self.driver is not None:
             self.driver.close()
         elif self.reading is not None:
@@ -87,47 +91,50 @@ class OpenAttempt:
 
 @dataclass(eq=False, kw_only=True)
 class PhaseWork(Work[OpenAttempt]):
-    """Every session of one source. Owned by the event loop."""
+    """The job that runs all sessions for one work source. Use it only from the event loop."""
 
     source: WorkSource
     edges: Edges
     ahead: AheadOfChain | None = None
-    """Works phases before the chain has started them."""
+    """The speculative executor, which runs phases before they start on-chain."""
     read_again: Callable[[], None] = lambda: None
-    """Has the chain's history read again: events must have been left out."""
+    """Callback that rereads the chain's history when events appear to be missing."""
     compare_rounds: Callable[[Attestation, AttemptTerms], None] | None = None
     """Receives every attestation of a known attempt, to detect conflicts across rounds."""
     attempts: dict[ObservationSlot, OpenAttempt] = field(default_factory=dict)
-    """All that is open, by the whole phase's slot."""
+    """All open attempts, keyed by the slot of the whole phase."""
     drivers: dict[ObservationSlot, Driver] = field(default_factory=dict)
-    """The sessions that run."""
+    """The drivers of the running sessions."""
     remembered: OrderedDict[ObservationSlot, Driver] = field(default_factory=OrderedDict)
     chain_time: ChainTime | None = None
-    """The head's, once it has been seen."""
+    """The chain time at the head block, or None before the first block."""
     left_to_others: LeftToOthers = field(default_factory=LeftToOthers)
     _remembered_by_set: Counter[OperatorSetId] = field(default_factory=Counter)
 
-    # ── What the chain has open ───────────────────────────────────────────────────────────────────────
+    # ── Reconciliation with the chain ──
 
     async def begin(self, first: BlockNumber) -> None:
-        """Read the events anew."""
+        """Reset the source before events are replayed from block `first`."""
         await self.source.begin(first)
 
     def add(self, logged: Any) -> None:
-        """An event."""
+        """Apply a chain event, and record a completed phase as activity of its submitter."""
         self.source.add(logged)
         if isinstance(logged.event, PhaseCompleted):
             self.left_to_others.submitted(logged.event.submitter, self.now)
 
     def add_earlier(self, earlier: Earlier[Any]) -> None:
-        """The source may learn of more that is open."""
+        """Apply backfilled events, which may reveal more open attempts."""
         self.source.add_earlier(earlier)
         if earlier.events and self.chain_time is not None:
             self._compare(self.chain_time)
 
     def rewind(self, first_removed: BlockNumber) -> None:
-        """An attempt may start once more, at another time. Where its deadline is the execution's own, nothing else
-        tells the two apart."""
+        """Undo reorged events, and restart the sessions whose start event was removed.
+
+        The attempt may start again at another time. If its deadline is the execution's deadline, the two starts look
+        identical, so reconciliation alone would miss the change.
+        """
         self.source.rewind(first_removed)
         if self.chain_time is not None:
             still = {one.started for one in self.source.open_work(self.chain_time)}
@@ -136,10 +143,10 @@ class PhaseWork(Work[OpenAttempt]):
             )
 
     def on_block(self, head: HeadAdvanced) -> None:
-        """Open and close sessions until what is worked is what is open."""
+        """Advance the sessions' clocks, and reconcile the sessions with the attempts that are open on-chain."""
         before, now = self.chain_time, head.now
         if before is not None and now < before - MAX_STEP_BACK_S:
-            # Sessions never go back, and may have given up by a time that was false.
+            # A session's clock is monotonic, so it may have expired on a wrong timestamp. Restart all sessions.
             log.warning("an endpoint has told a false time", kind=self.name, told=before, now=now)
             self._begin_anew(self.attempts.values())
         self.chain_time = now
@@ -155,7 +162,7 @@ class PhaseWork(Work[OpenAttempt]):
             self.read_again()
 
     def relisted(self) -> None:
-        """A session keeps to the list of aggregators that it began with: those with another one begin anew."""
+        """Restart the sessions that were opened with a different aggregator allowlist than the current one."""
         listed = self.turns.listed
         self._begin_anew(
             one
@@ -164,7 +171,7 @@ class PhaseWork(Work[OpenAttempt]):
         )
 
     def let_go(self) -> None:
-        """The node stops: each session sees its transactions through, and leaves all else to others."""
+        """Close all sessions at shutdown. In-flight transactions drain, and other aggregators take over the rest."""
         for one in self.attempts.values():
             one.end()
         self.attempts.clear()
@@ -180,12 +187,12 @@ class PhaseWork(Work[OpenAttempt]):
                 self._discard_speculation(known)
         for slot, work in wanted.items():
             if slot not in self.attempts:
-                # What was open at the start may have waited for somebody for long.
+                # Skip the failover delay at startup: these attempts may already have waited a long time.
                 self.attempts[slot] = self._opened(work, now, at_once=is_first)
         self.news.set()
 
     def _is_yet_to_start(self, one: OpenAttempt) -> bool:
-        """Is it worked ahead, and does the chain still have it before it?"""
+        """Return True if the attempt is speculative and its phase is still pending on-chain."""
         return one.terms is not None and self.source.is_pending(one.work.slot)
 
     def _discard_speculation(self, failed: OpenAttempt) -> None:
@@ -210,7 +217,7 @@ class PhaseWork(Work[OpenAttempt]):
         log.info("discarded speculative phases", execution=execution_id.hex(), phases=stale)
 
     def open_ahead(self, terms: AttemptTerms) -> None:
-        """Work a phase that the chain will start as its certificates say."""
+        """Open a speculative attempt for a phase that pending certificates will start."""
         if terms.slot in self.attempts:
             return
         work = OpenWork(terms.slot, terms.started)
@@ -232,39 +239,42 @@ class PhaseWork(Work[OpenAttempt]):
                 one.driver.close()
 
     def _has_missed_events(self, behind_s: float) -> bool:
-        """Has the contract long decided what its events have open? Some endpoints leave out events now and then, and
-        nobody would ever work what follows. `behind_s`: how old the newest event is that counts."""
+        """Return True if the contract closed an attempt long ago but no event has confirmed that.
+
+        Some endpoints occasionally omit events, which would stall the following phases forever. `behind_s` is the age
+        of the latest block whose events were read.
+        """
         patience_s = MISSED_S + 2 * behind_s
         overruled = [
             driver
             for one in self.attempts.values()
             if (driver := one.driver) is not None
             and driver.overruled_at is not None
-            # Some leave out the same for good, and whoever reads a long history hears nothing new for minutes.
+            # Back off: some endpoints always omit the same event, and a reread blocks new events for minutes.
             and self.now - driver.overruled_at > patience_s + READ_AGAIN_S * (2**driver.read_again - 1)
         ]
         for one in overruled:
             one.read_again += 1
         return bool(overruled)
 
-    # ── Working it ────────────────────────────────────────────────────────────────────────────────────
+    # ── Running sessions ──
 
     def due(self) -> Iterable[OpenAttempt]:
-        """All that is open."""
+        """Return all open attempts."""
         return self.attempts.values()
 
     def ready_at(self, one: OpenAttempt) -> float:
-        """Others whose turn comes first have it to themselves for a while, longer if they are at work."""
+        """Return when this node starts the attempt: at once as leader, or after the failover delay as a backup."""
         if not one.before:
             return one.progress.since
         delay_s = len(one.before) * self.turns.pace.turn_of(len(self.turns.listed), one.left_s)
         return self.left_to_others.begins_at(one.progress.since, delay_s, one.left_s, one.before)
 
     async def do(self, one: OpenAttempt) -> None:
-        """From its opening until the chain has closed it."""
+        """Read the attempt's parameters and run its session until the attempt closes."""
         slot, now = one.work.slot, self.now
         signed_at = self.left_to_others.take_over(slot)
-        # Since operators have signed for them, those before it may have submitted.
+        # The preceding aggregators could have submitted at any time since operators signed for them.
         waited_s = now - (one.progress.since if signed_at is None else signed_at) if one.before else 0.0
         one.before = ()
         spans = self.edges.spans.begin(slot)
@@ -306,7 +316,7 @@ class PhaseWork(Work[OpenAttempt]):
             self.ahead.given_up(terms, one.driver is not None and one.driver.session.is_unsuited)
 
     def named(self, one: OpenAttempt) -> dict[str, object]:
-        """What the log calls it."""
+        """Return the fields that identify the attempt in logs."""
         return {"execution": one.work.slot.execution_id.hex(), "phase": one.work.slot.phase_index}
 
     def _ended(self, slot: ObservationSlot, driver: Driver, is_kept: bool) -> None:
@@ -318,8 +328,10 @@ class PhaseWork(Work[OpenAttempt]):
                 self._remember(slot, driver)
 
     def _remember(self, slot: ObservationSlot, driver: Driver) -> None:
-        """And forget what is too old, and the oldest of the operator set that has most: so a set that is seldom asked
-        is seen, and one that is asked no more is not seen for ever."""
+        """Keep a closed session, evicting expired ones and, when full, the oldest of the busiest operator set.
+
+        Rarely used sets therefore stay visible in the statistics, and unused ones eventually disappear.
+        """
         self._forget(slot)
         self.remembered[slot] = driver
         self._remembered_by_set[driver.session.terms.operator_set] += 1
@@ -331,15 +343,15 @@ class PhaseWork(Work[OpenAttempt]):
             self._forget(next(slot for slot, one in known if one.session.terms.operator_set == busiest))
 
     def _forget(self, slot: ObservationSlot) -> None:
-        """If it is remembered."""
+        """Remove a closed session from the history, if present."""
         driver = self.remembered.pop(slot, None)
         if driver is not None:
             self._remembered_by_set[driver.session.terms.operator_set] -= 1
 
-    # ── What sessions hear ────────────────────────────────────────────────────────────────────────────
+    # ── Routing responses to sessions ──
 
     def route(self, answer: Answer, slot: ObservationSlot, traceparent: str | None = None) -> Reason | None:
-        """Give an answer to the session that it is for; why there is none, if so. `slot`: the whole phase's."""
+        """Pass a response to the session for the whole-phase `slot`. Return a rejection reason if the slot is unknown."""
         driver, over = self.drivers.get(slot), None
         if driver is None:
             over = self.remembered.get(slot)
@@ -353,13 +365,13 @@ class PhaseWork(Work[OpenAttempt]):
             driver.spans.heard(answer.message, traceparent)
             driver.put(answer)
         elif over is not None:
-            # Its driver hears no more, so the session is nobody's; it still records who was late or outvoted.
+            # The driver has stopped, so update the session directly. It still records late and outvoted operators.
             over.answers.heard(answer, self.now)
             try:
                 over.session.receive(answer, self.now)
                 over.edges.changes.tell(slot.execution_id)
             except Exception:
-                # One phase that is over must not take all others' answers along.
+                # A failure in a closed session must not stop the processing of other sessions' responses.
                 log.exception("a session failed", execution=slot.execution_id.hex(), phase=slot.phase_index)
                 self._forget(slot)
         elif slot not in self.attempts:
@@ -380,12 +392,12 @@ class PhaseWork(Work[OpenAttempt]):
             self.edges.changes.tell(slot.execution_id)
 
     def result_arrived(self, execution_id: ExecutionId) -> None:
-        """Phases that wait for a delivery are asked for at once, and not at their next turn, seconds later."""
+        """Make phases that wait for a delivery resend their requests immediately, instead of at the next poll."""
         for slot, driver in self.drivers.items():
             if slot.execution_id == execution_id and driver.session.terms.awaits_delivery:
                 driver.put(ResultArrived())
 
     def known(self) -> Iterator[Driver]:
-        """Those that are over and still remembered, then those that run."""
+        """Yield the drivers of the remembered closed sessions, then those of the running sessions."""
         yield from self.remembered.values()
         yield from self.drivers.values()

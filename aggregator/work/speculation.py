@@ -1,16 +1,16 @@
-"""Phases that are worked before the chain has started them, so that a workflow takes one block and not one for each.
+"""Speculative execution: runs phases before they start on-chain, so that several phases complete in one block.
 
-A certificate tells what the contract will start next. Operators can sign that at once, and all certificates of an
-execution go into one transaction, in order:
+A certificate determines which phases the contract will start next. The aggregator simulates that (the forecast),
+operators sign those phases immediately, and the execution's certificates are submitted in order in one transaction:
 
-    certificate ─▶ phases_after ─▶ a session for each phase that only results decide ─▶ certificate ─▶ …
-                                   when nobody is at work ahead any more, or the next block is near ─▶ send
+    certificate ─▶ phases_after ─▶ a session for each phase that depends only on results ─▶ certificate ─▶ …
+                   when no speculative session is running, or the next block is near ─▶ send
 
-A forecast fails if another certificate is mined first, or a new stake table is pinned. The phase that the chain starts
-differently is then executed as any other, the speculation that depends on it is discarded, and its new certificate
-starts speculation again. An operator signs each speculative round once, so a handler phase whose round was used for the
-failed forecast is requested in the next one (`HANDLER_ROUNDS_AHEAD`). A COORDINATION phase has one round for each
-aggregator, and waits for its real start if that is used up.
+A forecast fails if another certificate is mined first, or a new operator table is pinned. The phase that started
+differently then runs normally, the speculation that depends on it is discarded, and its new certificate starts
+speculation again. An operator signs each speculative round once, so a handler phase whose round was used for the failed
+forecast is requested in the next round (`HANDLER_ROUNDS_AHEAD`). A COORDINATION phase has one round per aggregator, and
+waits for its on-chain start if that round was used.
 """
 
 import asyncio
@@ -37,11 +37,11 @@ from hourglass.workflow.speculation import FIRST_ROUND_AHEAD, can_go_ahead
 from messages.fields import MAX_AHEAD
 
 LEAST_BLOCK_S = 2.0
-"""Where blocks come sooner, working ahead gains nothing."""
+"""Minimum block time for speculation. With faster blocks it saves no time."""
 HELD_SHARE = 0.5
-"""The part of a block's time within which certificates wait for the next ones. Later ones are sent as they come."""
+"""The fraction of the block time during which certificates are held for batching. Later ones are sent immediately."""
 MAX_BYTES = 262_144
-"""All certificates that a request for the next phase may carry."""
+"""Maximum total size of the certificates attached to a speculative request."""
 FIRST_BACKOFF_S, LONGEST_BACKOFF_S = 5.0, 600.0
 """Speculation pauses after the endpoint or a phase's operators have rejected it. A rejection may be transient, so the
 pause starts short and doubles."""
@@ -70,26 +70,26 @@ class Backoff:
 
 @dataclass(slots=True, eq=False)
 class JointSubmission:
-    """Certificates that share a transaction."""
+    """A batch of certificates that are submitted in one transaction."""
 
     is_contested: bool
-    """May another aggregator have sent any, or what they build on?"""
+    """True if another aggregator may have submitted one of the certificates or their dependencies."""
     may_go: asyncio.Event = field(default_factory=asyncio.Event)
 
 
 @dataclass(slots=True, eq=False)
 class ExecutionAhead:
-    """What is known of an execution before the chain knows it."""
+    """The speculative state of one execution: its unmined certificates and running speculative phases."""
 
     certified: dict[PhaseIndex, SubmitPhaseResult] = field(default_factory=dict)
-    """Results that are on their way, in the order in which they were certified."""
+    """Certified results that are not mined yet, in certification order."""
     at_work: set[PhaseIndex] = field(default_factory=set)
-    """Phases that operators work ahead."""
+    """The phases that operators are executing speculatively."""
     next: JointSubmission | None = None
 
     @property
     def certificates(self) -> tuple[PhaseCertificate, ...]:
-        """The same results in the form in which operators get them."""
+        """The unmined results as certificates to attach to speculative requests."""
         return tuple(
             PhaseCertificate(one.phase_index, one.round, one.result, one.certificate.encode())
             for one in self.certified.values()
@@ -98,16 +98,16 @@ class ExecutionAhead:
 
 @dataclass(slots=True)
 class AheadOfChain:
-    """All that one aggregator has ahead of the chain. Owned by the event loop."""
+    """Coordinates speculative execution for all executions on this node. Use it only from the event loop."""
 
     source: PhaseSource
     send: SendCall
     open: Callable[[AttemptTerms], None]
-    """Begins a session."""
+    """Callback that opens a speculative session."""
     _companions: list[Companion] = field(default_factory=list)
     executions: dict[ExecutionId, ExecutionAhead] = field(default_factory=dict)
     block_at: float = 0.0
-    """When the newest block was seen, in loop time."""
+    """The event loop time at which the head block was seen."""
     _endpoint: Backoff = field(default_factory=Backoff)
     _rejected: dict[tuple[WorkflowId, PhaseIndex], Backoff] = field(default_factory=dict)
     """Phases that their operators cannot execute speculatively."""
@@ -118,7 +118,7 @@ class AheadOfChain:
         self._companions.append(companion)
 
     async def submit(self, call: Call) -> Receipt:
-        """Send a call; a phase's result together with those of the phases that it starts. Raises ChainError."""
+        """Send a call, batching a phase result with the results of the phases that it starts. Raises ChainError."""
         if not isinstance(call, SubmitPhaseResult) or not self._is_worthwhile():
             return await self.send(call)
         ahead = self.executions.setdefault(call.execution_id, ExecutionAhead())
@@ -128,7 +128,10 @@ class AheadOfChain:
             ahead.at_work.discard(call.phase_index)
             joint = await self._wait_for_others(call, ahead)
             if ahead.certified.get(call.phase_index) is not call:
-                raise ChainError(Reason.NOT_AHEAD, "The chain has started an earlier phase differently.")
+                raise ChainError(
+                    Reason.NOT_AHEAD,
+                    "An earlier phase started on-chain with different parameters than were forecast.",
+                )
             place = [*ahead.certified].index(call.phase_index)
             return await self._send_with_companions(
                 replace(call, is_contested=joint.is_contested, place=place)
@@ -144,7 +147,10 @@ class AheadOfChain:
         block_s = self.source.turns.pace.block_s
         are_fast = 0 < block_s < LEAST_BLOCK_S
         if are_fast and not self._blocks_are_fast:
-            detail = f"Blocks take {block_s:.2g} s, and it saves time only from {LEAST_BLOCK_S:g} s."
+            detail = (
+                f"The block time is {block_s:.2g} s; speculation needs at least {LEAST_BLOCK_S:g} s to save "
+                "time."
+            )
             log.info("speculation is off", detail=detail)
         elif self._blocks_are_fast and not are_fast:
             log.info("speculation is on again")
@@ -167,7 +173,7 @@ class AheadOfChain:
         return outcome
 
     async def _wait_for_others(self, call: SubmitPhaseResult, ahead: ExecutionAhead) -> JointSubmission:
-        """Until nobody is at work for this execution, at most until the next block is near."""
+        """Hold the certificate until the execution has no running speculative phase, or the next block is near."""
         loop, pace = asyncio.get_running_loop(), self.source.turns.pace
         is_first = len(ahead.certified) == 1
         joint = ahead.next = ahead.next or JointSubmission(call.is_contested if is_first else True)
@@ -176,7 +182,7 @@ class AheadOfChain:
         try:
             if not ahead.at_work or loop.time() >= until:
                 self._let_go(ahead)
-                # Those that have waited come first: each builds on the one before.
+                # Yield so that the waiting certificates are sent first, since each depends on its predecessors.
                 await asyncio.sleep(0)
             await joint.may_go.wait()
         finally:
@@ -188,10 +194,10 @@ class AheadOfChain:
             ahead.next.may_go.set()
             ahead.next = None
 
-    # ── What comes next ───────────────────────────────────────────────────────────────────────────────
+    # ── Forecasting ──
 
     async def _look_ahead(self, call: SubmitPhaseResult, ahead: ExecutionAhead) -> None:
-        """Begin a session for each phase that the certificates so far will start."""
+        """Simulate the pending certificates, and open a session for each phase that they will start."""
         execution = self.source.history.executions.get(call.execution_id)
         if execution is None or len(ahead.certified) >= MAX_AHEAD:
             return
@@ -272,7 +278,10 @@ class AheadOfChain:
         )
 
     def given_up(self, terms: AttemptTerms, is_unsuited: bool) -> None:
-        """A session ahead of the chain has ended without a certificate. `is_unsuited`: its operators can't go ahead."""
+        """Clean up after a speculative session ended without a certificate.
+
+        If `is_unsuited` is True, the operators cannot run this phase speculatively, and speculation for it backs off.
+        """
         which, index = terms.slot.execution_id, terms.slot.phase_index
         execution = self.source.history.executions.get(which)
         if is_unsuited and execution is not None:
@@ -285,7 +294,7 @@ class AheadOfChain:
             retry_s = self._rejected.setdefault((execution.workflow_id, index), Backoff()).extend(now)
             log.info(
                 "speculation is off for a phase",
-                detail="Too many of its operators reject it before its start.",
+                detail="Too many operators refuse to execute this phase speculatively.",
                 execution=which.hex(),
                 phase=index,
                 retry_s=round(retry_s),
@@ -303,7 +312,7 @@ class AheadOfChain:
 
 
 def _result(execution: ExecutionState, index: PhaseIndex, ahead: ExecutionAhead) -> bytes | None:
-    """A phase's result, certified or mined; None for one that ends without."""
+    """Return a phase's certified or mined result, or None if the phase has no result."""
     if index in ahead.certified:
         return ahead.certified[index].result
     try:

@@ -1,4 +1,4 @@
-"""Missed deadlines: a retry, a fallback or the end of an execution waits until the contract has been told of them."""
+"""Calls `checkPhaseTimeout` for expired attempts. The contract retries, falls back or fails only after that call."""
 
 from collections.abc import Iterable
 from dataclasses import dataclass, field
@@ -27,7 +27,7 @@ class MissedDeadline:
 
 @dataclass(eq=False, kw_only=True)
 class TimeoutWork(Work[MissedDeadline]):
-    """Plain tasks need none of it: their mailbox closes them by the clock."""
+    """The job that times out expired phase attempts. TaskMailbox tasks expire without a transaction."""
 
     name: str = "timeouts"
     phases: PhaseWork
@@ -35,7 +35,7 @@ class TimeoutWork(Work[MissedDeadline]):
     missed: dict[OpenAttempt, MissedDeadline] = field(default_factory=dict)
 
     def on_block(self, head: HeadAdvanced) -> None:
-        """A deadline may have passed."""
+        """Update the set of open attempts whose deadline has passed."""
         late = (one for one in self.phases.attempts.values() if one.work.started.deadline < head.now)
         self.missed = {
             one: self.missed.get(one) or MissedDeadline(one, Progress(self.now, CLOSING)) for one in late
@@ -43,20 +43,20 @@ class TimeoutWork(Work[MissedDeadline]):
         self.news.set()
 
     def due(self) -> Iterable[MissedDeadline]:
-        """All that is open too long."""
+        """Return the attempts that are still open after their deadline."""
         return self.missed.values()
 
     def ready_at(self, one: MissedDeadline) -> float:
-        """In the phase's own order of aggregators."""
+        """Return the start of this node's turn, using the same leader rotation as the phase itself."""
         return self.turns.begins_at(one.progress, one.started.execution_id, one.started.phase_index)
 
     async def do(self, one: MissedDeadline) -> None:
-        """The phase's session, if it has one, tells people how it went."""
+        """Send `checkPhaseTimeout`, through the phase's session if there is one so that it records the outcome."""
         call = CheckPhaseTimeout(one.started.execution_id, one.started.phase_index)
         session = one.attempt.driver
         await (self.send(call) if session is None else session.send(call))
         one.progress.done(self.now)
 
     def named(self, one: MissedDeadline) -> dict[str, object]:
-        """What the log calls it."""
+        """Return the fields that identify the attempt in logs."""
         return {"execution": one.started.execution_id.hex(), "phase": one.started.phase_index}
