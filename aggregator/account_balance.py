@@ -42,10 +42,10 @@ class AccountBalance:
 
     async def ask(self, costs: RecentRead[GasCosts]) -> None:
         """Raise ChainError if the account cannot currently pay for a result submission."""
-        _, found = await asyncio.gather(self.look(), self._answer(costs.read()))
-        if self.balance_wei is None or found is None:
+        _, gas_costs = await asyncio.gather(self.look(), self._answer(costs.read()))
+        if self.balance_wei is None or gas_costs is None:
             return
-        quote, slot_gas = found
+        quote, slot_gas = gas_costs
         gas = submission_gas(StoragePrices(slot_gas, code_byte=0), starts=1, settles=False)
         sender = self.sender
         problem = payment_problem(
@@ -64,16 +64,16 @@ class AccountBalance:
         if listed is not None and me not in listed:
             raise ChainError(Reason.AGGREGATOR_UNLISTED, f"The aggregator's account is {me}.")
 
-    async def _answer(self, asked: Awaitable[T]) -> T | None:
+    async def _answer(self, read: Awaitable[T]) -> T | None:
         """Await a chain read. Return None if it fails, times out, or the endpoint serves the wrong chain.
 
         The node's separate readiness check for the chain reports those failures.
         """
         with suppress(ChainError, TimeoutError):
             async with asyncio.timeout(0.9 * ANSWER_S):
-                found = await asked
+                value = await read
                 await self.chain.check_id()
-                return found
+                return value
         return None
 
     def families(self) -> Iterator[Family]:
@@ -91,18 +91,18 @@ def payment_problem(
 ) -> ChainError | None:
     """Return the error that prevents the account from paying for `gas`, or None if it can pay."""
     cost = gas * (quote.base_fee_wei + quote.priority_fee_wei)
-    told = f"{balance_wei / WEI_PER_ETHER:.4f} ether; a result costs about {cost / WEI_PER_ETHER:.6f}"
+    summary = f"{balance_wei / WEI_PER_ETHER:.4f} ether; a result costs about {cost / WEI_PER_ETHER:.6f}"
     # Ethereum nodes require a balance that covers the maximum fee, even though the actual fee is lower.
     if balance_wei < worst_cost(plan(0, gas, quote, int(max_fee_gwei * WEI_PER_GWEI))):
-        return ChainError(Reason.INSUFFICIENT_FUNDS, f"{told}.")
+        return ChainError(Reason.INSUFFICIENT_FUNDS, f"{summary}.")
     if quote.base_fee_wei > max_fee_gwei * WEI_PER_GWEI:
         charged = quote.base_fee_wei / WEI_PER_GWEI
         return ChainError(
             Reason.FEE_TOO_LOW,
-            f"{told}. The chain charges {charged:.1f} gwei; the limit is {max_fee_gwei:g}.",
+            f"{summary}. The chain charges {charged:.1f} gwei; the limit is {max_fee_gwei:g}.",
         )
     if budget_wei is not None and budget_wei < cost:
         return ChainError(
-            Reason.SPEND_CAPPED, f"{told}, and the daily budget allows {budget_wei / WEI_PER_ETHER:.6f}."
+            Reason.SPEND_CAPPED, f"{summary}, and the daily budget allows {budget_wei / WEI_PER_ETHER:.6f}."
         )
     return None

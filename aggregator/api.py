@@ -60,8 +60,8 @@ async def serve_status(
 
     async def execution(request: web.Request) -> web.Response:
         execution_id = parse_execution_id(request.match_info["id"])
-        told = node.execution_status(execution_id) | {"approvals": approvals.given_for(execution_id)}
-        return await json_answer(told)
+        status = node.execution_status(execution_id) | {"approvals": approvals.given_for(execution_id)}
+        return await json_answer(status)
 
     async def approve(request: web.Request) -> web.Response:
         execution_id = parse_execution_id(request.match_info["id"])
@@ -89,10 +89,10 @@ async def serve_status(
             raise TypeError(f"The handler of {route.path} must be a function, not a class-based view.")
         routes.append(web.route(route.method, route.path, guarded(route.handler), **route.kwargs))
     if streams is not None:
-        waiting = refuse_websites if console is None else console.guarded
+        guard_stream = refuse_websites if console is None else console.guarded
         # Disable HEAD: on an event stream, such a request would never complete.
         routes += [
-            web.get(path, waiting(answer), allow_head=False) for path, answer in stream_routes(streams)
+            web.get(path, guard_stream(handler), allow_head=False) for path, handler in stream_routes(streams)
         ]
     async with serving(
         node, exposition, config, routes + (console.routes if console else []), guarded

@@ -51,8 +51,8 @@ class Approvals:
         if started is None or not conditions:
             raise ConfigError(Reason.NOT_WAITING, f"Phase {index} is not waiting for an approval.")
         digest = approval_digest(self.source.slot(started))
-        listed = {signer for condition in conditions for signer in condition.signers}
-        valid = await verified_approvals([approval], digest, listed, self._contract_accepts)
+        approvers = {signer for condition in conditions for signer in condition.signers}
+        valid = await verified_approvals([approval], digest, approvers, self._contract_accepts)
         if not valid:
             detail = f"The signature is not from an allowlisted approver for attempt {started.attempt}."
             raise ConfigError(Reason.UNAUTHORIZED, detail)
@@ -60,10 +60,12 @@ class Approvals:
         earlier = self._given.get((execution_id, index, started.attempt), {}).get(signer, approval)
         # Keep the shorter signature: anyone can pad a contract signature until it overflows the trigger data.
         if len(earlier) < len(approval) and await verified_approvals(
-            [earlier], digest, listed, self._contract_accepts
+            [earlier], digest, approvers, self._contract_accepts
         ):
             return signer
-        self._given = {which: given for which, given in self._given.items() if self._is_open(which)}
+        self._given = {
+            attempt_id: given for attempt_id, given in self._given.items() if self._is_open(attempt_id)
+        }
         self._given.setdefault((execution_id, index, started.attempt), {})[signer] = approval
         return signer
 
@@ -73,10 +75,10 @@ class Approvals:
             {
                 "phase": index,
                 "attempt": attempt,
-                "approvals": {str(who): "0x" + one.hex() for who, one in given.items()},
+                "approvals": {str(signer): "0x" + signature.hex() for signer, signature in given.items()},
             }
-            for (which, index, attempt), given in self._given.items()
-            if which == execution_id and self._is_open((which, index, attempt))
+            for (approved_execution, index, attempt), given in self._given.items()
+            if approved_execution == execution_id and self._is_open((approved_execution, index, attempt))
         ]
 
     async def _contract_accepts(self, digest: Digest, account: Address, signature: bytes) -> bool:
@@ -94,8 +96,8 @@ class Approvals:
         execution = self.source.history.running.get(execution_id)
         if execution is None:
             return None
-        found = await self.source.definitions.look_up([execution.workflow_id], PATIENCE_S)
-        definition = found.get(execution.workflow_id)
+        definitions = await self.source.definitions.look_up([execution.workflow_id], PATIENCE_S)
+        definition = definitions.get(execution.workflow_id)
         return definition.phases[index] if definition and index < len(definition.phases) else None
 
     def _open(self, execution_id: ExecutionId, index: PhaseIndex) -> PhaseStarted | None:
@@ -104,7 +106,7 @@ class Approvals:
         phase = None if execution is None else execution.phase(index)
         return phase.started if phase is not None and phase.status in OPEN else None
 
-    def _is_open(self, which: AttemptId) -> bool:
-        execution_id, index, attempt = which
+    def _is_open(self, attempt_id: AttemptId) -> bool:
+        execution_id, index, attempt = attempt_id
         started = self._open(execution_id, index)
         return started is not None and started.attempt == attempt

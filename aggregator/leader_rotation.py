@@ -209,8 +209,8 @@ class Progress:
         self.next_try = now + pause_s(self.tries, waits.first_s, waits.longest_s)
         if is_paid and self.paid == waits.most_paid - 1:
             self.next_try = max(self.next_try, now + LAST_TRY_S)
-        is_hopeless = self.tries >= waits.most_tries or self.paid >= waits.most_paid
-        self.state = WorkState.GIVEN_UP if is_hopeless else WorkState.FAILING
+        is_exhausted = self.tries >= waits.most_tries or self.paid >= waits.most_paid
+        self.state = WorkState.GIVEN_UP if is_exhausted else WorkState.FAILING
 
     def delayed(self, now: float, error: str, least_s: float = 0.0) -> None:
         """Record a local failure and back off. Local failures do not count toward abandoning the job."""
@@ -233,20 +233,20 @@ class Rests:
     _of: dict[Address, tuple[int, float]] = field(default_factory=dict)
     """The failure count and the end of the backoff, by address."""
 
-    def until(self, who: Address) -> float:
+    def until(self, address: Address) -> float:
         """Return the time at which jobs for the address may be retried."""
-        return self._of.get(who, (0, 0.0))[1]
+        return self._of.get(address, (0, 0.0))[1]
 
-    def failed(self, who: Address, now: float) -> None:
+    def failed(self, address: Address, now: float) -> None:
         """Count a failure and extend the address's backoff."""
-        times = min(self._of.get(who, (0, 0.0))[0] + 1, 64)
-        self._of[who] = times, now + pause_s(times, self.first_s, self.longest_s)
+        failures = min(self._of.get(address, (0, 0.0))[0] + 1, 64)
+        self._of[address] = failures, now + pause_s(failures, self.first_s, self.longest_s)
 
-    def succeeded(self, who: Address) -> None:
+    def succeeded(self, address: Address) -> None:
         """Reduce the failure count by one. A full reset would let a malicious contract alternate success and failure."""
-        times, until = self._of.pop(who, (0, 0.0))
-        if times > 1:
-            self._of[who] = times - 1, until
+        failures, until = self._of.pop(address, (0, 0.0))
+        if failures > 1:
+            self._of[address] = failures - 1, until
 
 
 T = TypeVar("T")
@@ -254,7 +254,7 @@ T = TypeVar("T")
 log = structlog.get_logger(__name__)
 
 
-async def insist(read: Callable[[], Awaitable[T]], **what_for: object) -> T:
+async def insist(read: Callable[[], Awaitable[T]], **log_fields: object) -> T:
     """Call `read` until it stops raising ChainError, with exponential backoff, and return its result.
 
     The keyword arguments are added to the warning that is logged, at doubling intervals, while the retries continue.
@@ -272,7 +272,7 @@ async def insist(read: Callable[[], Awaitable[T]], **what_for: object) -> T:
                     reason=reason.code,
                     detail=error.detail,
                     advice=error.advice,
-                    **what_for,
+                    **log_fields,
                 )
         await asyncio.sleep(pause_s(failures, FIRST_PAUSE_S, LONGEST_PAUSE_S))
 
@@ -302,16 +302,16 @@ class Turns:
         """The time that an aggregator has to act before the next one in the rotation takes over."""
         return max(self.pace.turn_s, self.pace.mined_s)
 
-    def before(self, drawn_by: ExecutionId, index: PhaseIndex = FIRST) -> tuple[Address, ...]:
+    def before(self, rotation_seed: ExecutionId, index: PhaseIndex = FIRST) -> tuple[Address, ...]:
         """Return the aggregators that precede this node in the rotation. A node that is not allowlisted comes last."""
-        return aggregators_before(self.me, self.listed, drawn_by, index)
+        return aggregators_before(self.me, self.listed, rotation_seed, index)
 
-    def begins_at(self, progress: Progress, drawn_by: ExecutionId, index: PhaseIndex = FIRST) -> float:
+    def begins_at(self, progress: Progress, rotation_seed: ExecutionId, index: PhaseIndex = FIRST) -> float:
         """Return the time at which this node's turn for a job starts. The rotation restarts after each failure."""
         if not self.listed:
             return float("inf")
         if progress.turn is None or progress.turn[0] is not self.listed:
-            progress.turn = self.listed, len(self.before(drawn_by, index))
+            progress.turn = self.listed, len(self.before(rotation_seed, index))
         return max(progress.since, progress.next_try) + progress.turn[1] * self.turn_s
 
     def blocks_take(self, block_s: float) -> None:
@@ -352,9 +352,9 @@ class LeftToOthers:
     _at_work: dict[Address, float] = field(default_factory=dict)
     """The time of the latest sign of activity from each aggregator."""
 
-    def submitted(self, who: Address, now: float) -> None:
+    def submitted(self, aggregator: Address, now: float) -> None:
         """Record a submitted phase result as a sign that its aggregator is alive."""
-        self._at_work[who] = now
+        self._at_work[aggregator] = now
 
     def begins_at(self, seen_at: float, delay_s: float, left_s: float, before: Iterable[Address]) -> float:
         """Return the time at which this node takes over a phase first seen with `left_s` until its deadline.
@@ -362,18 +362,18 @@ class LeftToOthers:
         Failover occurs `delay_s` after the phase was seen, or after the latest activity of a preceding aggregator, up
         to a cap. A leader that is merely busy therefore does not cause duplicate work.
         """
-        latest = max((self._at_work.get(who, seen_at) for who in before), default=seen_at)
+        latest = max((self._at_work.get(aggregator, seen_at) for aggregator in before), default=seen_at)
         longest_s = max(delay_s, left_s / LONGEST_SHARE)
         return min(max(seen_at, latest) + delay_s, seen_at + longest_s)
 
-    def add(self, slot: ObservationSlot, to: Address) -> None:
+    def add(self, slot: ObservationSlot, leader: Address) -> None:
         """Start tracking a phase that another aggregator leads."""
-        self._phases[_named(slot)] = _Left(to)
+        self._phases[_named(slot)] = _Left(leader)
 
     def take_over(self, slot: ObservationSlot) -> float | None:
         """Stop tracking a phase that this node takes over, and return the time of its latest signature, if any."""
-        left = self._phases.pop(_named(slot), None)
-        return None if left is None else left.signed_at
+        tracked = self._phases.pop(_named(slot), None)
+        return None if tracked is None else tracked.signed_at
 
     def has(self, subject: str, now: float) -> bool:
         """Return True if a response with this subject belongs to a tracked phase, and record the leader's activity.
@@ -383,12 +383,12 @@ class LeftToOthers:
         if not self._phases:
             return False
         verb, _, phase = subject.partition(".")
-        left = self._phases.get(".".join(phase.split(".")[1:3]))
-        if left is None:
+        tracked = self._phases.get(".".join(phase.split(".")[1:3]))
+        if tracked is None:
             return False
-        self._at_work[left.to] = now
+        self._at_work[tracked.to] = now
         if verb == SIGNED:
-            left.signed_at = now
+            tracked.signed_at = now
         return True
 
 

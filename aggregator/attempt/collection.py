@@ -135,31 +135,31 @@ class Collection:
     def observed(self, message: Observation) -> Effects:
         """Validate and record an operator's observation."""
         terms, observation = self.terms, message.observation
-        who = observation.operator
+        operator = observation.operator
         slot = self.slot.at_tick(OBSERVED_AHEAD) if terms.is_ahead else self.slot
         if message.slot != slot and message.slot.at_tick(self.slot.tick) == self.slot:
             return ()  # The message belongs to the phase's other session (speculative or regular).
-        if terms.is_ahead and (who in self.used_up or message.inputs_hash != terms.inputs_hash):
-            return self._note_used_up(who)
+        if terms.is_ahead and (operator in self.used_up or message.inputs_hash != terms.inputs_hash):
+            return self._note_used_up(operator)
         reason = self._misplaced(
             message.slot.at_tick(self.slot.tick), message.operator_set, message.inputs_hash
         )
-        if reason is None and terms.table.index_of(who) is None:
+        if reason is None and terms.table.index_of(operator) is None:
             reason = Reason.NOT_A_MEMBER
-        known = self.observations.get(who)
+        known = self.observations.get(operator)
         if reason is None and known is not None:
             reason = Reason.DUPLICATE if known.value == observation.value else Reason.CONFLICTING
         if reason is None and not is_authentic(observation, slot, terms.operator_set, terms.inputs_hash):
             reason = Reason.FORGED_OBSERVATION
         if reason is not None:
-            return self._object(who, reason)
-        self.observations[who] = observation
-        self.objections.pop(who, None)
+            return self._object(operator, reason)
+        self.observations[operator] = observation
+        self.objections.pop(operator, None)
         return ()
 
     def attested(self, message: Attestation, now: float, clock: float) -> Effects:
         """Validate an operator's attestation, add it to the tally, and check it for equivocation."""
-        who, slot, result = message.operator, message.slot, message.result
+        operator, slot, result = message.operator, message.slot, message.result
         if (slot.round >= FIRST_ROUND_AHEAD) != self.terms.is_ahead:
             return ()  # The message belongs to the phase's other session (speculative or regular).
         if (
@@ -168,31 +168,31 @@ class Collection:
             and slot.round != self.terms.round_ahead
         ):
             # Not a rejection: the attestation may respond to an earlier request or to another aggregator.
-            self.in_other_round |= {who} & self.terms.table.members
+            self.in_other_round |= {operator} & self.terms.table.members
             return ()
         pinned = self.terms.inputs_hash, self.terms.started.reference_timestamp
         if self.terms.is_ahead and (message.inputs_hash, message.reference_timestamp) != pinned:
             # Operators resend what they signed for a failed forecast. That blocks only this node's own round.
-            return self._note_used_up(who) if self._is_own_round(slot) else ()
+            return self._note_used_up(operator) if self._is_own_round(slot) else ()
         signed = slot, message.operator_set, message.inputs_hash, message.reference_timestamp, result
         if self._latest is None or self._latest[0] != signed:
             reason = self._why_not(message, now, clock)
             if reason is not None:
-                return self._object(who, reason)
-            about = message_hash(slot, message.operator_set, message.inputs_hash, result)
-            self._latest = signed, about, self.terms.table.digest(about)
-        _, about, digest = self._latest
+                return self._object(operator, reason)
+            signed_hash = message_hash(slot, message.operator_set, message.inputs_hash, result)
+            self._latest = signed, signed_hash, self.terms.table.digest(signed_hash)
+        _, signed_hash, digest = self._latest
         try:
             signature = read_signature(self.terms.table, message.signature)
         except PointError as error:
-            return self._object(who, error.reason, error.detail)
-        outcome = self.tally.add(who, digest, slot.round, signature)
+            return self._object(operator, error.reason, error.detail)
+        outcome = self.tally.add(operator, digest, slot.round, signature)
         if outcome in (TallyOutcome.COUNTED, TallyOutcome.CONFLICTING):
             if digest not in self._candidates:
-                self._candidates[digest] = Candidate(slot, about, result)
+                self._candidates[digest] = Candidate(slot, signed_hash, result)
             if len(self._candidates) > 1:
                 self._forget_candidates()
-        effects = self._on_outcome(who, result, outcome)
+        effects = self._on_outcome(operator, result, outcome)
         if outcome in (TallyOutcome.CONFLICTING, TallyOutcome.LATE):
             effects += self._accusation(message, digest)
         return effects
@@ -206,13 +206,15 @@ class Collection:
             terms.aggregators, slot.execution_id, slot.phase_index, slot.round, slot.tick
         )
 
-    def _note_used_up(self, who: Address) -> Effects:
-        if who in self.used_up:
+    def _note_used_up(self, operator: Address) -> Effects:
+        if operator in self.used_up:
             return ()
-        if who in self.terms.table.members:
-            self.used_up.add(who)
+        if operator in self.terms.table.members:
+            self.used_up.add(operator)
         return self._object(
-            who, Reason.NOT_AHEAD, "The operator has already signed for a speculative forecast that failed."
+            operator,
+            Reason.NOT_AHEAD,
+            "The operator has already signed for a speculative forecast that failed.",
         )
 
     def _why_not(self, message: Attestation, now: float, clock: float) -> Reason | None:
@@ -234,26 +236,30 @@ class Collection:
 
         The two signatures are evidence of equivocation only after the driver has verified both.
         """
-        table, who = self.terms.table, message.operator
-        other = self.tally.contradicted(who, digest, message.slot.round)
-        if other is None or self._accused[who] >= MAX_ACCUSATIONS:
+        table, operator = self.terms.table, message.operator
+        other = self.tally.contradicted(operator, digest, message.slot.round)
+        if other is None or self._accused[operator] >= MAX_ACCUSATIONS:
             return ()
-        before, signature = other
-        candidate = self._candidates.get(before)
+        earlier_digest, signature = other
+        candidate = self._candidates.get(earlier_digest)
         if candidate is None:
             return ()
-        self._accused[who] += 1
+        self._accused[operator] += 1
         inputs = self.terms.inputs_hash
         raw = signature if isinstance(signature, bytes) else signature.to_bytes()
-        first = statement_of(table, who, inputs, candidate.result, raw)
-        second = statement_of(table, who, inputs, message.result, message.signature)
+        first = statement_of(table, operator, inputs, candidate.result, raw)
+        second = statement_of(table, operator, inputs, message.result, message.signature)
         operator_set = self.terms.operator_set
-        return (Accuse(Equivocation(who, message.slot, operator_set, key_of(table, who), first, second)),)
+        return (
+            Accuse(
+                Equivocation(operator, message.slot, operator_set, key_of(table, operator), first, second)
+            ),
+        )
 
-    def _on_outcome(self, who: Address, result: bytes, outcome: TallyOutcome) -> Effects:
+    def _on_outcome(self, operator: Address, result: bytes, outcome: TallyOutcome) -> Effects:
         match outcome:
             case TallyOutcome.COUNTED:
-                self.objections.pop(who, None)
+                self.objections.pop(operator, None)
                 return ()
             case TallyOutcome.DUPLICATE:
                 return ()
@@ -261,13 +267,13 @@ class Collection:
                 decided = self.decision
                 # Compare results, not digests: the same result has a different digest in another round.
                 outvoted = decided is not None and result != decided.result
-                return self._object(who, Reason.OUTVOTED if outvoted else Reason.LATE)
+                return self._object(operator, Reason.OUTVOTED if outvoted else Reason.LATE)
             case TallyOutcome.CONFLICTING:
-                return self._object(who, Reason.CONFLICTING)
+                return self._object(operator, Reason.CONFLICTING)
             case TallyOutcome.NOT_A_MEMBER:
-                return self._object(who, Reason.NOT_A_MEMBER)
+                return self._object(operator, Reason.NOT_A_MEMBER)
             case TallyOutcome.FLOODING:
-                return self._object(who, Reason.FLOODING)
+                return self._object(operator, Reason.FLOODING)
 
     def refused(self, message: Refusal) -> Effects:
         """Record the reason that an operator gave for refusing to sign."""
@@ -275,13 +281,13 @@ class Collection:
         if reason is None and self.terms.table.index_of(message.operator) is None:
             reason = Reason.NOT_A_MEMBER
         # A newer agent may send a reason code that this release does not know.
-        said = reason_by_code(message.reason_code) or Reason.UNKNOWN_MESSAGE
-        if self.terms.is_ahead and said in UNABLE_AHEAD:
-            said = Reason.NOT_AHEAD
-        before = self.objections.get(message.operator)
-        if before is not None and not says_more(said, before):
+        refusal_reason = reason_by_code(message.reason_code) or Reason.UNKNOWN_MESSAGE
+        if self.terms.is_ahead and refusal_reason in UNABLE_AHEAD:
+            refusal_reason = Reason.NOT_AHEAD
+        previous_reason = self.objections.get(message.operator)
+        if previous_reason is not None and not says_more(refusal_reason, previous_reason):
             return ()
-        return self._object(message.operator, reason or said, message.detail)
+        return self._object(message.operator, reason or refusal_reason, message.detail)
 
     def _misplaced(
         self, slot: ObservationSlot, operator_set: OperatorSetId, inputs: InputsHash
@@ -305,7 +311,9 @@ class Collection:
     @property
     def is_hopeless(self) -> bool:
         """True if so much stake has refused or been rejected that the remaining operators cannot reach quorum."""
-        refusing = {who for who, reason in self.objections.items() if reason is not Reason.STILL_WORKING}
+        refusing = {
+            operator for operator, reason in self.objections.items() if reason is not Reason.STILL_WORKING
+        }
         return not self._is_quorum(self.terms.table.weight_of(self.terms.table.members - refusing))
 
     def _forget_candidates(self) -> None:
@@ -314,10 +322,10 @@ class Collection:
         for digest in [digest for digest in self._candidates if digest not in kept]:
             del self._candidates[digest]
 
-    def _object(self, who: Address, reason: Reason, detail: str = "") -> Effects:
-        if reason is not Reason.DUPLICATE and self.terms.table.index_of(who) is not None:
-            self.objections[who] = reason
-        return (NoteProblem(who, reason, detail),)
+    def _object(self, operator: Address, reason: Reason, detail: str = "") -> Effects:
+        if reason is not Reason.DUPLICATE and self.terms.table.index_of(operator) is not None:
+            self.objections[operator] = reason
+        return (NoteProblem(operator, reason, detail),)
 
     # ── Outcomes ──────────────────────────────────────────────────────────────────────────────────────
 
@@ -335,12 +343,12 @@ class Collection:
         self.decision = Decision(event.slot, event.digest, candidate.result, event.certificate, event.signers)
         self.tally.freeze(event.digest)
         outvoted = [
-            who
+            operator
             for digest in self._candidates
             if digest != event.digest and self._candidates[digest].slot.round == event.slot.round
-            for who in self.tally.signers_of(digest)
+            for operator in self.tally.signers_of(digest)
         ]
-        return tuple(note for who in outvoted for note in self._object(who, Reason.OUTVOTED))
+        return tuple(note for operator in outvoted for note in self._object(operator, Reason.OUTVOTED))
 
     def bad_signers(self, event: BadSigners) -> Effects:
         """Drop the invalid signatures that made the aggregate signature fail verification."""
@@ -350,7 +358,9 @@ class Collection:
         self._spoilers.update(event.operators)
         for operator in event.operators:
             self.tally.drop(operator, event.digest)
-        notes = tuple(note for who in event.operators for note in self._object(who, Reason.INVALID_SIGNATURE))
+        notes = tuple(
+            note for operator in event.operators for note in self._object(operator, Reason.INVALID_SIGNATURE)
+        )
         # Recertify immediately: by the next submission, these operators may have sent more invalid signatures.
         return notes + (self.reinforce() if event.operators else ())
 
@@ -374,8 +384,8 @@ class Collection:
         if not is_better:
             return ()
         self._certifying = decided.digest
-        about = self._candidates[decided.digest].message_hash
-        return (Certify(decided.slot, decided.digest, about, signatures),)
+        signed_hash = self._candidates[decided.digest].message_hash
+        return (Certify(decided.slot, decided.digest, signed_hash, signatures),)
 
     def _reliable(self, signatures: dict[Address, Signature]) -> dict[Address, Signature]:
         threshold = self.terms.phase.consensus_threshold
@@ -384,17 +394,19 @@ class Collection:
     def _fewest(self, signatures: Mapping[Address, Signature]) -> dict[Address, Signature]:
         """Select signatures in descending order of stake until they form a quorum."""
         table, chosen = self.terms.table, dict[Address, Signature]()
-        for who in sorted(signatures, key=lambda one: table.operator(one).weights, reverse=True):
-            chosen[who] = signatures[who]
+        for operator in sorted(signatures, key=lambda address: table.operator(address).weights, reverse=True):
+            chosen[operator] = signatures[operator]
             if self._is_quorum(table.weight_of(chosen.keys())):
                 break
         return chosen
 
     def silent(self) -> Effects:
         """Report `NO_ANSWER` for every operator that had not responded when the collection ended."""
-        heard = self.tally.answered | self.objections.keys()
-        missing = [one.address for one in self.terms.table.operators if one.address not in heard]
-        return tuple(note for who in missing for note in self._object(who, Reason.NO_ANSWER))
+        responders = self.tally.answered | self.objections.keys()
+        missing = [
+            member.address for member in self.terms.table.operators if member.address not in responders
+        ]
+        return tuple(note for operator in missing for note in self._object(operator, Reason.NO_ANSWER))
 
     # ── Reconciliation ──
 
@@ -453,8 +465,10 @@ class Collection:
 
     def missing(self) -> set[Address]:
         """Return the operators that have neither signed nor refused."""
-        refuse = {who for who, reason in self.objections.items() if reason is not Reason.STILL_WORKING}
-        return set(self.terms.table.members - self.tally.answered - refuse)
+        refusing = {
+            operator for operator, reason in self.objections.items() if reason is not Reason.STILL_WORKING
+        }
+        return set(self.terms.table.members - self.tally.answered - refusing)
 
     def _left_s(self, now: float, clock: float) -> float:
         """Return the seconds until the deadline: the lower of the local estimate and chain time, which lags between
@@ -495,11 +509,11 @@ class Collection:
             return ()
         if series is not None:
             return (SignSeries(self.slot.in_round(round), series.ticks, series.certified),)
-        before = self._proposal
-        if self.slot.tick and isinstance(before, Proposal) and self.tally.answered:
+        previous_proposal = self._proposal
+        if self.slot.tick and isinstance(previous_proposal, Proposal) and self.tally.answered:
             # Reuse the earlier observations: operators that signed that value will not sign another for this tick.
-            return (SignProposal(self.slot.in_round(round), before.observations),)
-        chosen = tuple(self.observations[who] for who in sorted(self.observations))
+            return (SignProposal(self.slot.in_round(round), previous_proposal.observations),)
+        chosen = tuple(self.observations[operator] for operator in sorted(self.observations))
         return (SignProposal(self.slot.in_round(round), chosen),)
 
     def _steps_in(self, current: Round, now: float) -> bool:
@@ -529,13 +543,15 @@ class Collection:
         """Return True if signatures show that the round already had a proposal, possibly ours before a restart."""
         total, threshold = self.terms.table.total_weights[0], self.terms.phase.consensus_threshold
         # Byzantine stake is assumed to be below both the threshold and its complement.
-        liars = min(threshold, FULL - threshold)
+        byzantine_bps = min(threshold, FULL - threshold)
         stakes = (
             self.tally.stake_of(digest)[0]
             for digest, candidate in self._candidates.items()
             if candidate.slot.round == round
         )
-        return any(stake * USED_ROUND_SHARE > total and stake * FULL >= liars * total for stake in stakes)
+        return any(
+            stake * USED_ROUND_SHARE > total and stake * FULL >= byzantine_bps * total for stake in stakes
+        )
 
     # ── Views ─────────────────────────────────────────────────────────────────────────────────────────
 

@@ -29,22 +29,23 @@ class SessionNotes:
     operators: dict[Address, Remark] = field(default_factory=dict)
     own: dict[Reason, Remark] = field(default_factory=dict)
 
-    def note(self, who: Address | None, reason: Reason, detail: str) -> None:
+    def note(self, operator: Address | None, reason: Reason, detail: str) -> None:
         """Record a problem with `operator`, or with the aggregator itself if `operator` is None."""
         remark = Remark(reason, detail, time.time())
-        if who is None:
+        if operator is None:
             # Move a repeated problem to the end, since the most recent one is the most relevant.
             self.own.pop(reason, None)
             self.own[reason] = remark
-        elif who in self.operators or len(self.operators) < MAX_OPERATORS:
-            self.operators[who] = remark
+        elif operator in self.operators or len(self.operators) < MAX_OPERATORS:
+            self.operators[operator] = remark
 
     def added_to(self, snapshot: Mapping[str, Any]) -> dict[str, Any]:
         """Return the session snapshot with details and times added to its operators, and with a `troubles` list."""
         troubles = [
-            {"reason": one.reason.code, "detail": one.detail, "at": one.at} for one in self.own.values()
+            {"reason": remark.reason.code, "detail": remark.detail, "at": remark.at}
+            for remark in self.own.values()
         ]
-        operators = [one | self._about(one) for one in snapshot["operators"]]
+        operators = [operator | self._about(operator) for operator in snapshot["operators"]]
         return {**snapshot, "operators": operators, "troubles": troubles}
 
     def _about(self, operator: dict[str, Any]) -> dict[str, Any]:

@@ -77,10 +77,10 @@ class Patience:
     _eager: float = float("inf")
     """Backoff multiplier for condition polling. It is reset to 1 when an event may have satisfied the condition."""
 
-    def is_over(self, moment: Grace, now: float) -> bool:
+    def is_over(self, period: Grace, now: float) -> bool:
         """Return True if the grace period has expired. The first call starts the period."""
         gather_s = self.pace.gather_s if self.terms.phase.consensus_threshold else self.pace.gather_any_s
-        return self._has_lasted(moment, gather_s, now)
+        return self._has_lasted(period, gather_s, now)
 
     def is_proposer_late(self, now: float) -> bool:
         """Return True if the first proposer of a stream's tick has timed out. The first call starts the timeout."""
@@ -95,9 +95,9 @@ class Patience:
 
     def asks_proof_cost(self) -> bool:
         """Return True on the first call if the grace period depends on the gas price, which must then be read."""
-        asks = self.pace.grace_s is None and not self._has_asked_cost
+        is_needed = self.pace.grace_s is None and not self._has_asked_cost
         self._has_asked_cost = True
-        return asks
+        return is_needed
 
     def asks(self, now: float) -> bool:
         """Return True if a request is due, and schedule the next one with backoff."""
@@ -121,8 +121,8 @@ class Patience:
         """
         self.ask_at, self._eager = now, 1
 
-    def _has_lasted(self, moment: Grace, lasts_s: float, now: float) -> bool:
-        until = self._began.setdefault(moment, now) + lasts_s
+    def _has_lasted(self, period: Grace, lasts_s: float, now: float) -> bool:
+        until = self._began.setdefault(period, now) + lasts_s
         if now >= until:
             return True
         self.wake_at = min(self.wake_at, until)

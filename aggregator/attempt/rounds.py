@@ -49,11 +49,11 @@ class OwnRounds:
         self._next = Round(current + 1)
         for number in range(current, max(first, current - len(terms.aggregators) + 1) - 1, -1):
             slot = self.slot.in_round(Round(number))
-            turn = proposer(terms.aggregators, slot.execution_id, slot.phase_index, slot.round, slot.tick)
-            if turn == terms.me and is_used(Round(number)):
+            leader = proposer(terms.aggregators, slot.execution_id, slot.phase_index, slot.round, slot.tick)
+            if leader == terms.me and is_used(Round(number)):
                 # Check this round again later, in case its signatures turn out to be invalid.
                 self._next = Round(number)
                 return None
-            if turn == terms.me:
+            if leader == terms.me:
                 return Round(number)
         return None

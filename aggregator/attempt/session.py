@@ -270,15 +270,17 @@ class PhaseSession:
             self.terms.inputs_hash,
             self.ticking.add_certified(decision),
         )
-        told = (TellValue(decision),) if self.ticking.schedule.keeps_latest else ()
-        return (*effects, PublishRequest(certificate), *told)
+        stream_effects = (TellValue(decision),) if self.ticking.schedule.keeps_latest else ()
+        return (*effects, PublishRequest(certificate), *stream_effects)
 
     def _on_submission_failed(self, reason: Reason, detail: str, now: float) -> Effects:
         self._reverted += reason is Reason.TRANSACTION_REVERTED
         self._try_again_later(now, least_pause_s(reason))
         whole = self.collections.get(WHOLE)
-        better = () if whole is None or reason not in UNFIT else whole.reinforce() or self._ask_absent(whole)
-        return (NoteProblem(None, reason, detail), *better)
+        recovery = (
+            () if whole is None or reason not in UNFIT else whole.reinforce() or self._ask_absent(whole)
+        )
+        return (NoteProblem(None, reason, detail), *recovery)
 
     def _ask_absent(self, whole: Collection) -> Effects:
         """Request signatures from the non-signers again. Each additional signature makes a BN254 certificate cheaper."""
@@ -286,7 +288,7 @@ class PhaseSession:
         if table.curve is not CurveType.BN254 or whole.is_certifying:
             return ()
         signed = whole.tally.answered | whole.tally.late.keys()
-        absent = tuple(one.address for one in table.operators if one.address not in signed)
+        absent = tuple(member.address for member in table.operators if member.address not in signed)
         wanted = absent if len(absent) <= MAX_WANTED else ()
         return (PublishRequest(self.terms.request(whole.slot, wanted)),) if absent else ()
 
@@ -382,11 +384,11 @@ class PhaseSession:
         return effects
 
     def _let_go(self, tick: Tick) -> None:
-        heard = self.heard_of(tick)
+        responses = self.heard_of(tick)
         del self.collections[tick]
         self._recalled.discard(tick)
-        if self.ticking is not None and heard is not None:
-            self.ticking.answers[tick] = heard
+        if self.ticking is not None and responses is not None:
+            self.ticking.answers[tick] = responses
 
     def _submit(self, decision: Decision, now: float) -> Effects:
         if self._submit_at is None:
@@ -417,7 +419,7 @@ class PhaseSession:
         if self._is_closed:
             return ()
         self._is_closed = True
-        silent = tuple(note for one in self.collections.values() for note in one.silent())
+        silent = tuple(note for collection in self.collections.values() for note in collection.silent())
         if self.terms.slot.kind is ContractKind.TASK:
             return (NoteProblem(None, Reason.TASK_EXPIRED), *silent)
         if self.decision is None and not self.terms.started.waiting:
@@ -463,7 +465,7 @@ class PhaseSession:
             return frozenset()
         if latest.decision is None:
             return latest.tally.answered
-        late = (who for who, reason in latest.objections.items() if reason is Reason.LATE)
+        late = (operator for operator, reason in latest.objections.items() if reason is Reason.LATE)
         return frozenset((*latest.tally.signers_of(latest.decision.digest), *late))
 
     def silent(self) -> set[Address]:
@@ -476,7 +478,7 @@ class PhaseSession:
         latest, members = self.latest, self.terms.table.members
         if latest is None or not self.terms.is_ahead:
             return members
-        unable = {who for who, reason in latest.objections.items() if reason is Reason.NOT_AHEAD}
+        unable = {operator for operator, reason in latest.objections.items() if reason is Reason.NOT_AHEAD}
         return members - unable - (latest.in_other_round - latest.tally.answered - self.signers())
 
     @property

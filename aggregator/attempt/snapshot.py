@@ -85,42 +85,42 @@ def known_ticks(session: PhaseSession) -> Iterator[TickStatus]:
     # Ticks that were still open at the deadline count as missed.
     cut_short = set(session.collections) - {WHOLE} if session.past_deadline else set()
     for tick in sorted({*ticking.certified, *ticking.given_up, *cut_short}):
-        one, answers = ticking.certified.get(Tick(tick)), _answers(session.heard_of(Tick(tick)))
-        if one is None:
+        certified, answers = ticking.certified.get(Tick(tick)), _answers(session.heard_of(Tick(tick)))
+        if certified is None:
             yield {"tick": tick, "due": schedule.due(tick), "missed": True, "answers": answers}
             continue
-        value = certified_value(one.value)
-        signed = [terms.table.operators[index].address for index in indices_in(one.signers, size) or ()]
+        value = certified_value(certified.value)
+        signed = [terms.table.operators[index].address for index in indices_in(certified.signers, size) or ()]
         yield {
             "tick": tick,
             "due": schedule.due(tick),
             "missed": False,
             "value": "0x" + value.value.hex(),
-            "signed": "0x" + one.value.hex(),
+            "signed": "0x" + certified.value.hex(),
             "stop": value.stop,
-            "round": one.round,
+            "round": certified.round,
             "signed_weights": [str(weight) for weight in terms.table.weight_of(signed)],
-            "signature": "0x" + one.signature.hex(),
-            "signers": [str(who) for who in signed],
+            "signature": "0x" + certified.signature.hex(),
+            "signers": [str(address) for address in signed],
             "answers": answers,
         }
 
 
-def _answers(heard: TickAnswers | None) -> TickAnswersStatus | None:
-    if heard is None:
+def _answers(responses: TickAnswers | None) -> TickAnswersStatus | None:
+    if responses is None:
         return None
     return {
-        "observers": [str(who) for who in heard.observers],
+        "observers": [str(address) for address in responses.observers],
         "signed": [
             {
                 "digest": "0x" + digest.hex(),
-                "round": one.round,
-                "result": "0x" + one.value.hex(),
-                "signers": [str(who) for who in one.signers],
+                "round": signed.round,
+                "result": "0x" + signed.value.hex(),
+                "signers": [str(address) for address in signed.signers],
             }
-            for digest, one in heard.signed.items()
+            for digest, signed in responses.signed.items()
         ],
-        "reasons": {str(who): reason.code for who, reason in heard.objections.items()},
+        "reasons": {str(address): reason.code for address, reason in responses.objections.items()},
     }
 
 
@@ -138,20 +138,20 @@ def _signed(collection: Collection | None) -> dict[Address, list[str]]:
     signed: dict[Address, list[str]] = {}
     if collection is not None:
         for digest in collection.tally.digests:
-            for who in collection.tally.signers_of(digest):
-                signed.setdefault(who, []).append("0x" + digest.hex())
+            for address in collection.tally.signers_of(digest):
+                signed.setdefault(address, []).append("0x" + digest.hex())
     return signed
 
 
 def _operator(collection: Collection | None, operator: Member, signed: list[str]) -> OperatorStatus:
-    observation = objection = None
+    observation = rejection = None
     if collection is not None:
         observation = collection.observations.get(operator.address)
-        objection = collection.reason_of(operator.address)
+        rejection = collection.reason_of(operator.address)
     return {
         "operator": str(operator.address),
         "weights": [str(weight) for weight in operator.weights],
         "observed": None if observation is None else "0x" + observation.value.hex(),
         "signed": signed,
-        "reason": None if objection is None else objection.code,
+        "reason": None if rejection is None else rejection.code,
     }

@@ -95,18 +95,18 @@ class Ticking:
     def add_certified(self, decision: Decision) -> CertifiedTick:
         """Record a tick that reached quorum. The collector has already validated its value."""
         tick, table = decision.slot.tick, self.terms.table
-        indices = [index for who in decision.signers if (index := table.index_of(who)) is not None]
-        made = CertifiedTick(
+        indices = [index for signer in decision.signers if (index := table.index_of(signer)) is not None]
+        certified_tick = CertifiedTick(
             tick,
             decision.slot.round,
             decision.result,
             bitmap(indices, len(table.operators)),
             decision.certificate.signature_bytes,
         )
-        self.certified[tick] = made
+        self.certified[tick] = certified_tick
         self.given_up.discard(tick)
         self._values[tick] = self.schedule.certified_value(decision.result)
-        return made
+        return certified_tick
 
     @property
     def count(self) -> int:

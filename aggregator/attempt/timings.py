@@ -66,9 +66,9 @@ class StepTimes:
         """Record the time of a step, unless the step was reached earlier."""
         self.at.setdefault(step, now)
 
-    def note(self, one: Event | Effect, now: float) -> None:
+    def note(self, occurrence: Event | Effect, now: float) -> None:
         """Record the step that this event or effect starts, if any."""
-        step = BEGINS.get(type(one))
+        step = BEGINS.get(type(occurrence))
         if step is None:
             return
         self.at.setdefault(step, now)
@@ -129,11 +129,11 @@ class AnswerTimes:
         match event:
             case ObservationReceived(message):
                 about = short_hash(message.observation.value)
-                answer = TimedAnswer(Said.OBSERVED, tick_of(message.slot), Round(0), about)
+                response = TimedAnswer(Said.OBSERVED, tick_of(message.slot), Round(0), about)
             case AttestationReceived(message):
-                answer = self._signed(message.slot, message.result)
+                response = self._signed(message.slot, message.result)
             case RefusalReceived(message):
-                answer = TimedAnswer(
+                response = TimedAnswer(
                     Said.REFUSED, tick_of(message.slot), Round(0), message.reason_code, message.detail
                 )
             case _:
@@ -141,42 +141,44 @@ class AnswerTimes:
         if message.operator not in self.table.members:
             return
         known = self.at.setdefault(message.operator, {})
-        known.setdefault(answer, now)
+        known.setdefault(response, now)
         if len(known) > max(MIN_ANSWERS, MAX_ANSWERS // len(self.table.operators)):
             del known[next(iter(known))]
 
     def _signed(self, slot: Slot, result: bytes) -> TimedAnswer:
         if self._latest is not None:
-            before, answer = self._latest
-            if result == before and (answer.tick, answer.round) == (slot.tick, slot.round):
-                return answer
-        answer = TimedAnswer(Said.SIGNED, slot.tick, slot.round, short_hash(result))
-        self._latest = result, answer
-        return answer
+            before, response = self._latest
+            if result == before and (response.tick, response.round) == (slot.tick, slot.round):
+                return response
+        response = TimedAnswer(Said.SIGNED, slot.tick, slot.round, short_hash(result))
+        self._latest = result, response
+        return response
 
     def signing_times(self, opened: float) -> dict[Address, float]:
         """Return the seconds from `opened` to the first signature of each operator that signed."""
         # Responses are stored in arrival order.
         signed = {
-            who: next((at for answer, at in known.items() if answer.said is Said.SIGNED), None)
-            for who, known in self.at.items()
+            operator: next((at for response, at in known.items() if response.said is Said.SIGNED), None)
+            for operator, known in self.at.items()
         }
-        return {who: at - opened for who, at in signed.items() if at is not None}
+        return {operator: at - opened for operator, at in signed.items() if at is not None}
 
     def told(self, opened: float) -> list[dict[str, Any]]:
         """Return the responses as JSON-compatible data in arrival order, with times in seconds since `opened`."""
-        answers = [(at, who, answer) for who, known in self.at.items() for answer, at in known.items()]
+        responses = [
+            (at, operator, response) for operator, known in self.at.items() for response, at in known.items()
+        ]
         return [
             {
-                "operator": str(who),
-                "said": answer.said.value,
-                "tick": answer.tick,
-                "round": answer.round,
-                "about": answer.about,
-                "detail": answer.detail,
+                "operator": str(operator),
+                "said": response.said.value,
+                "tick": response.tick,
+                "round": response.round,
+                "about": response.about,
+                "detail": response.detail,
                 "at_s": at - opened,
             }
-            for at, who, answer in sorted(answers, key=lambda one: one[0])
+            for at, operator, response in sorted(responses, key=lambda entry: entry[0])
         ]
 
 

@@ -71,30 +71,30 @@ class Work(ABC, Generic[D]):
     def due(self) -> Iterable[D]:
         """Return the pending items according to chain state, most urgent first, including those in flight."""
 
-    def ready_at(self, one: D) -> float:
+    def ready_at(self, item: D) -> float:
         """Return the event loop time at which this node's turn for the item starts. See `Turns.begins_at`."""
-        return one.progress.since
+        return item.progress.since
 
     @abstractmethod
-    async def do(self, one: D) -> None:
+    async def do(self, item: D) -> None:
         """Process the item and record the outcome in its `progress`. A ChainError schedules a retry."""
 
-    def chosen(self, one: D) -> None:
+    def chosen(self, item: D) -> None:
         """Hook called just before an item starts. Items that start together are passed in scheduling order."""
 
-    def group_of(self, one: D) -> Hashable:
+    def group_of(self, item: D) -> Hashable:
         """Return the item's fairness group. The group with the fewest items in flight is scheduled first."""
         return None
 
-    def places_of(self, one: D) -> float:
+    def places_of(self, item: D) -> float:
         """Return the concurrency limit of the item's group."""
         return float("inf")
 
-    def is_strangers(self, one: D) -> bool:
+    def is_strangers(self, item: D) -> bool:
         """Return True if the item is unsponsored, which gives it the lowest priority."""
         return False
 
-    def named(self, one: D) -> dict[str, object]:
+    def named(self, item: D) -> dict[str, object]:
         """Return the fields that identify the item in logs."""
         return {}
 
@@ -134,9 +134,9 @@ class Work(ABC, Generic[D]):
         """
         while True:
             try:
-                async with asyncio.TaskGroup() as own:
+                async with asyncio.TaskGroup() as readers:
                     for read in self.reads():
-                        own.create_task(read)
+                        readers.create_task(read)
                     await self._do_all(group)
             except* Exception:
                 log.exception("a kind of work failed and starts again", kind=self.name)
@@ -146,54 +146,57 @@ class Work(ABC, Generic[D]):
         while True:
             self.news.clear()
             chosen, next_at = self._choose(self.now)
-            for one in chosen:
-                one.progress.is_under_way = True
-                self.chosen(one)
-                group.create_task(self._do(one))
+            for item in chosen:
+                item.progress.is_under_way = True
+                self.chosen(item)
+                group.create_task(self._do(item))
             with suppress(TimeoutError):
                 async with asyncio.timeout(max(LEAST_WAIT_S, min(next_at - self.now, LONGEST_WAIT_S))):
                     await self.news.wait()
 
     def _choose(self, now: float) -> tuple[list[D], float]:
         """Return the items to start now, and the time at which the next waiting item becomes ready."""
-        next_at, under_way = float("inf"), Counter[Hashable]()
+        next_at, in_flight = float("inf"), Counter[Hashable]()
         ready: dict[Hashable, deque[D]] = {}
-        for one in self.due():
-            if one.progress.is_under_way:
-                under_way[self.group_of(one)] += 1
-            elif (at := max(one.progress.next_try, self.ready_at(one))) <= now:
-                ready.setdefault((self.is_strangers(one), self.group_of(one)), deque()).append(one)
+        for item in self.due():
+            if item.progress.is_under_way:
+                in_flight[self.group_of(item)] += 1
+            elif (at := max(item.progress.next_try, self.ready_at(item))) <= now:
+                ready.setdefault((self.is_strangers(item), self.group_of(item)), deque()).append(item)
             else:
                 next_at = min(next_at, at)
-        return self._share(ready, under_way), next_at
+        return self._share(ready, in_flight), next_at
 
-    def _share(self, ready: dict[Any, deque[D]], under_way: Counter[Hashable]) -> list[D]:
+    def _share(self, ready: dict[Any, deque[D]], in_flight: Counter[Hashable]) -> list[D]:
         """Pick items round-robin across groups, sponsored first. No group takes more than half the free capacity."""
-        free, chosen = self.at_once - under_way.total(), list[D]()
-        order = [(who[0], under_way[who[1]], number, who) for number, who in enumerate(ready)]
+        free, chosen = self.at_once - in_flight.total(), list[D]()
+        order = [
+            (queue_key[0], in_flight[queue_key[1]], number, queue_key)
+            for number, queue_key in enumerate(ready)
+        ]
         heapify(order)
         while order:
-            is_strangers, _, number, who = heappop(order)
-            places = free - self.for_creators if is_strangers else free
-            one = ready[who][0]
-            if under_way[who[1]] >= min(places, self.places_of(one)):
+            is_unsponsored, _, number, queue_key = heappop(order)
+            capacity = free - self.for_creators if is_unsponsored else free
+            item = ready[queue_key][0]
+            if in_flight[queue_key[1]] >= min(capacity, self.places_of(item)):
                 continue
-            chosen.append(ready[who].popleft())
-            under_way[who[1]] += 1
+            chosen.append(ready[queue_key].popleft())
+            in_flight[queue_key[1]] += 1
             free -= 1
-            if ready[who]:
-                heappush(order, (is_strangers, under_way[who[1]], number, who))
+            if ready[queue_key]:
+                heappush(order, (is_unsponsored, in_flight[queue_key[1]], number, queue_key))
         return chosen
 
-    async def _do(self, one: D) -> None:
+    async def _do(self, item: D) -> None:
         """Run one item and clear its in-flight flag. A failure delays only this item."""
-        progress, before = one.progress, one.progress.next_try
+        progress, before = item.progress, item.progress.next_try
         try:
-            await self.do(one)
+            await self.do(item)
         except ChainError as error:
-            self.delay(one, error)
+            self.delay(item, error)
         except Exception as error:
-            log.exception("work failed", kind=self.name, **self.named(one))
+            log.exception("work failed", kind=self.name, **self.named(item))
             progress.delayed(self.now, type(error).__name__)
         finally:
             progress.is_under_way = False
@@ -201,27 +204,27 @@ class Work(ABC, Generic[D]):
                 progress.next_try = self.now + LOOK_AGAIN_S
             self.news.set()
 
-    def delay(self, one: D, error: ChainError) -> None:
+    def delay(self, item: D, error: ChainError) -> None:
         """Schedule a retry after a chain error. Reverts count as rejections, because each attempt may cost gas."""
-        before, detail = one.progress.error, f"{error.reason.summary} {error.detail}".rstrip()
+        before, detail = item.progress.error, f"{error.reason.summary} {error.detail}".rstrip()
         if isinstance(error, RevertedError):
-            one.progress.refused(self.now, detail, is_paid=error.was_mined)
+            item.progress.refused(self.now, detail, is_paid=error.was_mined)
         else:
-            one.progress.delayed(self.now, detail, least_pause_s(error.reason))
+            item.progress.delayed(self.now, detail, least_pause_s(error.reason))
         if detail != before:
-            self.tell(one, "is done later", error.reason, error.detail)
+            self.tell(item, "is done later", error.reason, error.detail)
 
-    def tell(self, one: D, event: str, reason: Reason, detail: str, is_bad: bool = False) -> None:
+    def tell(self, item: D, event: str, reason: Reason, detail: str, is_bad: bool = False) -> None:
         """Log an event for the item, rate-limiting problems that affect the whole node."""
-        of_node = reason in HOLDS_UP_NODE
-        if of_node and not self.repeated.times(reason):
+        is_node_wide = reason in HOLDS_UP_NODE
+        if is_node_wide and not self.repeated.times(reason):
             return
-        tell = log.warning if of_node or is_bad else log.info
-        tell(
+        log_method = log.warning if is_node_wide or is_bad else log.info
+        log_method(
             event,
             kind=self.name,
             reason=reason.code,
             detail=detail,
-            tries=one.progress.tries,
-            **self.named(one),
+            tries=item.progress.tries,
+            **self.named(item),
         )

@@ -137,9 +137,11 @@ class PhaseWork(Work[OpenAttempt]):
         """
         self.source.rewind(first_removed)
         if self.chain_time is not None:
-            still = {one.started for one in self.source.open_work(self.chain_time)}
+            still_open = {work.started for work in self.source.open_work(self.chain_time)}
             self._begin_anew(
-                one for one in self.attempts.values() if one.terms is None and one.work.started not in still
+                attempt
+                for attempt in self.attempts.values()
+                if attempt.terms is None and attempt.work.started not in still_open
             )
 
     def on_block(self, head: HeadAdvanced) -> None:
@@ -165,15 +167,17 @@ class PhaseWork(Work[OpenAttempt]):
         """Restart the sessions that were opened with a different aggregator allowlist than the current one."""
         listed = self.turns.listed
         self._begin_anew(
-            one
-            for one in self.attempts.values()
-            if one.driver is not None and one.terms is None and one.driver.session.terms.aggregators != listed
+            attempt
+            for attempt in self.attempts.values()
+            if attempt.driver is not None
+            and attempt.terms is None
+            and attempt.driver.session.terms.aggregators != listed
         )
 
     def let_go(self) -> None:
         """Close all sessions at shutdown. In-flight transactions drain, and other aggregators take over the rest."""
-        for one in self.attempts.values():
-            one.end()
+        for attempt in self.attempts.values():
+            attempt.end()
         self.attempts.clear()
 
     def _compare(self, now: ChainTime, is_first: bool = False) -> None:
@@ -191,9 +195,9 @@ class PhaseWork(Work[OpenAttempt]):
                 self.attempts[slot] = self._opened(work, now, at_once=is_first)
         self.news.set()
 
-    def _is_yet_to_start(self, one: OpenAttempt) -> bool:
+    def _is_yet_to_start(self, attempt: OpenAttempt) -> bool:
         """Return True if the attempt is speculative and its phase is still pending on-chain."""
-        return one.terms is not None and self.source.is_pending(one.work.slot)
+        return attempt.terms is not None and self.source.is_pending(attempt.work.slot)
 
     def _discard_speculation(self, failed: OpenAttempt) -> None:
         """Discard a failed forecast and the speculative phases that depend on it, so that they can be opened again.
@@ -225,18 +229,18 @@ class PhaseWork(Work[OpenAttempt]):
         self.news.set()
 
     def _opened(self, work: OpenWork, now: ChainTime, at_once: bool) -> OpenAttempt:
-        one = OpenAttempt(work, Progress(self.now, SESSION), left_s=work.started.deadline - now)
+        attempt = OpenAttempt(work, Progress(self.now, SESSION), left_s=work.started.deadline - now)
         if not at_once and self.turns.listed and self.source.may_wait(work):
-            one.before = self.turns.before(work.slot.execution_id, work.slot.phase_index)
-            if one.before:
-                self.left_to_others.add(work.slot, one.before[0])
-        return one
+            attempt.before = self.turns.before(work.slot.execution_id, work.slot.phase_index)
+            if attempt.before:
+                self.left_to_others.add(work.slot, attempt.before[0])
+        return attempt
 
     def _begin_anew(self, attempts: Iterable[OpenAttempt]) -> None:
-        for one in attempts:
-            if one.driver is not None:
-                one.begins_anew = True
-                one.driver.close()
+        for attempt in attempts:
+            if attempt.driver is not None:
+                attempt.begins_anew = True
+                attempt.driver.close()
 
     def _has_missed_events(self, behind_s: float) -> bool:
         """Return True if the contract closed an attempt long ago but no event has confirmed that.
@@ -244,14 +248,14 @@ class PhaseWork(Work[OpenAttempt]):
         Some endpoints occasionally omit events, which would stall the following phases forever. `behind_s` is the age
         of the latest block whose events were read.
         """
-        patience_s = MISSED_S + 2 * behind_s
+        timeout_s = MISSED_S + 2 * behind_s
         overruled = [
             driver
-            for one in self.attempts.values()
-            if (driver := one.driver) is not None
+            for attempt in self.attempts.values()
+            if (driver := attempt.driver) is not None
             and driver.overruled_at is not None
             # Back off: some endpoints always omit the same event, and a reread blocks new events for minutes.
-            and self.now - driver.overruled_at > patience_s + READ_AGAIN_S * (2**driver.read_again - 1)
+            and self.now - driver.overruled_at > timeout_s + READ_AGAIN_S * (2**driver.read_again - 1)
         ]
         for one in overruled:
             one.read_again += 1
@@ -263,61 +267,63 @@ class PhaseWork(Work[OpenAttempt]):
         """Return all open attempts."""
         return self.attempts.values()
 
-    def ready_at(self, one: OpenAttempt) -> float:
+    def ready_at(self, attempt: OpenAttempt) -> float:
         """Return when this node starts the attempt: at once as leader, or after the failover delay as a backup."""
-        if not one.before:
-            return one.progress.since
-        delay_s = len(one.before) * self.turns.pace.turn_of(len(self.turns.listed), one.left_s)
-        return self.left_to_others.begins_at(one.progress.since, delay_s, one.left_s, one.before)
+        if not attempt.before:
+            return attempt.progress.since
+        delay_s = len(attempt.before) * self.turns.pace.turn_of(len(self.turns.listed), attempt.left_s)
+        return self.left_to_others.begins_at(attempt.progress.since, delay_s, attempt.left_s, attempt.before)
 
-    async def do(self, one: OpenAttempt) -> None:
+    async def do(self, attempt: OpenAttempt) -> None:
         """Read the attempt's parameters and run its session until the attempt closes."""
-        slot, now = one.work.slot, self.now
+        slot, now = attempt.work.slot, self.now
         signed_at = self.left_to_others.take_over(slot)
         # The preceding aggregators could have submitted at any time since operators signed for them.
-        waited_s = now - (one.progress.since if signed_at is None else signed_at) if one.before else 0.0
-        one.before = ()
+        waited_s = (
+            now - (attempt.progress.since if signed_at is None else signed_at) if attempt.before else 0.0
+        )
+        attempt.before = ()
         spans = self.edges.spans.begin(slot)
-        one.driver, one.reading = None, asyncio.current_task()
+        attempt.driver, attempt.reading = None, asyncio.current_task()
         try:
             with spans.step("read chain"):
-                which = {"execution": slot.execution_id.hex(), "phase": slot.phase_index}
-                terms = one.terms
+                log_fields = {"execution": slot.execution_id.hex(), "phase": slot.phase_index}
+                terms = attempt.terms
                 if terms is None:
-                    terms = await insist(partial(self.source.read_terms, one.work), **which)
+                    terms = await insist(partial(self.source.read_terms, attempt.work), **log_fields)
             absent = self.edges.proofs.absent_in(slot.execution_id)
             session = PhaseSession(replace(terms, delay_s=waited_s, absent_before=absent), self.turns.pace)
-            one.driver = Driver(session, self.edges, StepTimes(), spans, opened_by=self.chain_time)
-            one.driver.put(Opened())
+            attempt.driver = Driver(session, self.edges, StepTimes(), spans, opened_by=self.chain_time)
+            attempt.driver.put(Opened())
             if self.chain_time is not None:
-                one.driver.tell_time(self.chain_time)
-            self.drivers[slot] = one.driver
-            await one.driver.run()
+                attempt.driver.tell_time(self.chain_time)
+            self.drivers[slot] = attempt.driver
+            await attempt.driver.run()
         finally:
-            is_decided = one.driver is not None and one.driver.session.decision is not None
+            is_decided = attempt.driver is not None and attempt.driver.session.decision is not None
             spans.end(is_decided)
-            if one.driver is not None:
-                is_kept = one.terms is None or (is_decided and not one.is_discarded)
-                self._ended(slot, one.driver, is_kept)
-            if one.terms is not None and not is_decided and not one.is_discarded:
-                self._given_up_ahead(one, one.terms)
-            if one.begins_anew:
-                one.begins_anew, one.progress.next_try = False, self.now
+            if attempt.driver is not None:
+                is_kept = attempt.terms is None or (is_decided and not attempt.is_discarded)
+                self._ended(slot, attempt.driver, is_kept)
+            if attempt.terms is not None and not is_decided and not attempt.is_discarded:
+                self._given_up_ahead(attempt, attempt.terms)
+            if attempt.begins_anew:
+                attempt.begins_anew, attempt.progress.next_try = False, self.now
 
-    def _given_up_ahead(self, one: OpenAttempt, terms: AttemptTerms) -> None:
+    def _given_up_ahead(self, attempt: OpenAttempt, terms: AttemptTerms) -> None:
         """Leave an uncertified phase to the next speculative round, or to its start on the chain."""
-        if self.attempts.get(terms.slot) is one:
+        if self.attempts.get(terms.slot) is attempt:
             del self.attempts[terms.slot]
-            following = None if one.driver is None else one.driver.session.next_round_ahead
+            following = None if attempt.driver is None else attempt.driver.session.next_round_ahead
             if following is not None:
                 self.open_ahead(replace(terms, round_ahead=following))
                 return
         if self.ahead is not None:
-            self.ahead.given_up(terms, one.driver is not None and one.driver.session.is_unsuited)
+            self.ahead.given_up(terms, attempt.driver is not None and attempt.driver.session.is_unsuited)
 
-    def named(self, one: OpenAttempt) -> dict[str, object]:
+    def named(self, attempt: OpenAttempt) -> dict[str, object]:
         """Return the fields that identify the attempt in logs."""
-        return {"execution": one.work.slot.execution_id.hex(), "phase": one.work.slot.phase_index}
+        return {"execution": attempt.work.slot.execution_id.hex(), "phase": attempt.work.slot.phase_index}
 
     def _ended(self, slot: ObservationSlot, driver: Driver, is_kept: bool) -> None:
         self.turns.pace.load.unanswered.discard(id(driver))
@@ -340,7 +346,13 @@ class PhaseWork(Work[OpenAttempt]):
         if len(self.remembered) > MAX_REMEMBERED:
             ((busiest, _),) = self._remembered_by_set.most_common(1)
             known = self.remembered.items()
-            self._forget(next(slot for slot, one in known if one.session.terms.operator_set == busiest))
+            self._forget(
+                next(
+                    slot
+                    for slot, remembered_driver in known
+                    if remembered_driver.session.terms.operator_set == busiest
+                )
+            )
 
     def _forget(self, slot: ObservationSlot) -> None:
         """Remove a closed session from the history, if present."""
@@ -350,26 +362,26 @@ class PhaseWork(Work[OpenAttempt]):
 
     # ── Routing responses to sessions ──
 
-    def route(self, answer: Answer, slot: ObservationSlot, traceparent: str | None = None) -> Reason | None:
+    def route(self, response: Answer, slot: ObservationSlot, traceparent: str | None = None) -> Reason | None:
         """Pass a response to the session for the whole-phase `slot`. Return a rejection reason if the slot is unknown."""
-        driver, over = self.drivers.get(slot), None
+        driver, closed_driver = self.drivers.get(slot), None
         if driver is None:
-            over = self.remembered.get(slot)
+            closed_driver = self.remembered.get(slot)
         elif driver.closed_at is not None:
-            driver, over = None, driver
-        if self.compare_rounds is not None and isinstance(answer.message, Attestation):
-            known = driver or over
+            driver, closed_driver = None, driver
+        if self.compare_rounds is not None and isinstance(response.message, Attestation):
+            known = driver or closed_driver
             if known is not None:
-                self.compare_rounds(answer.message, known.session.terms)
+                self.compare_rounds(response.message, known.session.terms)
         if driver is not None:
-            driver.spans.heard(answer.message, traceparent)
-            driver.put(answer)
-        elif over is not None:
+            driver.spans.heard(response.message, traceparent)
+            driver.put(response)
+        elif closed_driver is not None:
             # The driver has stopped, so update the session directly. It still records late and outvoted operators.
-            over.answers.heard(answer, self.now)
+            closed_driver.answers.heard(response, self.now)
             try:
-                over.session.receive(answer, self.now)
-                over.edges.changes.tell(slot.execution_id)
+                closed_driver.session.receive(response, self.now)
+                closed_driver.edges.changes.tell(slot.execution_id)
             except Exception:
                 # A failure in a closed session must not stop the processing of other sessions' responses.
                 log.exception("a session failed", execution=slot.execution_id.hex(), phase=slot.phase_index)

@@ -91,8 +91,8 @@ class ExecutionAhead:
     def certificates(self) -> tuple[PhaseCertificate, ...]:
         """The unmined results as certificates to attach to speculative requests."""
         return tuple(
-            PhaseCertificate(one.phase_index, one.round, one.result, one.certificate.encode())
-            for one in self.certified.values()
+            PhaseCertificate(call.phase_index, call.round, call.result, call.certificate.encode())
+            for call in self.certified.values()
         )
 
 
@@ -121,25 +121,25 @@ class AheadOfChain:
         """Send a call, batching a phase result with the results of the phases that it starts. Raises ChainError."""
         if not isinstance(call, SubmitPhaseResult) or not self._is_worthwhile():
             return await self.send(call)
-        ahead = self.executions.setdefault(call.execution_id, ExecutionAhead())
-        ahead.certified[call.phase_index] = call
+        speculative = self.executions.setdefault(call.execution_id, ExecutionAhead())
+        speculative.certified[call.phase_index] = call
         try:
-            await self._look_ahead(call, ahead)
-            ahead.at_work.discard(call.phase_index)
-            joint = await self._wait_for_others(call, ahead)
-            if ahead.certified.get(call.phase_index) is not call:
+            await self._look_ahead(call, speculative)
+            speculative.at_work.discard(call.phase_index)
+            batch = await self._wait_for_others(call, speculative)
+            if speculative.certified.get(call.phase_index) is not call:
                 raise ChainError(
                     Reason.NOT_AHEAD,
                     "An earlier phase started on-chain with different parameters than were forecast.",
                 )
-            place = [*ahead.certified].index(call.phase_index)
+            position = [*speculative.certified].index(call.phase_index)
             return await self._send_with_companions(
-                replace(call, is_contested=joint.is_contested, place=place)
+                replace(call, is_contested=batch.is_contested, place=position)
             )
         finally:
-            if ahead.certified.get(call.phase_index) is call:
-                del ahead.certified[call.phase_index]
-            if not ahead.certified and self.executions.get(call.execution_id) is ahead:
+            if speculative.certified.get(call.phase_index) is call:
+                del speculative.certified[call.phase_index]
+            if not speculative.certified and self.executions.get(call.execution_id) is speculative:
                 del self.executions[call.execution_id]
 
     def _is_worthwhile(self) -> bool:
@@ -172,43 +172,48 @@ class AheadOfChain:
             raise outcome
         return outcome
 
-    async def _wait_for_others(self, call: SubmitPhaseResult, ahead: ExecutionAhead) -> JointSubmission:
+    async def _wait_for_others(self, call: SubmitPhaseResult, speculative: ExecutionAhead) -> JointSubmission:
         """Hold the certificate until the execution has no running speculative phase, or the next block is near."""
         loop, pace = asyncio.get_running_loop(), self.source.turns.pace
-        is_first = len(ahead.certified) == 1
-        joint = ahead.next = ahead.next or JointSubmission(call.is_contested if is_first else True)
+        is_first = len(speculative.certified) == 1
+        batch = speculative.next = speculative.next or JointSubmission(
+            call.is_contested if is_first else True
+        )
         until = self.block_at + HELD_SHARE * pace.block_s
-        timer = loop.call_at(until, self._let_go, ahead)
+        timer = loop.call_at(until, self._let_go, speculative)
         try:
-            if not ahead.at_work or loop.time() >= until:
-                self._let_go(ahead)
+            if not speculative.at_work or loop.time() >= until:
+                self._let_go(speculative)
                 # Yield so that the waiting certificates are sent first, since each depends on its predecessors.
                 await asyncio.sleep(0)
-            await joint.may_go.wait()
+            await batch.may_go.wait()
         finally:
             timer.cancel()
-        return joint
+        return batch
 
-    def _let_go(self, ahead: ExecutionAhead) -> None:
-        if ahead.next is not None:
-            ahead.next.may_go.set()
-            ahead.next = None
+    def _let_go(self, speculative: ExecutionAhead) -> None:
+        if speculative.next is not None:
+            speculative.next.may_go.set()
+            speculative.next = None
 
     # ── Forecasting ──
 
-    async def _look_ahead(self, call: SubmitPhaseResult, ahead: ExecutionAhead) -> None:
+    async def _look_ahead(self, call: SubmitPhaseResult, speculative: ExecutionAhead) -> None:
         """Simulate the pending certificates, and open a session for each phase that they will start."""
         execution = self.source.history.executions.get(call.execution_id)
-        if execution is None or len(ahead.certified) >= MAX_AHEAD:
+        if execution is None or len(speculative.certified) >= MAX_AHEAD:
             return
         if call.round >= FIRST_ROUND_AHEAD:
             self._rejected.pop((execution.workflow_id, call.phase_index), None)
-        certified = ahead.certificates
-        if sum(len(one.result) + len(one.certificate) for one in certified) > MAX_BYTES:
+        certified = speculative.certificates
+        if (
+            sum(len(certificate.result) + len(certificate.certificate) for certificate in certified)
+            > MAX_BYTES
+        ):
             return
         try:
             workflow = await self.source.workflow(execution.workflow_id)
-            waiting = self._waiting(execution, range(len(workflow.definition.phases)), ahead)
+            waiting = self._waiting(execution, range(len(workflow.definition.phases)), speculative)
             if not waiting:
                 return
             views = await self.source.chain.phases_after(call.execution_id, certified, waiting)
@@ -220,13 +225,13 @@ class AheadOfChain:
                 self._endpoint = Backoff()
                 log.info("speculation is on again")
             for index, view in zip(waiting, views, strict=True):
-                if view.status is PhaseStatus.ACTIVE and index not in ahead.at_work:
-                    await self._begin(execution, index, view, ahead, certified)
+                if view.status is PhaseStatus.ACTIVE and index not in speculative.at_work:
+                    await self._begin(execution, index, view, speculative, certified)
         except ChainError as error:
             log.info("speculation was skipped", reason=error.reason.code, detail=error.detail)
 
     def _waiting(
-        self, execution: ExecutionState, phases: Iterable[int], ahead: ExecutionAhead
+        self, execution: ExecutionState, phases: Iterable[int], speculative: ExecutionAhead
     ) -> Sequence[PhaseIndex]:
         now = asyncio.get_running_loop().time()
         if now < self._endpoint.retry_at:
@@ -235,8 +240,8 @@ class AheadOfChain:
             index
             for index in map(PhaseIndex, phases)
             if execution.phase(index).status is PhaseStatus.PENDING
-            and index not in ahead.certified
-            and index not in ahead.at_work
+            and index not in speculative.certified
+            and index not in speculative.at_work
             and now >= self._rejected.get((execution.workflow_id, index), Backoff()).retry_at
         ]
 
@@ -245,12 +250,14 @@ class AheadOfChain:
         execution: ExecutionState,
         index: PhaseIndex,
         view: PhaseView,
-        ahead: ExecutionAhead,
+        speculative: ExecutionAhead,
         certified: tuple[PhaseCertificate, ...],
     ) -> None:
         started = open_attempt(execution.execution_id, index, view)
         phase = (await self.source.workflow(execution.workflow_id)).definition.phases[index]
-        results = tuple((one, _result(execution, one, ahead)) for one in phase.dependencies)
+        results = tuple(
+            (dependency, _result(execution, dependency, speculative)) for dependency in phase.dependencies
+        )
         if (
             started is None
             or not can_go_ahead(phase, results)
@@ -258,9 +265,9 @@ class AheadOfChain:
         ):
             return
         table = await self.source.chain.operator_table(view.operator_set, view.reference_timestamp)
-        if index in ahead.at_work:
+        if index in speculative.at_work:
             return
-        ahead.at_work.add(index)
+        speculative.at_work.add(index)
         self.open(
             AttemptTerms(
                 me=self.source.turns.me,
@@ -282,8 +289,8 @@ class AheadOfChain:
 
         If `is_unsuited` is True, the operators cannot run this phase speculatively, and speculation for it backs off.
         """
-        which, index = terms.slot.execution_id, terms.slot.phase_index
-        execution = self.source.history.executions.get(which)
+        execution_id, index = terms.slot.execution_id, terms.slot.phase_index
+        execution = self.source.history.executions.get(execution_id)
         if is_unsuited and execution is not None:
             now = asyncio.get_running_loop().time()
             self._rejected = {
@@ -295,26 +302,26 @@ class AheadOfChain:
             log.info(
                 "speculation is off for a phase",
                 detail="Too many operators refuse to execute this phase speculatively.",
-                execution=which.hex(),
+                execution=execution_id.hex(),
                 phase=index,
                 retry_s=round(retry_s),
             )
-        self.discard(which, index)
+        self.discard(execution_id, index)
 
     def discard(self, execution_id: ExecutionId, index: PhaseIndex) -> None:
         """Forget a speculative phase and its certificate, so that nothing waits for it or builds on it."""
-        ahead = self.executions.get(execution_id)
-        if ahead is not None:
-            ahead.certified.pop(index, None)
-            ahead.at_work.discard(index)
-            if not ahead.at_work:
-                self._let_go(ahead)
+        speculative = self.executions.get(execution_id)
+        if speculative is not None:
+            speculative.certified.pop(index, None)
+            speculative.at_work.discard(index)
+            if not speculative.at_work:
+                self._let_go(speculative)
 
 
-def _result(execution: ExecutionState, index: PhaseIndex, ahead: ExecutionAhead) -> bytes | None:
+def _result(execution: ExecutionState, index: PhaseIndex, speculative: ExecutionAhead) -> bytes | None:
     """Return a phase's certified or mined result, or None if the phase has no result."""
-    if index in ahead.certified:
-        return ahead.certified[index].result
+    if index in speculative.certified:
+        return speculative.certified[index].result
     try:
         ((_, result),) = execution.results((index,))
     except IllegalTransitionError:

@@ -36,9 +36,12 @@ class TimeoutWork(Work[MissedDeadline]):
 
     def on_block(self, head: HeadAdvanced) -> None:
         """Update the set of open attempts whose deadline has passed."""
-        late = (one for one in self.phases.attempts.values() if one.work.started.deadline < head.now)
+        late = (
+            attempt for attempt in self.phases.attempts.values() if attempt.work.started.deadline < head.now
+        )
         self.missed = {
-            one: self.missed.get(one) or MissedDeadline(one, Progress(self.now, CLOSING)) for one in late
+            attempt: self.missed.get(attempt) or MissedDeadline(attempt, Progress(self.now, CLOSING))
+            for attempt in late
         }
         self.news.set()
 
@@ -46,17 +49,19 @@ class TimeoutWork(Work[MissedDeadline]):
         """Return the attempts that are still open after their deadline."""
         return self.missed.values()
 
-    def ready_at(self, one: MissedDeadline) -> float:
+    def ready_at(self, expired: MissedDeadline) -> float:
         """Return the start of this node's turn, using the same leader rotation as the phase itself."""
-        return self.turns.begins_at(one.progress, one.started.execution_id, one.started.phase_index)
+        return self.turns.begins_at(
+            expired.progress, expired.started.execution_id, expired.started.phase_index
+        )
 
-    async def do(self, one: MissedDeadline) -> None:
+    async def do(self, expired: MissedDeadline) -> None:
         """Send `checkPhaseTimeout`, through the phase's session if there is one so that it records the outcome."""
-        call = CheckPhaseTimeout(one.started.execution_id, one.started.phase_index)
-        session = one.attempt.driver
+        call = CheckPhaseTimeout(expired.started.execution_id, expired.started.phase_index)
+        session = expired.attempt.driver
         await (self.send(call) if session is None else session.send(call))
-        one.progress.done(self.now)
+        expired.progress.done(self.now)
 
-    def named(self, one: MissedDeadline) -> dict[str, object]:
+    def named(self, expired: MissedDeadline) -> dict[str, object]:
         """Return the fields that identify the attempt in logs."""
-        return {"execution": one.started.execution_id.hex(), "phase": one.started.phase_index}
+        return {"execution": expired.started.execution_id.hex(), "phase": expired.started.phase_index}
