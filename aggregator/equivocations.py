@@ -1,6 +1,6 @@
-"""Evidence against operators that double-signed: kept, logged, and written as files.
+"""Stores equivocation (double-signing) evidence in memory, logs it, and optionally writes it to files.
 
-Nothing is lost with it: the bus keeps the two messages for a day, and whoever reads them can prove the same.
+Evidence lost here can be rebuilt for a day, because the bus retains both signed messages that long.
 """
 
 import time
@@ -18,24 +18,24 @@ from hourglass.workflow.identifiers import Address
 from hourglass.workflow.speculation import round_name
 
 MAX_KEPT = 256
-"""Pieces of evidence in memory: one for each operator and offence. The latest are kept."""
+"""Maximum evidence entries in memory, one per operator and offense. The oldest are evicted."""
 
 log = structlog.get_logger(__name__)
 
 
 @dataclass(slots=True)
 class Accusations:
-    """`folder`: where files are written; None: nowhere, and the status API alone has them."""
+    """The store of verified equivocation evidence. If `folder` is None, no files are written."""
 
     folder: Path | None = None
     found: BoundedCache[tuple[Address, Slot], Equivocation] = field(
         default_factory=lambda: BoundedCache(MAX_KEPT)
     )
     found_at: float | None = None
-    """When the latest was, in seconds since 1970."""
+    """Unix time at which the latest evidence was found."""
 
     def keep(self, evidence: Equivocation) -> None:
-        """Keep one that has been checked. Two signatures are proof enough: more by the same operator change nothing."""
+        """Store verified evidence. Further evidence for the same operator and offense is ignored."""
         name = (evidence.operator, evidence.offence)
         if name in self.found:
             return
@@ -66,7 +66,7 @@ class Accusations:
         path = self.folder / name
         try:
             self.folder.mkdir(parents=True, exist_ok=True)
-            # Whole or not at all: whoever collects these files may look at any moment.
+            # Write atomically, because another process may read the directory at any time.
             half = path.with_suffix(".half")
             half.write_bytes(encode_evidence(evidence))
             half.replace(path)

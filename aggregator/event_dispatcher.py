@@ -1,9 +1,9 @@
-"""One feed of the chain's events: each block's are read once and handed to all kinds of work.
+"""Reads each block's events once and dispatches them to all jobs.
 
-    blocks ─▶ AllEvents: every contract's events ─▶ Feed ─▶ each Follower
+    blocks ─▶ AllEvents (the events of every contract) ─▶ EventDispatcher ─▶ each EventSubscriber
 
-Reorgs, confirmations, what happened before the start, and events that an endpoint has left out are understood here.
-Nothing is stored: the feed begins at the newest block and reads the past meanwhile (hourglass/chain/past_events.py).
+This module handles reorgs, confirmations, backfill, and events that an endpoint has omitted. No cursor is stored: the
+dispatcher starts near the head block and backfills older events concurrently (`hourglass/chain/past_events.py`).
 """
 
 import asyncio
@@ -22,58 +22,62 @@ from hourglass.workflow.history import RewindError
 from hourglass.workflow.identifiers import BlockNumber
 
 READ_AGAIN_S = 600.0
-"""Between one reading of the history for events that were left out and the next."""
+"""Minimum interval between rereads of the history to recover omitted events."""
 
 log = structlog.get_logger(__name__)
 
 
 class Follower(Protocol):
-    """Whoever acts on events. Some endpoints mix two chains: what fits no history raises IllegalTransitionError."""
+    """A subscriber to chain events.
+
+    Its methods raise IllegalTransitionError for an event that contradicts the history, which can happen if an endpoint
+    mixes two forks.
+    """
 
     async def begin(self, first: BlockNumber) -> None:
-        """Forget all events. They are told from this block on, and those before it later."""
+        """Discard all state. Events follow from block `first` onward, and older ones are backfilled later."""
         ...
 
     def add(self, logged: Any) -> None:
-        """One more event of any contract, in the chain's order."""
+        """Apply the next event, from any contract, in chain order."""
         ...
 
     def add_earlier(self, earlier: Earlier[Any]) -> None:
-        """Events right before all that are known."""
+        """Apply backfilled events that immediately precede all known ones."""
         ...
 
     def rewind(self, first_removed: BlockNumber) -> None:
-        """Nothing from this block on has happened. Raises RewindError if that is too long ago."""
+        """Undo the events from block `first_removed` onward. Raises RewindError if the reorg is too deep."""
         ...
 
     def on_block(self, head: HeadAdvanced) -> None:
-        """All events up to this block have been told."""
+        """Handle a new head block, after all events up to that block have been dispatched."""
         ...
 
 
 @dataclass(slots=True)
 class Feed:
-    """One chain's."""
+    """Follows one chain and dispatches its events to subscribers."""
 
     events: AllEvents
     first_block: Callable[[], Awaitable[BlockNumber]]
-    """Nothing that matters happened before it. Raises ChainError."""
+    """Returns the earliest block that can contain relevant events. Raises ChainError."""
     poll_interval_s: float
     confirmations: int = 0
     followers: Sequence[Follower] = ()
     head: HeadAdvanced | None = None
-    """The newest block whose events were told."""
+    """The latest block whose events have been dispatched."""
     _failed: list[Follower] = field(default_factory=list)
-    """Those that hear no more until the history is read again."""
+    """Subscribers that raised an exception. They receive no events until the history is reread."""
     _must_read_again: bool = False
     _reads_again_at: float = 0.0
 
     def read_again(self) -> None:
-        """An endpoint must have left out events: read the whole history again, if that was not done lately."""
+        """Request a reread of the whole history because events are missing. Rereads are rate-limited."""
         self._must_read_again = True
 
     async def run(self) -> None:
-        """Tell of events until cancelled."""
+        """Dispatch events until cancelled, restarting after a deep reorg or an inconsistent history."""
         while True:
             try:
                 await self._follow()
@@ -88,7 +92,7 @@ class Feed:
             await asyncio.sleep(self.poll_interval_s)
 
     async def _follow(self) -> None:
-        """Returns if there must be events that it was not told."""
+        """Dispatch events, and return when the history must be reread."""
         earliest = await insist(self.first_block, what="the first block")
         newest = (await insist(self.events.head, what="the newest block")).number - self.confirmations
         first = BlockNumber(max(earliest, newest - FIRST_BLOCKS))
@@ -112,7 +116,7 @@ class Feed:
                     return
 
     def _tell(self, follower: Follower, told: Any) -> None:
-        """What fails in one kind of work stays there."""
+        """Dispatch one event to a subscriber, isolating the other subscribers from its failures."""
         if follower in self._failed:
             return
         try:

@@ -52,7 +52,7 @@ class Core:
     speculation: AheadOfChain
     streams: Streams
     missed_events: Signal[[]]
-    """Emit it if an endpoint has omitted events. The node then reads the chain's history again."""
+    """Emit this signal when an endpoint has omitted events, to make the node reread the chain's history."""
     stopping: asyncio.Event
     """Set once the node must not send new transactions."""
 

@@ -1,4 +1,4 @@
-"""What an aggregator counts and times."""
+"""The aggregator's Prometheus metrics."""
 
 from collections import Counter
 from collections.abc import Iterator, Mapping
@@ -21,9 +21,9 @@ from messages.types import Attestation, Observation, Refusal
 from messages.wire import Message
 
 ENOUGH = 3
-"""Fewer phases tell nothing."""
+"""Minimum number of phases for meaningful statistics."""
 RECENT = 32
-"""Phase attempts of an operator set by which participation is judged: enough that one slow answer is no alarm."""
+"""Recent attempts per operator set used to measure participation. The window keeps one miss from raising an alert."""
 WEI_PER_ETHER = 10**18
 
 COMMON = CommonMetrics.for_node("aggregator")
@@ -35,79 +35,97 @@ def define_metric(name: str, kind: MetricType, meaning: str, *labels: str) -> Me
 
 
 COUNTER, GAUGE, HISTOGRAM = MetricType.COUNTER, MetricType.GAUGE, MetricType.HISTOGRAM
-MESSAGES = define_metric("messages_total", COUNTER, "Answers from agents.", "kind")
+MESSAGES = define_metric("messages_total", COUNTER, "Responses received from agents, by kind.", "kind")
 OPERATOR_MESSAGES = define_metric(
-    "operator_messages_total", COUNTER, "Messages that arrived from an operator, by its address.", "operator"
+    "operator_messages_total", COUNTER, "Messages received from each operator.", "operator"
 )
-OPERATOR_BYTES = define_metric("operator_bytes_total", COUNTER, "Their bytes.", "operator")
+OPERATOR_BYTES = define_metric(
+    "operator_bytes_total", COUNTER, "Bytes received from each operator.", "operator"
+)
 OPERATOR_IGNORED = define_metric(
     "operator_ignored_total",
     COUNTER,
-    "How often an operator was ignored for a while because the others' answers waited for its own.",
+    "Times that an operator was temporarily ignored because its message volume delayed other operators' responses.",
     "operator",
 )
-REFUSALS = define_metric("refusals_total", COUNTER, "Refused answers and failures, by reason.", "reason")
-PHASES = define_metric("phases_total", COUNTER, "Ended phase attempts and tasks, by outcome.", "outcome")
+REFUSALS = define_metric(
+    "refusals_total",
+    COUNTER,
+    "Rejected responses, operator refusals and node failures, by reason code.",
+    "reason",
+)
+PHASES = define_metric("phases_total", COUNTER, "Closed phase attempts and tasks, by outcome.", "outcome")
 STEPS = define_metric(
-    "phase_step_seconds", HISTOGRAM, "Time from a phase's start on this node to each of its steps.", "step"
+    "phase_step_seconds",
+    HISTOGRAM,
+    "Time from opening a phase attempt on this node to each of its steps.",
+    "step",
 )
 OPEN = define_metric("open_phases", GAUGE, "Open phase attempts and tasks.")
 AT_RISK = define_metric(
     "phases_at_risk",
     GAUGE,
-    "Open phases that may miss their threshold: half of their time is over, or too little stake is expected to "
-    "sign, by the operators' latest phases. Without CONTINUOUS and CONDITIONAL ones.",
+    "Open phases that may miss their threshold, because half of their time has passed or recent participation "
+    "predicts too little stake. Excludes CONTINUOUS phases and phases that wait for a condition.",
 )
-INBOX = define_metric("inbox_events", GAUGE, "Events that wait to be handled.")
-FOLLOWED = define_metric("followed_block", GAUGE, "The newest block whose events were read.")
-EVIDENCE = define_metric("evidence", GAUGE, "Pieces of evidence against operators that signed twice.")
-EVIDENCE_AT = define_metric("evidence_timestamp_seconds", GAUGE, "When the latest evidence was found.")
+INBOX = define_metric("inbox_events", GAUGE, "Events queued in the inboxes of open sessions.")
+FOLLOWED = define_metric("followed_block", GAUGE, "The latest block whose events have been read.")
+EVIDENCE = define_metric("evidence", GAUGE, "Stored evidence entries against operators that double-signed.")
+EVIDENCE_AT = define_metric(
+    "evidence_timestamp_seconds", GAUGE, "Unix time at which the latest equivocation evidence was found."
+)
 TRANSACTIONS = define_metric(
-    "transactions_total", COUNTER, "Transactions, by outcome: mined, or a reason.", "call", "outcome"
+    "transactions_total",
+    COUNTER,
+    "Transactions, by call and outcome. The outcome is `mined` or a reason code.",
+    "call",
+    "outcome",
 )
 GAS = define_metric("gas_total", COUNTER, "Gas used by mined transactions.")
-SPENT = define_metric("spent_ether_total", COUNTER, "Cost of that gas.")
+SPENT = define_metric("spent_ether_total", COUNTER, "Ether spent on gas for mined transactions.")
 CREDITED = define_metric(
     "credited_ether_total",
     COUNTER,
-    "Credit from the fee vault for transactions. It can be withdrawn.",
+    "Withdrawable gas reimbursements credited by the fee vault, in ether.",
 )
 FOR_STRANGERS = define_metric(
     "strangers_ether",
     GAUGE,
-    "Cost of gas for strangers in the last 24 hours, without what was paid back. 0 without a limit.",
+    "Ether spent on gas for unsponsored executions in the last 24 hours, net of reimbursements. 0 if no limit is "
+    "set.",
 )
-BALANCE = define_metric("balance_ether", GAUGE, "Balance of the account.")
+BALANCE = define_metric("balance_ether", GAUGE, "Balance of the aggregator's account, in ether.")
 PARTICIPATION = define_metric(
     "operator_participation_ratio",
     GAUGE,
-    f"The share of phases that an operator signed, late or not, of the latest {RECENT} in each of its sets that "
-    f"anybody signed. It needs at least {ENOUGH} phases, and omits operators that left the set. A phase does not "
-    "count for those who can't sign it ahead of its start.",
+    f"The share of recent phases that an operator signed, including late signatures. It covers the latest {RECENT} "
+    f"phases with any signature in each of the operator's sets, and needs at least {ENOUGH}. Operators that left "
+    "the set are omitted, as are speculative phases that the operator could not sign.",
     "operator",
 )
 STAKE = define_metric(
     "participating_stake_ratio",
     GAUGE,
-    "The share of an operator set's stake that signed the same phases, of all that could.",
+    "The average share of an operator set's eligible stake that signed its recent phases.",
     "operator_set",
 )
 THRESHOLD = define_metric(
     "threshold_ratio",
     GAUGE,
-    "The highest threshold of the same phases, as a share of stake.",
+    "The highest threshold among an operator set's recent phases, as a share of stake.",
     "operator_set",
 )
 TABLE = define_metric(
     "table_timestamp_seconds",
     GAUGE,
-    "The reference timestamp of the newest operator table in use.",
+    "The reference timestamp of the latest operator table in use.",
     "operator_set",
 )
 STALE = define_metric(
     "table_stale_timestamp_seconds",
     GAUGE,
-    "When that table goes stale. Only for sets with such a limit, and with phases in the last hour.",
+    "Unix time at which the latest operator table becomes stale. Reported only for sets that have a staleness "
+    "limit and had phases in the last hour.",
     "operator_set",
 )
 METRICS = (
@@ -135,45 +153,45 @@ DECIDED, UNDECIDED = "decided", "undecided"
 
 
 class Worked(Protocol):
-    """A phase attempt or task: `Driver`."""
+    """The monitoring view of a phase attempt or task. Implemented by `Driver`."""
 
     @property
     def session(self) -> PhaseSession:
-        """What is known of it."""
+        """The attempt's session state."""
         ...
 
     @property
     def steps(self) -> StepTimes:
-        """When it reached which step."""
+        """The time at which the attempt reached each step."""
         ...
 
     @property
     def answers(self) -> AnswerTimes:
-        """When whose answers came."""
+        """The arrival time of each operator's responses."""
         ...
 
     @property
     def open_s(self) -> float:
-        """Seconds since its work began."""
+        """Seconds for which the session has been open, or was open before it closed."""
         ...
 
     @property
     def over_s(self) -> float:
-        """Seconds since it ended; 0 while it is worked."""
+        """Seconds since the session closed, or 0 while it is open."""
         ...
 
     @property
     def waiting(self) -> int:
-        """Events in its inbox."""
+        """The number of events in the session's inbox."""
         ...
 
 
 class AggregatorMetrics:
-    """What one aggregator has counted and timed."""
+    """The counters and histograms of one aggregator."""
 
     def __init__(self) -> None:
         self.noted: Counter[Reason] = Counter()
-        """What sessions have noted."""
+        """Counts of the problems that sessions have recorded, by reason."""
         self._messages: Counter[str] = Counter()
         self._phases: Counter[str] = Counter()
         self._transactions: Counter[tuple[str, ...]] = Counter()
@@ -188,11 +206,11 @@ class AggregatorMetrics:
         self._transactions.update({(name, MINED): 0 for name in names.values()})
 
     def heard(self, message: Message) -> None:
-        """An answer was read."""
+        """Count a received message by its kind."""
         self._messages[KINDS.get(type(message), "other")] += 1
 
     def ended(self, worked: Worked) -> None:
-        """A phase attempt or task is over."""
+        """Count a closed phase attempt or task, and record its step durations."""
         self._phases[UNDECIDED if worked.session.decision is None else DECIDED] += 1
         at = worked.steps.at
         opened = at.get(Step.OPENED, 0.0)
@@ -201,7 +219,7 @@ class AggregatorMetrics:
                 seconds.observe(at[step] - opened)
 
     def counting(self, send: SendFor) -> SendFor:
-        """The same, with every transaction's end counted."""
+        """Wrap `send` so that the outcome of every transaction is counted."""
 
         async def counted(call: Call, cause: Cause) -> Receipt:
             name = self._call_names.get(type(call), "other")
@@ -216,19 +234,19 @@ class AggregatorMetrics:
         return counted
 
     def events(self) -> Iterator[Family]:
-        """What has been counted and timed so far."""
+        """Yield the metric families for messages, phases, step durations and transactions."""
         yield MESSAGES.counted({(kind,): self._messages[kind] for kind in KINDS.values()})
         yield PHASES.counted({(outcome,): self._phases[outcome] for outcome in (DECIDED, UNDECIDED)})
         yield from self._steps.collect()
         yield TRANSACTIONS.counted(self._transactions)
 
     def refusals(self, refused: Counter[Reason]) -> Family:
-        """The sessions', and those of messages that no session has seen."""
+        """Return the refusals metric: the sessions' problems plus `refused`, the messages that reached no session."""
         return reasons_counted(REFUSALS, self.noted + refused)
 
 
 def received(sent: Mapping[str, Sent]) -> Iterator[Family]:
-    """What each operator has sent."""
+    """Yield the per-operator metrics for messages, bytes and throttling."""
     named = {
         (name if name == OTHERS else str(Address(bytes.fromhex(name))),): one for name, one in sent.items()
     }

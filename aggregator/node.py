@@ -1,12 +1,12 @@
-"""Builds and runs an aggregator.
+"""Builds and runs an aggregator node.
 
-    blocks ─▶ Feed ─▶ jobs: phases · timeouts · tasks · those of extensions ─▶ SendingOrder ─▶ TransactionSender
-                        ▲
-    bus ─▶ Answers ─────┘                    NodeReport ─▶ status API, console, metrics, alerts
+    blocks ─▶ EventDispatcher ─▶ jobs (phases, timeouts, tasks, extensions) ─▶ SendingOrder ─▶ TransactionSender
+                                  ▲
+    bus ─▶ ResponseRouter ────────┘            NodeReport ─▶ status API, console, metrics, alerts
 
-Nothing is stored: the feed begins at the newest block and reads the past meanwhile, and each session first asks every
-agent again. A node ends by being cancelled, or once it is told to stop: then it takes nothing new, and what it has sent
-to the contract is seen through; all else is left to others, or to the next start. Bus and chain belong to the caller.
+The node has no persistent state. It starts near the head block, backfills older events concurrently, and requests
+signatures from the agents again. On a graceful stop it accepts no new work and drains its in-flight transactions; other
+aggregators or the next run pick up the rest. The caller owns the bus and chain connections.
 """
 
 import asyncio
@@ -64,11 +64,11 @@ from hourglass.workflow.identifiers import Address, BlockNumber
 from messages.subjects import STREAMS
 
 COSTS_LAST_S = 10.0
-"""How long what gas costs serves where nothing depends on the very latest."""
+"""How long gas prices are cached for uses that tolerate slightly stale values."""
 ACCOUNT_PASS_S = 300.0
-"""How long alerts rely on the account's balance and the gas price, unless the account pays for something."""
+"""How long alerts reuse a passed balance check, unless the account spends in the meantime."""
 LISTED_PASS_S = 3_600.0
-"""The same for the list of aggregators, unless `Turns` reads a different one."""
+"""How long alerts reuse a passed allowlist check, unless `Turns` reads a changed allowlist."""
 
 log = structlog.get_logger(__name__)
 
@@ -79,9 +79,9 @@ class Contracts:
 
     mailbox: TaskMailbox | None = None
     initiators: Initiators | None = None
-    """Tells who answers for an execution."""
+    """Reads the accounts that start executions, to determine their sponsors."""
     committed_at: CommittedAt | None = None
-    """Reads commitments from the judge; None: no evidence across rounds is collected."""
+    """Reads commitments from the judge contract. If None, no evidence across rounds is collected."""
     number_of: NumberOf | None = None
     """Reads an execution's sequence number. Without it, streams run but the API serves no proofs of their values."""
 
@@ -96,9 +96,9 @@ async def run(
     stopping: asyncio.Event | None = None,
     extensions: Sequence[ExtensionFactory] = (),
 ) -> None:
-    """Be an aggregator until cancelled. `ready` gets the node once everything is up.
+    """Run an aggregator until cancelled, calling `ready` with the node once it has started.
 
-    Once `stopping` is set, it takes nothing new and returns when its transactions are mined, however long that takes.
+    When `stopping` is set, the node accepts no new work and returns after its transactions are mined, with no timeout.
     Without `extensions`, the node runs phases, tasks, timeouts and streams.
     """
     sender = TransactionSender.from_config(chain, account, config.chain, config.strangers_ether_per_day)
@@ -253,19 +253,19 @@ def _build_node(
 
 @dataclass(slots=True, kw_only=True)
 class AggregatorNode:
-    """The parts of a node. Every one is owned by the event loop."""
+    """The components of a running aggregator. Use them only from the event loop."""
 
     turns: Turns
     edges: Edges
     source: PhaseSource
     phases: PhaseWork
     tasks: PhaseWork | None
-    """None without a mailbox."""
+    """The job for TaskMailbox tasks, or None if the node serves no tasks."""
     answers: Answers
     feed: Feed
     accusations: Accusations
     conflicts: RoundConflicts | None
-    """None without a judge."""
+    """The detector of equivocation across rounds, or None if no judge contract is configured."""
     jobs: Sequence[Job]
     """The jobs of the core, then those of the extensions."""
     extensions: Sequence[Extension]
@@ -273,27 +273,27 @@ class AggregatorNode:
     port: int | None = field(default=None, init=False)
     """The status API's port, while it is served."""
     main_tasks: tuple[asyncio.Task[None], ...] = field(default=(), init=False)
-    """While it works."""
+    """The node's long-running tasks. Empty before startup and after shutdown begins."""
 
     @property
     def report(self) -> NodeReport:
-        """What it tells of itself."""
+        """The node's read-only view for the status API, console and metrics."""
         return NodeReport(self)
 
     @property
     def head(self) -> Block | None:
-        """The newest block whose events were read."""
+        """The latest block whose events have been read."""
         return None if self.feed.head is None else self.feed.head.block
 
     @property
     def sessions(self) -> tuple[PhaseWork, ...]:
-        """The kinds of work that operators sign for."""
+        """The jobs that collect operators' signatures: phases, and tasks if configured."""
         return (self.phases,) if self.tasks is None else (self.phases, self.tasks)
 
     async def work(
         self, group: asyncio.TaskGroup, port: int | None, ready: Callable[["AggregatorNode"], None] | None
     ) -> None:
-        """Until told to stop. `group`: of what is seen through after that."""
+        """Run the node's tasks until `stopping` is set. Work started in `group` continues to drain afterwards."""
         self.port = port
         async with asyncio.TaskGroup() as own:
             chain = self.feed.events.chain
@@ -322,14 +322,14 @@ class AggregatorNode:
             work.relisted()
 
     def obstacle(self) -> Reason | None:
-        """What keeps it from its work, as far as it knows itself."""
+        """Return the reason why the node is not ready (starting or stopping), or None."""
         if self.stopping.is_set():
             return Reason.STOPPING
         return Reason.STARTING if self.head is None else None
 
 
 async def _first_block(chain: Chain, mailbox: TaskMailbox | None) -> BlockNumber:
-    """A mailbox may be older than the state machine, with tasks that are still open."""
+    """Return the earliest block to read. The mailbox may predate the state machine and still have open tasks."""
     first = await chain.start_block()
     return first if mailbox is None else min(first, await mailbox.start_block())
 

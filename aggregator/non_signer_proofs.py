@@ -1,6 +1,7 @@
-"""Proofs of operators that did not sign: what they cost, and which of them a certificate may leave out.
+"""Estimates the gas cost of non-signer proofs, and removes unnecessary proofs from certificates.
 
-EigenLayer's verifier stores each such operator, once per operator set and table. From then on it needs no proof of it.
+EigenLayer's verifier stores each non-signer once per operator set and table, and needs no further proof for that
+operator afterwards.
 """
 
 from collections.abc import Awaitable, Callable, Collection, Set
@@ -19,30 +20,30 @@ from hourglass.errors import ChainError
 from hourglass.workflow.identifiers import Address, ExecutionId, OperatorSetId, ReferenceTimestamp
 
 MAX_TABLES = 64
-"""Beyond it, the one that was used least recently is forgotten."""
+"""Maximum operator tables tracked. The least recently used is evicted."""
 MAX_EXECUTIONS = 1_024
-"""Executions whose absent operators are remembered. The oldest go first."""
+"""Maximum executions whose absent operators are tracked. The oldest is evicted."""
 
 Table = tuple[OperatorSetId, ReferenceTimestamp]
 GasCosts = tuple[FeeQuote, int]
-"""What gas costs now, and how much of it a new storage slot takes."""
+"""The current fee quote, and the gas cost of a new storage slot."""
 StoredNonSigners = Callable[[OperatorSetId, ReferenceTimestamp, Collection[int]], Awaitable[frozenset[int]]]
 
 
 @dataclass(slots=True)
 class NonSignerProofs:
-    """Knows whom the verifier has stored, as far as this process's own certificates tell.
+    """Tracks which non-signers the verifier has stored, based on this process's own certificates.
 
-    A mistake costs a wait that was in vain, or the gas of one proof.
+    A wrong guess costs only an unnecessary wait or the gas of one proof.
     """
 
     costs: RecentRead[GasCosts] | None = None
-    """None: nobody asks the chain."""
+    """The cached gas price reader, or None to never read gas prices."""
     ask_verifier: StoredNonSigners | None = None
-    """None: every operator that did not sign is proven each time."""
+    """Queries the verifier for stored non-signers. If None, every certificate includes all proofs."""
     _proven: BoundedCache[Table, frozenset[Address]] = field(default_factory=lambda: BoundedCache(MAX_TABLES))
     _stored: dict[Table, frozenset[int]] = field(default_factory=dict)
-    """Those of them that the verifier has said it has stored, by index."""
+    """The table indices of the proven operators that the verifier has confirmed as stored."""
     _absent: BoundedCache[ExecutionId, frozenset[Address]] = field(
         default_factory=lambda: BoundedCache(MAX_EXECUTIONS)
     )
@@ -59,7 +60,7 @@ class NonSignerProofs:
         return self._absent.get(execution_id, frozenset())
 
     def note_absent(self, terms: AttemptTerms, decision: Decision) -> None:
-        """The phase is over: the operators that are not in its certificate were proven."""
+        """Record that the non-signers of a closed phase's certificate have been proven to the verifier."""
         absent = terms.table.members - set(decision.signers)
         if not absent:
             return
@@ -68,16 +69,16 @@ class NonSignerProofs:
             del self._stored[evicted]
 
     def proven(self, terms: AttemptTerms) -> frozenset[Address]:
-        """The operators that were proven under this phase's table."""
+        """Return the non-signers already proven under this phase's operator table."""
         return self._proven.get(_table_of(terms), frozenset())
 
     def cost(self, terms: AttemptTerms, quote: FeeQuote, slot_gas: int) -> ProofCostRead:
-        """What missing operators cost this phase at these prices."""
+        """Return the cost of proving non-signers for this phase at the given prices."""
         price_wei = quote.base_fee_wei + quote.priority_fee_wei
         return ProofCostRead(price_wei, non_signer_gas(slot_gas), self.proven(terms))
 
     async def shortened(self, terms: AttemptTerms, certificate: AnyCertificate) -> AnyCertificate:
-        """The certificate without proofs of operators that the verifier has stored: they cost gas for nothing."""
+        """Return the certificate without the proofs of operators that the verifier has already stored, to save gas."""
         if self.ask_verifier is None or not isinstance(certificate, Certificate):
             return certificate
         table = _table_of(terms)
@@ -91,7 +92,7 @@ class NonSignerProofs:
         return certificate.without_proofs_of(stored) if stored else certificate
 
     def doubt(self, terms: AttemptTerms) -> None:
-        """A submission has failed. A reorg may have taken back what the verifier had stored: ask it again."""
+        """Clear the cached confirmations after a failed submission, because a reorg may have undone them."""
         self._stored.pop(_table_of(terms), None)
 
     def _stored_in(self, table: Table) -> frozenset[int]:

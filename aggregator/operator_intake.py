@@ -1,4 +1,4 @@
-"""How much each operator sends, and who sends so much that the others' answers wait. Pure."""
+"""Measures each operator's message volume, and throttles operators that flood the aggregator."""
 
 import re
 from collections import Counter
@@ -8,46 +8,46 @@ from statistics import median_low
 
 PERIOD_S = 10.0
 MOST_WAITING = 500
-"""Answers that wait for the aggregator; below, nobody holds up anybody."""
+"""Backlog of responses above which flooding operators are throttled."""
 FREE_BYTES = 1024 * 1024
-"""What any operator may send in a period."""
+"""Base allowance per operator and period, in bytes."""
 TIMES_THE_MEDIAN = 10
-"""Some operators are in more sets than others, and have more to say."""
+"""Additional allowance as a multiple of the median volume, because some operators serve more sets than others."""
 MESSAGE_BYTES = 4_096
-"""What each message counts beside its own bytes: it takes as long as reading these."""
+"""Fixed cost charged per message in addition to its size, for processing overhead."""
 IGNORED_S = 60.0
-"""The first time. To find out whether the operator goes on costs the others a moment, so the next times are longer."""
+"""Length of the first ban. Repeat bans are longer, because each new flood delays the other operators briefly."""
 TIMES_LONGER = 4
 LONGEST_IGNORED_S = 960.0
 MOST_NAMES = 4_096
-"""Operators that are counted one by one. On an open bus anybody can invent more."""
+"""Maximum operators counted individually. On an unauthenticated bus, anyone can invent addresses."""
 OTHERS = "others"
 ADDRESS = re.compile(r"[0-9a-f]{40}")
 
 
 @dataclass(slots=True)
 class Sent:
-    """What has arrived from one operator."""
+    """Cumulative traffic counters for one operator."""
 
     messages: int = 0
     bytes: int = 0
     ignored: int = 0
-    """How often it was ignored for a while."""
+    """The number of times that the operator was temporarily ignored."""
 
 
 @dataclass(slots=True)
 class OperatorIntake:
-    """What arrives, by the operator that a message's subject names. A secured bus lets nobody else publish on it."""
+    """Traffic accounting by the operator address in a message's subject, which a secured bus authenticates."""
 
     sent: dict[str, Sent] = field(default_factory=dict)
-    """What has arrived, by address in hexadecimal; `OTHERS` are all without one, and those that came too late."""
+    """Counters by hexadecimal address. `OTHERS` holds invalid addresses and those beyond `MOST_NAMES`."""
     _taken: Counter[str] = field(default_factory=Counter)
-    """Bytes in this period."""
+    """The bytes charged to each operator in the current period."""
     _ends: float = 0.0
     _ignored_until: dict[str, float] = field(default_factory=dict)
 
     def count(self, subject: str, size: int, now: float) -> None:
-        """A message has arrived."""
+        """Count a received message against the operator in its subject."""
         if now >= self._ends:
             self._ends = now + PERIOD_S
             self._taken.clear()
@@ -60,11 +60,11 @@ class OperatorIntake:
         self._taken[name] += size + MESSAGE_BYTES
 
     def is_calm(self, waiting: int, now: float) -> bool:
-        """Nobody is ignored, and few answers wait."""
+        """Return True if the backlog is small and no operator is being ignored."""
         return waiting <= MOST_WAITING and all(until <= now for until in self._ignored_until.values())
 
     def ignored(self, members: Collection[str], waiting: int, now: float) -> frozenset[str]:
-        """Who is to be ignored now. `members`: all operators whose answers count. `waiting`: answers that wait."""
+        """Return the operators to ignore now, given all known `members` and the backlog size `waiting`."""
         if waiting > MOST_WAITING and len(members) > 1:
             limit = FREE_BYTES + TIMES_THE_MEDIAN * median_low(self._taken[one] for one in members)
             for name, taken in self._taken.items():

@@ -1,4 +1,4 @@
-"""Metrics of operator sets: who has signed their latest phases, with how much stake, and how old their tables are."""
+"""Metrics for operator sets: recent participation by operator and by stake, and the age of operator tables."""
 
 from collections import Counter, defaultdict, deque
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -12,15 +12,16 @@ from hourglass.certificate.stake_tally import FULL
 from hourglass.workflow.identifiers import Address
 
 MAX_OPERATORS = 4_096
-"""Operators that are told one by one: each is a series of its own, for as long as Prometheus remembers."""
+"""Maximum operators reported individually, since each adds a Prometheus time series."""
 LATELY_S = 3_600
-"""A set without any phase for so long is not at work, and may have no newer table for that reason."""
+"""A set with no phase for this long counts as idle, and its table's staleness is not reported."""
 
 
 def participation(over: Iterable[Worked]) -> Iterator[Family | None]:
-    """Who signs, and how much stake that is, by each operator set's latest phases that anybody has signed.
+    """Yield participation metrics over each operator set's recent phases that had at least one signature.
 
-    None: a pause may follow."""
+    A yielded None marks a point where the caller may return control to the event loop.
+    """
     asked: Counter[Address] = Counter()
     signed: Counter[Address] = Counter()
     stakes: dict[str, float] = {}
@@ -30,13 +31,13 @@ def participation(over: Iterable[Worked]) -> Iterator[Family | None]:
         name: max((one.terms.table for one, _ in latest), key=lambda table: table.reference_timestamp)
         for name, latest in found.items()
     }
-    # The smallest first, so that a set that anybody has filled with operators takes no room from others.
+    # Take the smallest sets first, so that a set padded with operators cannot crowd out the others.
     for name, newest in sorted(members_now.items(), key=lambda one: len(one[1].operators)):
         latest, shares = found[name], []
         has_room = len(asked) + len(newest.operators) <= MAX_OPERATORS
         for session, signers in latest:
             table, could_sign = session.terms.table, session.asked()
-            # Of whoever has left the set nobody expects anything any more.
+            # Ignore operators that have left the set.
             members = could_sign & newest.members
             if has_room:
                 asked.update(members)
@@ -54,19 +55,19 @@ def participation(over: Iterable[Worked]) -> Iterator[Family | None]:
 
 
 def _latest_by_set(over: Iterable[Worked]) -> Mapping[str, Sequence[tuple[PhaseSession, frozenset[Address]]]]:
-    """Each operator set's latest sessions, with their signers. `over`: the oldest first."""
+    """Return each operator set's recent sessions with their signers. `closed` must be ordered oldest first."""
     found: dict[str, deque[tuple[PhaseSession, frozenset[Address]]]] = defaultdict(
         lambda: deque(maxlen=RECENT)
     )
     for session in (one.session for one in over):
         if signers := session.signers():
             found[str(session.terms.operator_set)].append((session, signers))
-    # Soon after a start, one phase that an operator has missed would be all that it was ever asked.
+    # Require several samples, so that one missed phase just after startup does not read as 0% participation.
     return {name: latest for name, latest in found.items() if len(latest) >= ENOUGH}
 
 
 def tables(known: Iterable[Worked]) -> Iterator[Family]:
-    """How old the tables are that phases count stake by."""
+    """Yield the reference timestamp and staleness time of each operator set's latest table."""
     newest: dict[str, AnyTable] = {}
     at_work: set[str] = set()
     for one in known:

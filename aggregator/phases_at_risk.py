@@ -1,4 +1,4 @@
-"""Finds open phases that may miss their threshold, by how soon operators have signed the latest phases like them."""
+"""Predicts which open phases may miss their threshold, from operators' latency in recent attempts of the same phase."""
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import cache, partial
@@ -14,16 +14,16 @@ from hourglass.workflow.definition import PhaseDefinition
 from hourglass.workflow.identifiers import Address, BasisPoints
 
 LATEST = 20
-"""Phases that are worth looking back at."""
+"""Number of recent attempts used for the prediction."""
 LEEWAY = 2.0
-"""Times the longest that an operator ever took: beyond it nobody counts on its answer."""
+"""An operator is no longer expected to sign after this multiple of its slowest recent response time."""
 
 SigningTimes = Mapping[Address, float]
 """Seconds from a phase's opening to each operator's signature. Operators that never signed are missing."""
 
 
 def longest_of(past: Sequence[SigningTimes]) -> SigningTimes | None:
-    """The longest that each operator took in these phases; None if they are too few to tell."""
+    """Return each operator's slowest signing time in these attempts, or None if there are too few."""
     if len(past) < ENOUGH:
         return None
     longest: dict[Address, float] = {}
@@ -40,7 +40,10 @@ def falls_short(
     open_s: float,
     longest: SigningTimes | None,
 ) -> bool:
-    """Is it too little stake, even with all who may still sign? `longest`: of the latest phases like this one."""
+    """Return True if the signers plus the operators still expected to sign are below the threshold.
+
+    `longest` holds each operator's slowest recent signing time for this phase.
+    """
     if longest is None:
         return False
     expected = {who for who, took in longest.items() if open_s <= LEEWAY * took}
@@ -48,9 +51,9 @@ def falls_short(
 
 
 def of_the_moment(running: Iterable[Worked], over: Sequence[Worked]) -> Iterator[Family | None]:
-    """How the phases stand that are being worked, by those that are over. None: a pause may follow."""
+    """Yield the open, at-risk and inbox gauges. A yielded None lets the caller return control to the event loop."""
     drivers = list(running)
-    # Of hundreds of open phases most are alike.
+    # Cache per phase definition, since hundreds of open attempts usually share a few definitions.
     longest = cache(partial(_longest, over))
     yield OPEN.one(len(drivers))
     at_risk = 0
@@ -64,7 +67,7 @@ def of_the_moment(running: Iterable[Worked], over: Sequence[Worked]) -> Iterator
 def _is_at_risk(one: Worked, longest: Callable[[PhaseDefinition], SigningTimes | None]) -> bool:
     session, terms = one.session, one.session.terms
     takes_its_time = terms.plan.ticks or terms.awaits_condition
-    # What is not signed ahead of its start is signed after it.
+    # A speculative phase is not at risk: if speculation fails, it is signed after its on-chain start.
     if takes_its_time or terms.is_ahead or session.decision is not None:
         return False
     if session.chain_time - terms.started_at > terms.length_s / 2:

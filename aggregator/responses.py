@@ -1,4 +1,4 @@
-"""What operators answer: each message from the bus is checked, counted, and given to the session that it is for."""
+"""Receives operators' responses from the bus, validates and counts them, and routes each to its session."""
 
 import asyncio
 from collections import Counter
@@ -37,13 +37,13 @@ log = structlog.get_logger(__name__)
 
 @dataclass(slots=True)
 class Answers:
-    """Owned by the event loop."""
+    """Consumes operators' responses from the bus and routes them. Use it only from the event loop."""
 
     bus: Bus
     me: Address
     metrics: AggregatorMetrics
     sessions: dict[ContractKind, PhaseWork]
-    """The sessions, by the kind of contract whose slots they work."""
+    """The jobs that run sessions, by the contract kind of their slots."""
     handlers: Mapping[ContractKind, ResponseHandler] = field(default_factory=dict)
     """Extensions' handlers for the other contract kinds."""
     intake: OperatorIntake = field(default_factory=OperatorIntake)
@@ -51,7 +51,7 @@ class Answers:
     repeated: RepeatedLines = field(default_factory=RepeatedLines)
 
     async def receive_all(self) -> None:
-        """Until cancelled."""
+        """Consume and route responses until cancelled."""
         durable = aggregator_consumer(self.me)
         subscription = self.bus.subscribe(RESPONSES.name, durable, responses_filter(), only=self._wanted)
         async with subscription as deliveries:
@@ -60,7 +60,7 @@ class Answers:
                 await delivery.ack()
 
     def _wanted(self, waiting: int) -> tuple[str, ...]:
-        """Subjects of all operators but those that are ignored; none if nobody is."""
+        """Return subject filters that exclude throttled operators, or an empty tuple if none is throttled."""
         now = asyncio.get_running_loop().time()
         if self.intake.is_calm(waiting, now):
             return ()
@@ -77,7 +77,11 @@ class Answers:
             if work.left_to_others.has(delivery.subject, now):
                 return
         if len(delivery.data) > MAX_ANSWER_BYTES:
-            self._refuse(Reason.OVERSIZED, delivery.subject, f"It has {len(delivery.data)} bytes.")
+            self._refuse(
+                Reason.OVERSIZED,
+                delivery.subject,
+                f"The message has {len(delivery.data)} bytes, which exceeds the limit for a response.",
+            )
             return
         try:
             message = decode(delivery.data)
@@ -88,7 +92,11 @@ class Answers:
         self.metrics.heard(message)
         received = RECEIVED.get(type(message))
         if received is None:
-            self._refuse(Reason.UNKNOWN_MESSAGE, delivery.subject, "It is not an answer.")
+            self._refuse(
+                Reason.UNKNOWN_MESSAGE,
+                delivery.subject,
+                "The message is not an attestation, observation or refusal.",
+            )
         else:
             self._route(received(message), delivery.subject, delivery.traceparent)
 

@@ -1,8 +1,8 @@
-"""Detects operators that sign two results in rounds that share one (`shares_result`).
+"""Detects operators that sign different results in rounds that must have the same result (`shares_result`).
 
 A session sees either the speculative rounds of a phase or its regular ones, so detection spans sessions. Signers of
-earlier releases can sign such a pair honestly. It becomes evidence only if the operator's commitment to the judge
-covers it.
+earlier releases can produce such a pair honestly, so a pair becomes evidence only if the operator's commitment to the
+judge contract covers it.
 """
 
 import asyncio
@@ -26,13 +26,13 @@ from messages.types import Attestation
 MAX_OPERATORS = 512
 """Operators whose signatures are remembered; the one that has been silent longest is dropped first."""
 MAX_BYTES_PER_OPERATOR = 128 * 1024
-"""Room for an operator's latest 250 small results. A flood evicts only the sender's own."""
+"""Enough for about 250 small results per operator. A flooding operator evicts only its own entries."""
 ATTESTATION_BYTES = 512
 """The size charged for an attestation, in addition to its result."""
 MAX_RESULTS = 4
 """Different results remembered per phase or tick. More than two, because some may have invalid signatures."""
 MAX_SUSPECTS = 8
-"""Pairs of one operator that wait for verification, which takes pairings."""
+"""Maximum conflicting pairs per operator queued for verification, which costs pairings."""
 
 Subject = tuple[ObservationSlot, InputsHash, ReferenceTimestamp]
 """A phase attempt or tick, with the inputs and operator table under which it has one result."""
@@ -50,10 +50,11 @@ class RecentSignatures:
     size_bytes: int = 0
     suspects: deque[Equivocation] = field(default_factory=partial(deque, maxlen=MAX_SUSPECTS))
     coverage: tuple[ReferenceTimestamp, bool] | None = None
-    """The table of the latest conflict, and whether a commitment covers it. No later commitment can change that."""
+    """The latest conflict's table timestamp, and whether a commitment covers it. Later commitments cannot change that.
+    """
 
     def add(self, attestation: Attestation) -> list[Attestation]:
-        """Remember the attestation, and return those of other rounds that it conflicts with."""
+        """Store the attestation, and return the attestations from other rounds that conflict with it."""
         subject = (
             attestation.slot.observation_slot,
             attestation.inputs_hash,
@@ -73,7 +74,7 @@ class RecentSignatures:
 
 @dataclass(slots=True)
 class RoundConflicts:
-    """Compares each operator's attestations across rounds. Owned by the event loop."""
+    """Compares each operator's attestations across rounds. Use it only from the event loop."""
 
     committed_at: CommittedAt
     backend: Backend
@@ -87,7 +88,7 @@ class RoundConflicts:
     _has_suspects: asyncio.Event = field(default_factory=asyncio.Event)
 
     def add(self, attestation: Attestation, terms: AttemptTerms) -> None:
-        """Compare an unverified attestation with the operator's earlier ones. `terms`: those of its phase attempt."""
+        """Compare an unverified attestation with the operator's earlier ones. `terms` describes its phase attempt."""
         operator, table, slot = attestation.operator, terms.table, attestation.slot
         if (
             not shares_result(slot)
@@ -146,7 +147,7 @@ class RoundConflicts:
         try:
             return await self.committed_at(operator)
         except RevertedError:
-            return None  # A judge of an earlier release has no commitments.
+            return None  # A judge contract from an earlier release has no commitments.
 
     def _keep(self, evidence: Equivocation) -> bool:
         try:

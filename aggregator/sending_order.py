@@ -1,4 +1,4 @@
-"""The order in which an account sends: certificates, then deliveries, then what strangers have caused."""
+"""Prioritizes an account's transactions: certificates first, then deliveries, then unsponsored work."""
 
 import asyncio
 from collections import Counter
@@ -10,24 +10,23 @@ from hourglass.chain.calls import Call, Receipt
 from hourglass.chain.transactions.pricing import Cause
 
 YIELD_S = 10.0
-"""How long a transaction lets those before it go first. Where one is always under way, it would never be sent
-otherwise."""
+"""Maximum time that a transaction yields to higher priorities, which prevents starvation."""
 POLL_S = 0.1
 MOST_FOR_STRANGERS = 64
-"""Free transactions of strangers that are under way at once: each that waits for the account delays all others."""
+"""Maximum unpaid, unsponsored transactions in flight. Each one queued for the account delays all others."""
 
 SendFor = Callable[[Call, Cause], Awaitable[Receipt]]
 
 
 class Place(IntEnum):
-    """Each waits for those before it."""
+    """Transaction priority. Lower values are sent first."""
 
     CERTIFICATES = 0
-    """Certificates, and all else that phases need."""
+    """Certificates and all other calls that phases need to make progress."""
     DELIVERIES = 1
-    """And starts of schedules."""
+    """Deliveries to consumer contracts, and scheduled starts."""
     STRANGERS = 2
-    """All that is for strangers who have not paid."""
+    """All calls for unsponsored executions that paid no fee."""
 
 
 async def _creators(_call: Call) -> Cause:
@@ -36,7 +35,7 @@ async def _creators(_call: Call) -> Cause:
 
 @dataclass(slots=True)
 class SendingOrder:
-    """One account's."""
+    """The priority queue for one account's transactions."""
 
     send: SendFor
     cause_of: Callable[[Call], Awaitable[Cause]] = _creators
@@ -47,11 +46,11 @@ class SendingOrder:
     _for_strangers: asyncio.Semaphore = field(default_factory=lambda: asyncio.Semaphore(MOST_FOR_STRANGERS))
 
     async def at_once(self, call: Call) -> Receipt:
-        """Send what phases need. Raises ChainError."""
+        """Send a call that phases depend on, at the highest priority unless it is unpaid. Raises ChainError."""
         return await self._send(call, Place.CERTIFICATES)
 
     async def after_certificates(self, call: Call) -> Receipt:
-        """Send what deliveries and schedules need. Raises ChainError."""
+        """Send a delivery or scheduled start, after in-flight certificates. Raises ChainError."""
         return await self._send(call, Place.DELIVERIES)
 
     async def _send(self, call: Call, place: Place) -> Receipt:
@@ -64,7 +63,7 @@ class SendingOrder:
     async def _send_at(self, call: Call, cause: Cause, place: Place) -> Receipt:
         clock = asyncio.get_running_loop().time
         until = clock() + YIELD_S
-        # Whoever came first goes first: a later result would keep a consumer from acting on an earlier one.
+        # Keep FIFO order: delivering a later result first would make the consumer reject the earlier one.
         async with self._queues[place]:
             while any(self._under_way[earlier] for earlier in Place if earlier < place) and clock() < until:
                 await asyncio.sleep(POLL_S)

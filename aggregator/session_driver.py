@@ -1,7 +1,7 @@
-"""Drives one `PhaseSession`: its inbox, its timers, and the performing of its effects.
+"""Runs one `PhaseSession`: feeds it events from an inbox, manages its timer, and executes its effects.
 
-One task owns the session. Slow effects run as tasks of the driver's own group and put their outcome into the
-inbox, so the session itself never waits.
+A single task owns the session. Slow effects run as separate tasks and post their outcomes to the inbox, so the session
+never blocks.
 
     bus, chain ──▶ inbox ──▶ session.receive_all ──▶ effects ──▶ perform ─┐
                      ▲                                                    │ outcome
@@ -78,18 +78,19 @@ from messages.types import Proposal, SeriesProposal, digest_of
 from messages.wire import encode
 
 MAX_WAITING_BYTES = 1024 * 1024
-"""What one operator's answers may hold while they wait for one session: after a restart two for each of 168 ticks come
-at once. Whoever floods it crowds out nobody else; what is dropped is asked for again."""
+"""Inbox quota per operator and session. After a restart, an operator may resend two responses for each of 168 ticks at
+once. A flooding operator fills only its own quota, and dropped responses are requested again.
+"""
 ANSWER_BYTES = 512
-"""What an answer counts beside its result: its slot, hashes and signature."""
+"""The size charged per response in addition to its value, for the slot, hashes and signature."""
 
 OVERRULED = DECIDED | {Reason.PHASE_NOT_OPEN}
-"""Why the contract takes no more of what its events have open."""
+"""Revert reasons which mean that the contract has already closed the attempt."""
 
 Answer = ObservationReceived | AttestationReceived | RefusalReceived
-"""What anybody on the bus may send any number of."""
+"""The events that originate on the bus, and whose volume is therefore untrusted."""
 SEEN_THROUGH = (Submit, Accuse)
-"""Effects that are finished even if the session closes meanwhile."""
+"""Effects that run to completion even if the session closes."""
 
 log = structlog.get_logger(__name__)
 
@@ -98,31 +99,31 @@ SendCall = Callable[[Call], Awaitable[Receipt]]
 
 @dataclass(frozen=True, slots=True)
 class Edges:
-    """What a driver acts through."""
+    """The I/O dependencies through which session drivers execute effects."""
 
     bus: Bus
     send: SendCall
     account: SigningAccount
     backend: Backend
     accuse: Callable[[Equivocation], None] = Accusations().keep
-    """Keeps evidence that holds. May write a file."""
+    """Stores verified equivocation evidence. May write a file."""
     metrics: AggregatorMetrics = field(default_factory=AggregatorMetrics)
     changes: ChangeSignal = field(default_factory=ChangeSignal)
     checks: SharedChecks = field(default_factory=SharedChecks)
     spans: AggregatorSpans = field(default_factory=AggregatorSpans)
     proofs: NonSignerProofs = field(default_factory=NonSignerProofs)
     repeated: RepeatedLines = field(default_factory=RepeatedLines)
-    """What holds up the whole node, counted for all sessions together."""
+    """Suppresses repeated log lines for node-wide problems, across all sessions."""
     clock: Callable[[], float] = float
-    """This machine's; by default there is none, and ticks follow blocks."""
+    """The local wall clock. The default always returns 0, which makes ticks follow block timestamps."""
     tick_clock: TickClock = field(default_factory=TickClock)
     streams: Streams | None = None
-    """Where streams' values are told; None: nowhere."""
+    """Receives certified stream values, or None to discard them."""
 
 
 @dataclass(slots=True)
 class Driver:
-    """One session and its inbox. `run` is its only task; `put`, `Opened` first, and `close` are for the node."""
+    """Runs one session. The node starts `run`, sends events with `put` (`Opened` first), and ends it with `close`."""
 
     session: PhaseSession
     edges: Edges
@@ -132,64 +133,64 @@ class Driver:
     dropped: int = 0
     transaction: Receipt | None = None
     opened_by: ChainTime | None = None
-    """The chain's clock when it was opened, after an outage perhaps."""
+    """The chain time at which this node opened the session, which can be late after an outage."""
     closed_at: float | None = None
-    """Loop time."""
+    """The event loop time at which the session closed, or None while it is open."""
     overruled_at: float | None = None
-    """Loop time at which the contract first said that this is over, unless it has taken something since."""
+    """Event loop time of the first revert that reported the attempt as closed. A successful transaction clears it."""
     read_again: int = 0
-    """How often events were read again for its sake, and did not say so."""
+    """The number of history rereads triggered by this session's missing closing event."""
     remarks: SessionNotes = field(default_factory=SessionNotes)
     repeated: RepeatedLines = field(default_factory=RepeatedLines)
     _inbox: list[Event] = field(default_factory=list)
     _closes: bool = False
     _news: asyncio.Future[None] | None = None
-    """What `run` waits for while the inbox is empty."""
+    """The future that `run` awaits while the inbox is empty."""
     _waiting: dict[Address | None, int] = field(default_factory=dict)
-    """Bytes of each operator's answers in the inbox, by the name in the messages. None: of all others together."""
+    """Queued bytes per operator, by the address claimed in each message. Non-members share the key None."""
     _timer: asyncio.TimerHandle | None = None
     _on_their_way: set[Published] = field(default_factory=set)
-    """Messages that the bus has not taken yet."""
+    """Messages whose publication the bus has not acknowledged yet."""
 
     def __post_init__(self) -> None:
         self.answers = AnswerTimes(self.session.terms.table)
 
     @property
     def gas_used(self) -> int | None:
-        """Gas of this session's own transaction, once mined."""
+        """The gas used by this session's transaction, or None until it is mined."""
         return None if self.transaction is None else self.transaction.gas_used
 
     @property
     def open_s(self) -> float:
-        """Seconds for which it has been worked, or was until the chain had closed it."""
+        """Seconds for which the session has been open, or was open before it closed."""
         now = asyncio.get_running_loop().time()
         until = now if self.closed_at is None else self.closed_at
         return until - self.steps.at.get(Step.OPENED, until)
 
     @property
     def over_s(self) -> float:
-        """Seconds since the chain has closed it; 0 while it is worked."""
+        """Seconds since the session closed, or 0 while it is open."""
         return 0.0 if self.closed_at is None else asyncio.get_running_loop().time() - self.closed_at
 
     @property
     def is_waiting(self) -> bool:
-        """Does it still need answers?"""
+        """True while the session is open and has no certified result."""
         return self.session.decision is None and self.closed_at is None
 
     @property
     def waiting(self) -> int:
-        """Events in its inbox."""
+        """The number of events in the inbox."""
         return len(self._inbox)
 
     def put(self, event: Event) -> None:
-        """Hand over one fact. An answer is dropped, and counted, if its operator has too many in the inbox."""
-        # Outcomes of the session's own effects are few, and nobody repeats them: they always have room.
+        """Queue an event. A response is dropped and counted if its operator's inbox quota is full."""
+        # Internal events are few and are never resent, so they bypass the quota.
         if not isinstance(event, Answer) or self._has_room(event):
             self._inbox.append(event)
             self._tell()
 
     def tell_time(self, chain_time: ChainTime) -> None:
-        """The chain's clock has moved."""
+        """Pass a new chain time to the session, queuing an event only if the session must act on it."""
         if not self.session.notes(chain_time):
             self.put(ClockMoved(chain_time, self._tick_time(chain_time)))
 
@@ -199,13 +200,13 @@ class Driver:
         waiting = self._waiting.get(who, 0) + _size(answer)
         if waiting > MAX_WAITING_BYTES:
             self.dropped += 1
-            self._log(who, Reason.INBOX_FULL, f"{self.dropped} dropped so far.")
+            self._log(who, Reason.INBOX_FULL, f"{self.dropped} responses dropped so far.")
             return False
         self._waiting[who] = waiting
         return True
 
     def close(self) -> None:
-        """End `run` once everything before this has been received."""
+        """Make `run` return after it has processed the queued events."""
         self._closes = True
         self._tell()
 
@@ -214,10 +215,10 @@ class Driver:
             self._news.set_result(None)
 
     async def run(self) -> None:
-        """Receive until closed, then see transactions through; whatever else is under way is cancelled."""
+        """Process events until closed. Then finish submissions and evidence checks, and cancel all other effects."""
         loop = asyncio.get_running_loop()
         async with asyncio.TaskGroup() as group:
-            # What is cancelled when the session closes.
+            # The effect tasks to cancel when the session closes.
             tasks: set[asyncio.Task[None]] = set()
             while self._inbox or not self._closes:
                 if not self._inbox:
@@ -243,7 +244,7 @@ class Driver:
                 task.cancel()
 
     def _receive(self, events: Sequence[Event], now: float) -> Effects:
-        """One step of the session, timed and announced to whoever watches."""
+        """Apply a batch of events to the session, record timings, and notify watchers."""
         had_quorum = Step.QUORUM in self.steps.at
         for event in events:
             self.steps.note(event, now)
@@ -263,7 +264,7 @@ class Driver:
         return effects
 
     def _note_load(self) -> None:
-        """Until the quorum: later answers say nothing of how busy operators are."""
+        """Update the shared operator load estimate. It is called only until quorum, as later responses add nothing."""
         load, terms = self.session.pace.load, self.session.terms
         if Step.ASKED in self.steps.at and not self.answers.at:
             load.unanswered.add(id(self))
@@ -281,12 +282,12 @@ class Driver:
         self.put(Woken(self._tick_time(self.session.chain_time)))
 
     def _tick_time(self, newest: ChainTime) -> float:
-        """0 for a phase without ticks."""
+        """Return the current tick time, or 0 for a phase without ticks."""
         edges = self.edges
         return 0.0 if self.session.ticking is None else edges.tick_clock.now(edges.clock(), newest)
 
     def _perform(self, effect: Effect) -> Coroutine[Any, Any, None] | None:
-        """What is slow needs a task, which may be cancelled as the session closes. The rest is done at once: None."""
+        """Execute a fast effect and return None, or return a coroutine for a slow effect to run as a task."""
         match effect:
             case WakeAfter(seconds):
                 self._wake_after(seconds)
@@ -309,7 +310,7 @@ class Driver:
         return None
 
     async def _publish(self, message: Published) -> None:
-        """Asked again while the bus is slow, the same question waits once."""
+        """Publish a message, unless an identical one is still in flight on a slow bus."""
         if message in self._on_their_way:
             return
         self._on_their_way.add(message)
@@ -322,14 +323,14 @@ class Driver:
             self._on_their_way.discard(message)
 
     async def _propose(self, effect: SignProposal | SignSeries) -> None:
-        """The key may be a server's, which may not answer: then the round goes by without our proposal."""
+        """Sign a proposal and queue it. If the signer fails, as a remote one may, this node skips the round."""
         try:
             self.put(ProposalSigned(await asyncio.to_thread(self._sign, effect)))
         except SignerError as error:
             self._log(operator=None, reason=error.reason, detail=error.detail)
 
     def _sign(self, effect: SignProposal | SignSeries) -> Proposal | SeriesProposal:
-        """Blocks until the key has answered, so it has a thread."""
+        """Build and sign a proposal. This blocks on the signer, so run it in a thread."""
         terms = self.session.terms
         about = effect.slot, terms.operator_set, terms.inputs_hash
         unsigned: Proposal | SeriesProposal
@@ -345,7 +346,7 @@ class Driver:
         self.put(await self.spans.certifying(effect.slot, partial(self._make_certificate, effect)))
 
     async def _make_certificate(self, effect: Certify) -> CertificateHolds | BadSigners:
-        """One pairing if all is well; blame only if it fails."""
+        """Verify the aggregate signature, and identify the invalid signers only if that fails."""
         table, backend = self.session.terms.table, self.edges.backend
         made = await self.edges.checks.certify(table, effect.message_hash, effect.signatures, backend)
         if isinstance(made, BadSignatures):
@@ -357,7 +358,7 @@ class Driver:
         slot, certificate = terms.slot, effect.certificate
         call: Call
         if slot.kind is ContractKind.TASK:
-            # The mailbox has its own way to leave proofs out: `TaskResultSender`.
+            # `TaskResultSender` removes unnecessary non-signer proofs for tasks.
             call = SubmitTaskResult(slot.state_machine, slot.execution_id, effect.result, certificate)
         else:
             call = SubmitPhaseResult(
@@ -369,11 +370,11 @@ class Driver:
                 effect.is_contested,
                 like=_like(terms, certificate),
             )
-        with suppress(ChainError):  # the session has heard of it
+        with suppress(ChainError):  # `send` has already reported the failure to the session
             await self.send(call)
 
     def _take_proof_cost(self) -> Coroutine[Any, Any, None] | None:
-        """At once if it was read lately."""
+        """Queue the cached proof cost, or return a coroutine that reads it from the chain."""
         costs = self.edges.proofs.costs
         if costs is None:
             return None
@@ -383,23 +384,23 @@ class Driver:
         return None
 
     async def _read_proof_cost(self, costs: RecentRead[GasCosts]) -> None:
-        """If the chain does not say, the session goes on without."""
+        """Read gas prices and queue the proof cost. On failure, the session keeps its default grace period."""
         try:
             self.put(self.edges.proofs.cost(self.session.terms, *await costs.read()))
         except ChainError as error:
             self._log(operator=None, reason=error.reason, detail=error.detail)
 
     def _accuse(self, evidence: Equivocation) -> None:
-        """Blocks for a pairing or two, and a file."""
+        """Verify and store equivocation evidence. This blocks on pairings and file I/O, so run it in a thread."""
         try:
             evidence.check(self.edges.backend)
         except RefusedError:
-            # Somebody speaks in the operator's name: its signature will be dropped where it is counted.
+            # A signature is invalid, possibly from an impostor. The tally drops it when it is verified there.
             return
         self.edges.accuse(evidence)
 
     async def send(self, call: Call) -> None:
-        """Send a transaction for this phase or task, and tell the session how that went. Raises ChainError."""
+        """Send a transaction for this phase or task, and report the outcome to the session. Raises ChainError."""
         try:
             self.transaction = await self.spans.sending(self.edges.send, call)
         except ChainError as error:
@@ -444,7 +445,11 @@ def _size(answer: Answer) -> int:
 
 
 def _like(terms: AttemptTerms, certificate: AnyCertificate) -> Hashable:
-    """The verifier takes gas for each operator that is new to it, and searches for each signer of an ECDSA set."""
+    """Return the gas estimate cache key for a submission, or None if its gas cannot be reused.
+
+    The key includes the non-signers, which each cost gas. ECDSA certificates have no key, because their cost depends on
+    the search for each signer.
+    """
     if terms.like is None or not isinstance(certificate, Certificate):
         return None
     return terms.like, certificate.absent

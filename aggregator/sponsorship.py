@@ -1,6 +1,7 @@
-"""Finds a transaction's cause: a workflow's creator, a stranger who pays, or a stranger who does not.
+"""Classifies a transaction as sponsored by a workflow's creator, unsponsored with a fee, or unsponsored without one.
 
-Transactions for strangers are sent last (`sending_order.py`), and have a daily limit of their own.
+Unsponsored transactions have their own daily spending limit, and those without a fee are sent last
+(`sending_order.py`).
 """
 
 import asyncio
@@ -19,7 +20,7 @@ from hourglass.workflow.definition import RegisteredWorkflow
 from hourglass.workflow.identifiers import Address, ExecutionId, WorkflowId
 
 PATIENCE_S = 1.0
-"""For the chain's answer. Without one, a stranger is assumed until the next transaction."""
+"""Timeout for sponsorship reads. On timeout, the current transaction is treated as unsponsored."""
 
 Classifier = Callable[[Call], Awaitable[Cause | None]]
 """Returns the cause of an extension's own call, and None for any other call."""
@@ -40,29 +41,29 @@ class Executions(Protocol):
 
 
 class Initiators(Accounts, Protocol):
-    """Accounts that start executions, and what they pay. Every method may raise ChainError."""
+    """Reads the accounts that start executions and the fees they paid. Every method may raise ChainError."""
 
     async def has_paid(self, execution_id: ExecutionId) -> bool:
-        """Has the execution paid a fee?"""
+        """Return True if the execution paid a fee."""
         ...
 
 
 @dataclass(frozen=True, slots=True)
 class Started:
-    """An execution's cause, and its workflow's creator."""
+    """The sponsorship class of an execution, and the creator of its workflow."""
 
     cause: Cause
     creator: Address
-    """Its workflow's creator."""
+    """The creator of the execution's workflow."""
 
 
 @dataclass(slots=True)
 class Causes:
-    """Owned by the event loop. Executions that their workflow's creator has started take no request."""
+    """Determines who sponsors executions and calls. Executions started by the workflow's creator need no RPC request."""
 
     source: Executions
     initiators: Initiators | None = None
-    """None: nobody answers for others, and nobody pays."""
+    """Reads initiator contracts and fee payments. If None, no execution counts as having paid a fee."""
     _classifiers: list[Classifier] = field(default_factory=list)
     _executions: ChainCache[ExecutionId, Started] = field(init=False)
 
@@ -84,14 +85,14 @@ class Causes:
         return Cause.CREATOR
 
     async def is_own_start(self, execution_id: ExecutionId) -> bool:
-        """Has the workflow's creator started the execution, or somebody for whom they answer? Raises ChainError."""
+        """Return True if the workflow's creator, or an account that they sponsor, started it. Raises ChainError."""
         if self.source.creator_that_started(execution_id) is not None:
             return True
         found = await self._find(execution_id)
         return found is not None and found.cause is Cause.CREATOR
 
     def expect(self, execution_id: ExecutionId) -> None:
-        """There will be transactions for it: ask the chain meanwhile, if it has to be asked."""
+        """Prefetch an execution's sponsorship, so that its transactions do not wait for the read."""
         if self.source.creator_that_started(execution_id) is None:
             self._executions.ask({execution_id})
 

@@ -1,4 +1,4 @@
-"""What an aggregator tells of itself: to its status API, its console, alerts and metrics. It changes nothing."""
+"""The read-only view of an aggregator that feeds its status API, console, alerts and metrics."""
 
 import asyncio
 import json
@@ -59,22 +59,22 @@ class NodeParts(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class NodeReport:
-    """One node's."""
+    """Builds status data and metrics from a node's components, without changing them."""
 
     node: NodeParts
 
     @property
     def main_tasks(self) -> tuple[asyncio.Task[None], ...]:
-        """What it does for as long as it works."""
+        """The node's long-running tasks."""
         return self.node.main_tasks
 
     @property
     def head(self) -> Block | None:
-        """The newest block whose events it has read."""
+        """The latest block whose events the node has read."""
         return self.node.head
 
     async def status(self) -> AggregatorStatus:
-        """The node, as plain data."""
+        """Return the response body of `GET /status`."""
         node, share = self.node, LoopShare()
         head = node.head
         tasks = () if node.tasks is None else node.tasks.drivers.values()
@@ -89,13 +89,13 @@ class NodeReport:
         }
 
     def evidence(self) -> list[dict[str, Any]]:
-        """Every piece of evidence that is kept, as its file says it."""
+        """Return all stored equivocation evidence, in the same format as the evidence files."""
         return [_as_data(one) for one in tuple(self.node.accusations.found.values())]
 
     def cause_of(self, label: str, value: str) -> HourglassError | None:
-        """Why an operator does not sign, by the latest that was noted about it. Of other things the metrics tell all.
+        """Return the latest recorded reason why an operator did not sign, for alerts. Other labels return None.
 
-        Without the operator's own words: whoever is paged should not have to judge them.
+        The operator's free-text detail is omitted, so that untrusted text does not reach whoever is paged.
         """
         if label != "operator":
             return None
@@ -105,12 +105,12 @@ class NodeReport:
         return HourglassError(Reason.NO_ANSWER if latest is None else latest.reason)
 
     def over(self) -> list[Driver]:
-        """Phase attempts and tasks that are over and remembered, the oldest first."""
+        """Return the closed phase attempts and tasks that are still in memory, oldest first."""
         drivers = [driver for work in self.node.sessions for driver in work.remembered.values()]
         return sorted(drivers, key=lambda driver: driver.closed_at or 0.0)
 
     def plain_tasks(self) -> list[Driver] | None:
-        """Tasks that are worked or remembered, the oldest first; None where none are served."""
+        """Return the open and recent TaskMailbox tasks, oldest first, or None if the node serves no tasks."""
         return None if self.node.tasks is None else list(self.node.tasks.known())
 
     def result_states(self, execution_id: ExecutionId) -> dict[PhaseIndex, str]:
@@ -125,8 +125,10 @@ class NodeReport:
         return [note for extension in self.node.extensions for note in extension.phase_notes(execution_id)]
 
     def execution_status(self, execution_id: ExecutionId) -> dict[str, Any]:
-        """One execution or task, as plain data. `phases` is an asynchronous iterator over each phase attempt that this
-        node works or remembers."""
+        """Return the status of an execution or task as JSON-compatible data.
+
+        `phases` is an asynchronous iterator over the attempts that this node is running or still has in memory.
+        """
         attempts = (driver for work in self.node.sessions for driver in work.known())
         mine = [one for one in attempts if one.session.terms.slot.execution_id == execution_id]
         status: dict[str, object] = {"execution": "0x" + execution_id.hex(), "phases": details_of(mine)}
@@ -135,7 +137,7 @@ class NodeReport:
         return status
 
     def families(self, balance: AccountBalance) -> Iterator[Family | None]:
-        """Its own metrics, as of now. None: a pause may follow."""
+        """Yield the aggregator's current metrics. A yielded None lets the caller return control to the event loop."""
         node, metrics, over = self.node, self.node.edges.metrics, self.over()
         yield from metrics.events()
         yield metrics.refusals(node.answers.refused)
@@ -153,7 +155,7 @@ class NodeReport:
 
 @lru_cache(MAX_KEPT)
 def _as_data(evidence: Equivocation) -> dict[str, Any]:
-    """Made once: an operator that has signed twice in many slots would keep the node busy while anybody looks."""
+    """Convert evidence to JSON-compatible data. It is cached so that polling a long evidence list stays cheap."""
     found: dict[str, Any] = json.loads(encode_evidence(evidence))
     return found
 
@@ -161,7 +163,7 @@ def _as_data(evidence: Equivocation) -> dict[str, Any]:
 async def status_of(
     drivers: Iterable[Driver], share: LoopShare
 ) -> AsyncIterator[tuple[Driver, AttemptStatus]]:
-    """What each one's session knows."""
+    """Yield each driver with its session's status, returning control to the event loop between drivers."""
     for driver in tuple(drivers):
         ticks = await share.each(known_ticks(driver.session))
         told = snapshot(driver.session, ticks, is_over=driver.closed_at is not None)
@@ -171,7 +173,7 @@ async def status_of(
 
 
 async def details_of(drivers: Iterable[Driver]) -> AsyncIterator[dict[str, Any]]:
-    """The same with notes and times."""
+    """Yield each session's status, extended with recorded problems and timings."""
     clock, share = time.time() - asyncio.get_running_loop().time(), LoopShare()
     async for driver, told in status_of(drivers, share):
         details = driver.remarks.added_to(told) | {

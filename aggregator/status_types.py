@@ -1,7 +1,7 @@
-"""The answer of an aggregator to GET /status.
+"""The response types of an aggregator's `GET /status`.
 
-Weights are decimal strings: they exceed what JSON readers keep. Bytes are hexadecimal with 0x. Times are seconds since
-1970 by the chain's clock.
+Stake weights are decimal strings, because they exceed the integer precision of JSON parsers. Bytes are 0x-prefixed
+hexadecimal. Times are Unix timestamps in chain time.
 """
 
 from typing import Literal
@@ -10,27 +10,27 @@ from typing_extensions import TypedDict
 
 
 class DigestStatus(TypedDict):
-    """A result that operators signed, or were asked to sign."""
+    """A result that operators have signed, with its digest."""
 
     digest: str
     round: int
     result: str
     signed_weights: list[str]
-    """The stake of its signers, per column of the operator table."""
+    """The total stake of the digest's signers, per stake weight type."""
 
 
 class OperatorStatus(TypedDict):
-    """What one operator of the table did in the current slot."""
+    """One operator's responses for the current slot."""
 
     operator: str
-    """Its address."""
+    """The operator's address."""
     weights: list[str]
     observed: str | None
-    """The value that it observed."""
+    """The value that the operator observed, or null."""
     signed: list[str]
-    """The digests that it signed."""
+    """The digests that the operator signed."""
     reason: str | None
-    """Why its answer is missing or does not count: a reason's code."""
+    """The reason code that explains a missing or rejected response, or null."""
 
 
 class SignedTickStatus(TypedDict):
@@ -39,47 +39,47 @@ class SignedTickStatus(TypedDict):
     digest: str
     round: int
     result: str
-    """The value. Its first byte says whether it ends the series."""
+    """The signed value. Its first byte indicates whether it ends the series."""
     signers: list[str]
 
 
 class TickAnswersStatus(TypedDict):
-    """The answers to a tick until its time was over. Operators that are not in it were silent."""
+    """The responses received while a tick was open. Operators that do not appear did not respond."""
 
     observers: list[str]
     signed: list[SignedTickStatus]
     reasons: dict[str, str]
-    """Why each operator's answer is missing or did not count, as a reason's code."""
+    """The reason code for each operator whose response is missing or was rejected."""
 
 
 class CertifiedTickStatus(TypedDict):
-    """A tick that has its quorum."""
+    """A tick that reached quorum."""
 
     tick: int
     due: int
     missed: Literal[False]
     value: str
     signed: str
-    """The value as operators sign it."""
+    """The encoded value that the operators signed."""
     stop: bool
-    """Does it end the series?"""
+    """True if this tick ends the series."""
     round: int
     signed_weights: list[str]
     signature: str
     signers: list[str]
-    """Their operators' addresses."""
+    """The addresses of the operators that signed."""
     answers: TickAnswersStatus | None
-    """null if this node did not run then."""
+    """The operators' responses, or null if this node was not running during the tick."""
 
 
 class MissedTickStatus(TypedDict):
-    """A tick whose time was over before it had a quorum."""
+    """A tick that ended without reaching quorum."""
 
     tick: int
     due: int
     missed: Literal[True]
     answers: TickAnswersStatus | None
-    """null if this node did not run then."""
+    """The operators' responses, or null if this node was not running during the tick."""
 
 
 TickStatus = CertifiedTickStatus | MissedTickStatus
@@ -90,65 +90,66 @@ class TicksStatus(TypedDict):
 
     scheduled: int
     certified: int
-    """How many have their quorum; where only the latest value stays, at least."""
+    """The number of ticks that reached quorum. For a stream, this is a lower bound."""
     interval_s: int
     known: list[TickStatus]
-    """Where only the latest value stays, the latest ones."""
+    """The finished ticks. For a stream, only the most recent ones."""
 
 
 class AttemptStatus(TypedDict):
-    """A phase attempt, or a plain task.
+    """The status of a phase attempt or TaskMailbox task.
 
-    In a CONTINUOUS phase, `digests` and `operators` are about the current slot, which `tick` names: the latest tick, or
-    the whole series (0). `ticks` has every tick.
+    In a CONTINUOUS phase, `digests` and `operators` describe the current slot, identified by `tick`: the latest tick,
+    or 0 for the whole series. `ticks` describes all ticks.
     """
 
     execution: str
     phase: int
     kind: str
-    """phase or task."""
+    """Either `phase` or `task`."""
     name: str
     type: str
     attempt: int
     waiting: bool
-    """It waits for its trigger."""
+    """True if the phase is waiting for its trigger."""
     ahead: bool
-    """Operators are asked for it before the chain has started it."""
+    """True if the attempt runs speculatively, before the phase has started on-chain."""
     unmined: bool
-    """It is certified, and the chain has not taken its result yet."""
+    """True if the result is certified but not yet accepted on-chain."""
     operator_set: str
-    """AVS/number."""
+    """The operator set, as `<AVS address>/<set number>`."""
     reference_timestamp: int
-    """The pinned operator table's."""
+    """The reference timestamp of the pinned operator table."""
     deadline: int
     threshold_bps: int
-    """The share of stake that must sign one result, in hundredths of a percent."""
+    """The share of stake that must sign one result, in basis points."""
     total_weights: list[str]
-    """The stake of all operators, per column."""
+    """The total stake of all operators, per stake weight type."""
     observed_weights: list[str] | None
-    """The stake of the operators that observed; null in phases without observations."""
+    """The stake of the operators that sent observations, or null for phases without observations."""
     digests: list[DigestStatus]
     decided: str | None
-    """The digest that has its quorum."""
+    """The digest that reached quorum, or null."""
     result: str | None
     operators: list[OperatorStatus]
     tick: int
     ticks: TicksStatus | None
-    """null unless the phase is CONTINUOUS."""
+    """The tick status of a CONTINUOUS phase, otherwise null."""
 
 
 class AggregatorStatus(TypedDict):
     """An aggregator's current state."""
 
     aggregator: str
-    """Its account's address."""
+    """The address of the aggregator's account."""
     head: int | None
-    """The newest block that it has read."""
+    """The number of the latest block that the aggregator has read."""
     chain_time: int | None
-    """That block's."""
+    """The timestamp of the latest block that the aggregator has read."""
     executions: int
-    """How many it knows: all that run, and the latest 10,000 that ended, or fewer with long results."""
+    """The number of known executions: all running ones and the latest 10,000 ended ones (fewer if results are large).
+    """
     open_phases: list[AttemptStatus]
     open_tasks: list[AttemptStatus]
     refused: dict[str, int]
-    """How many answers it rejected, by the reason's code."""
+    """The number of responses rejected before reaching a session, by reason code."""

@@ -1,10 +1,10 @@
-"""Streams over HTTP: values that are signed, so that nobody has to trust this node.
+"""HTTP routes for stream values. Each value includes a proof, so clients do not need to trust this node.
 
-GET  /streams/{workflow}/latest     the latest value with its proof; 404 before the first
-GET  /streams/{workflow}/events     every new one, as server-sent events; whoever is slow gets the latest
+    GET /streams/{workflow}/latest  the latest value and its proof, or 404 before the first value
+    GET /streams/{workflow}/events  new values as server-sent events; a slow client skips to the latest
 
-`workflow` is a workflow's id. `?phase=` names one of its phases, and `?payload=0x…` what the executions are started
-with, by default nothing.
+`workflow` is a workflow ID. `?phase=` selects a phase by name, and `?payload=0x…` selects the executions' payload,
+which defaults to empty.
 """
 
 import asyncio
@@ -17,9 +17,9 @@ from hourglass.monitoring.status_server import RequestHandler
 from hourglass.workflow.identifiers import WorkflowId
 
 MAX_WATCHERS = 256
-"""Open connections that wait for values."""
+"""Maximum number of connections waiting for stream values."""
 SILENCE_S = 15.0
-"""After this long without a value a comment is sent, which shows whether the connection still exists."""
+"""Idle time after which a keepalive comment is sent to detect closed connections."""
 HEADERS = {
     "Content-Type": "text/event-stream",
     "Cache-Control": "no-store",
@@ -30,7 +30,7 @@ WORKFLOW = "{workflow:0x[0-9a-fA-F]{64}}"
 
 
 def stream_routes(streams: Streams) -> list[tuple[str, RequestHandler]]:
-    """Paths and what answers there."""
+    """Return the stream routes as pairs of path and handler."""
 
     async def latest(request: web.Request) -> web.StreamResponse:
         key = _stream_in(request, streams)
@@ -43,7 +43,9 @@ def stream_routes(streams: Streams) -> list[tuple[str, RequestHandler]]:
         if key is None:
             return _nothing(streams)
         if streams.watchers >= MAX_WATCHERS:
-            return web.json_response({"error": f"{MAX_WATCHERS} connections wait already."}, status=503)
+            return web.json_response(
+                {"error": f"Too many subscribers: the limit is {MAX_WATCHERS} connections."}, status=503
+            )
         response = web.StreamResponse(headers=HEADERS)
         await response.prepare(request)
         time, is_open = 0, True
@@ -60,7 +62,7 @@ def stream_routes(streams: Streams) -> list[tuple[str, RequestHandler]]:
                     await response.write(_event(one))
                     time = one.time
         except ConnectionError:
-            pass  # The visitor has left.
+            pass  # The client disconnected.
         return response
 
     return [(f"/streams/{WORKFLOW}/latest", latest), (f"/streams/{WORKFLOW}/events", events)]
@@ -72,9 +74,9 @@ def _event(one: Streamed) -> bytes:
 
 def _nothing(streams: Streams) -> web.Response:
     detail = (
-        "This aggregator can't prove values: its settings name no `chain.deliveries`."
+        "This aggregator cannot prove stream values, because `chain.deliveries` is not configured."
         if streams.number_of is None
-        else 'There is no value yet of a phase with keep="latest" of this workflow and payload.'
+        else 'No value is available yet for a phase with keep="latest" in this workflow with this payload.'
     )
     return web.json_response({"error": detail}, status=404)
 
@@ -84,5 +86,7 @@ def _stream_in(request: web.Request, streams: Streams) -> StreamKey | None:
     try:
         payload = bytes.fromhex(request.query.get("payload", "").removeprefix("0x"))
     except ValueError as error:
-        raise web.HTTPBadRequest(text="`payload` is 0x and hexadecimal digits.") from error
+        raise web.HTTPBadRequest(
+            text="Invalid `payload`: expected 0x followed by hexadecimal digits."
+        ) from error
     return streams.find(workflow, request.query.get("phase"), payload)

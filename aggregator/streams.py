@@ -1,6 +1,6 @@
-"""The latest value of each stream with its proof, for whoever asks, and whoever waits for the next.
+"""Keeps the latest certified value and proof of each stream, and notifies subscribers of new values.
 
-A stream is one phase of one workflow, in executions with one payload: when one execution ends, the next goes on.
+A stream is identified by its workflow, phase and payload, so it continues from one execution to the next.
 """
 
 import asyncio
@@ -26,37 +26,37 @@ from hourglass.workflow.series import decode_continuous
 from hourglass.workflow.streams import StreamValue
 
 MAX_STREAMS = 4_096
-"""Streams that are remembered: anybody may start one, and pays for it. The oldest go."""
+"""Maximum streams kept in memory, since anyone who pays can start one. The oldest is evicted."""
 
 NumberOf = Callable[[ExecutionId], Awaitable[int]]
 StreamKey = tuple[WorkflowId, PhaseIndex, bytes]
-"""The workflow, the phase, and the payload's hash."""
+"""Identifies a stream by workflow ID, phase index and payload hash."""
 
 log = structlog.get_logger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
 class Streamed:
-    """One value, and its proof for programs and contracts."""
+    """A certified stream value, with a proof that programs and contracts can verify."""
 
     execution_id: ExecutionId
     phase_name: str
     proof: StreamProof
     creator: Address
-    """The workflow's."""
+    """The creator of the stream's workflow."""
     interval_s: int
     rule: UpdateRule | None
-    """When the stream's feeds get a value; None: it has none."""
+    """The rule for when to update the stream's feeds, or None if it has no feeds."""
     certificate_gas: int = 0
     """The gas that an update may use beyond its feed's `gas_limit`, for absent operators or ECDSA signers."""
 
     @property
     def time(self) -> int:
-        """The second that the value is of."""
+        """The Unix timestamp of the value."""
         return self.proof.signed.time
 
     def as_data(self) -> dict[str, Any]:
-        """The value as the API tells it."""
+        """Return the value and its proof in the API's JSON format."""
         signed = self.proof.signed
         return {
             "execution": "0x" + self.execution_id.hex(),
@@ -71,7 +71,7 @@ class Streamed:
 
 @dataclass(frozen=True, slots=True)
 class _Start:
-    """An execution's start, as its id commits to it."""
+    """The start parameters that an execution's ID commits to."""
 
     workflow_id: WorkflowId
     creator: Address
@@ -82,21 +82,21 @@ class _Start:
 
 @dataclass(slots=True)
 class Streams:
-    """One node's. Owned by the event loop."""
+    """The latest value of each stream on this node. Use it only from the event loop."""
 
     chain: Chain
     number_of: NumberOf | None
-    """The number of an execution; None: nobody can tell, and no value can be proven."""
+    """Reads an execution's sequence number. If None, no proofs can be built and no values are published."""
     latest: BoundedCache[StreamKey, Streamed] = field(default_factory=lambda: BoundedCache(MAX_STREAMS))
     closed: bool = False
-    """The node stops: whoever waits should go."""
+    """True once the node is shutting down and subscribers should exit."""
     certified: Signal[[StreamKey, Streamed]] = field(default_factory=Signal)
     """Emitted for each new value."""
     _starts: BoundedCache[ExecutionId, _Start] = field(default_factory=lambda: BoundedCache(MAX_STREAMS))
     _waiting: dict[StreamKey, set[asyncio.Future[None]]] = field(default_factory=dict)
 
     async def publish(self, terms: AttemptTerms, decision: Decision) -> None:
-        """A value has its quorum. Until the chain answers for its execution's start, values are left out."""
+        """Build the proof for a certified value and publish it. The value is skipped if a required chain read fails."""
         if self.number_of is None or terms.phase.dependencies:
             return
         try:
@@ -133,7 +133,7 @@ class Streams:
             self.certified.emit(key, new)
 
     def find(self, workflow_id: WorkflowId, phase: str | None, payload: bytes) -> StreamKey | None:
-        """The stream of this workflow's phase, else of its first one that has values; None: there is none."""
+        """Return the stream for the named phase, or for the first phase with values. Return None if there is none."""
         found = [
             key
             for key, one in self.latest.items()
@@ -142,7 +142,7 @@ class Streams:
         return min(found, default=None)
 
     async def after(self, key: StreamKey, time: int) -> Streamed | None:
-        """The first value that is newer than this, as soon as there is one; None once the node stops."""
+        """Wait for a value newer than `time` and return it, or return None when the node stops."""
         while not self.closed:
             latest = self.latest.get(key)
             if latest is not None and latest.time > time:
@@ -160,11 +160,11 @@ class Streams:
 
     @property
     def watchers(self) -> int:
-        """How many wait."""
+        """The number of subscribers waiting for a value."""
         return sum(map(len, self._waiting.values()))
 
     def close(self) -> None:
-        """Send everybody away."""
+        """Mark the streams as closed and wake all subscribers."""
         self.closed = True
         for key in tuple(self._waiting):
             self._tell(key)
@@ -180,7 +180,7 @@ class Streams:
             view = await self.chain.execution(execution_id)
             workflow = None if view is None else await self.chain.workflow(view.workflow_id)
             if view is None or workflow is None:
-                raise ChainError(Reason.UNKNOWN_EXECUTION, "A reorg has removed it.")
+                raise ChainError(Reason.UNKNOWN_EXECUTION, "A reorg removed the execution.")
             self._starts[execution_id] = _Start(
                 view.workflow_id, workflow.creator, workflow.version, number, view.initiator
             )

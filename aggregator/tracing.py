@@ -1,6 +1,4 @@
-"""What an aggregator tells of its work, if anybody is told: a span for each phase attempt or task, from the moment when
-its event was seen until the chain has closed it, with one for each step on the way.
-"""
+"""Tracing for the aggregator: one span per phase attempt or task, with a child span for each step."""
 
 from collections.abc import Awaitable, Callable
 from contextlib import AbstractContextManager
@@ -23,8 +21,9 @@ from messages.types import (
 )
 
 MAX_STEPS = 4_096
-"""Spans of one attempt: enough for 168 ticks of a few operators. Collectors refuse traces without end, and operators
-could say the same for ever."""
+"""Maximum spans per attempt, enough for 168 ticks with a few operators. Collectors reject unbounded traces, and
+operators can repeat messages indefinitely.
+"""
 
 T = TypeVar("T")
 Published = PhaseRequest | Proposal | SeriesProposal | TickCertificate
@@ -32,12 +31,12 @@ Published = PhaseRequest | Proposal | SeriesProposal | TickCertificate
 
 @dataclass(slots=True)
 class AggregatorSpans:
-    """The spans that one aggregator tells."""
+    """Creates the root span of each phase attempt or task."""
 
     tracer: Tracer = NOBODY
 
     def begin(self, slot: ObservationSlot) -> "AttemptSpans":
-        """A phase attempt or task, whose event was seen just now."""
+        """Start the trace of a phase attempt or task. It records nothing if the execution is not sampled."""
         if not self.tracer.follows(slot.execution_id):
             return AttemptSpans()
         name = "task" if slot.kind is ContractKind.TASK else f"phase {slot.phase_index}"
@@ -50,25 +49,25 @@ class AttemptSpans:
 
     tracer: Tracer = NOBODY
     whole: Span | None = None
-    """None: this one is not told of."""
+    """The attempt's root span, or None if the attempt is not traced."""
     _steps: int = 0
     _asked: dict[tuple[type[Published], Tick, Round], Span] = field(default_factory=dict)
-    """What was first published of each kind: what is asked again belongs to the same step."""
+    """The span of the first publication per message type, tick and round. Retries reuse it."""
 
     def end(self, is_decided: bool) -> None:
-        """The chain has closed it, or this node lets go of it."""
+        """End and export the root span when the session closes."""
         if self.whole is not None:
             self.whole.attributes = {**self.whole.attributes, "hourglass.decided": is_decided}
             self.tracer.tell(self.whole)
 
     def step(self, name: str) -> AbstractContextManager[None]:
-        """Around one step."""
+        """Return a context manager that traces one step."""
         return step(self.tracer, self._next(name))
 
     def publishing(
         self, message: Published, publish: Callable[[str | None], Awaitable[None]]
     ) -> Awaitable[None]:
-        """Publish a message, with the `traceparent` that it belongs to."""
+        """Publish a message, passing the `traceparent` of its span."""
         return publish(None) if self.whole is None else self._publishing(message, publish)
 
     async def _publishing(self, message: Published, publish: Callable[[str | None], Awaitable[None]]) -> None:
@@ -83,7 +82,7 @@ class AttemptSpans:
             await publish(None if belongs_to is None else belongs_to.context.traceparent)
 
     def certifying(self, slot: Slot, certify: Callable[[], Awaitable[T]]) -> Awaitable[T]:
-        """Make a certificate, which begins when enough stake has signed."""
+        """Run `certify` in a span, and also record a span for the time from the request to quorum."""
         return certify() if self.whole is None else self._certifying(slot, certify)
 
     async def _certifying(self, slot: Slot, certify: Callable[[], Awaitable[T]]) -> T:
@@ -96,7 +95,7 @@ class AttemptSpans:
             return await certify()
 
     def sending(self, send: Callable[[Call], Awaitable[Receipt]], call: Call) -> Awaitable[Receipt]:
-        """Send a transaction; the step ends when it is mined."""
+        """Send a transaction in a span that ends when the transaction is mined."""
         return send(call) if self.whole is None else self._sending(send, call)
 
     async def _sending(self, send: Callable[[Call], Awaitable[Receipt]], call: Call) -> Receipt:
@@ -108,7 +107,7 @@ class AttemptSpans:
             return receipt
 
     def heard(self, answer: Observation | Attestation | Refusal, traceparent: str | None) -> None:
-        """An answer has come. Agents say where it belongs if they tell of it, and tell of each once."""
+        """Record a response's arrival under the agent's span. Responses without a valid `traceparent` are skipped."""
         if self.whole is None:
             return
         parent = SpanContext.of_peer(traceparent, answer.slot.execution_id)
@@ -120,7 +119,7 @@ class AttemptSpans:
             self.tracer.tell(span)
 
     def _next(self, name: str, slot: ObservationSlot | Slot | None = None) -> Span | None:
-        """One more step, unless nobody is told or enough was said. `slot`: a tick's, where it is about one."""
+        """Create a child span, or return None if tracing is off or `MAX_STEPS` is reached. `slot` sets its attributes."""
         if self.whole is None or self._steps >= MAX_STEPS:
             return None
         self._steps += 1

@@ -1,6 +1,6 @@
-"""The web console: pages about executions and operators, served beside the status API, read-only.
+"""The read-only web console, which shows executions and operators and is served alongside the status API.
 
-`routes.py` serves, `access.py` lets in, and `node_data.py` is all that they see of
-the node. What a page says is worked out by pure code, one file a page; how it looks is in `templates/` and `assets/`.
-No page asks any other host for anything. Nothing here is needed by the aggregator's work, and nothing here changes it.
+`routes.py` has the HTTP routes, `access.py` the authentication, and `node_data.py` the console's view of the node. Each
+page has a module that computes its content without I/O; markup and styles are in `templates/` and `assets/`. Pages load
+nothing from other hosts. The aggregator does not depend on the console, and the console cannot change its state.
 """

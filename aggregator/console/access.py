@@ -1,12 +1,11 @@
-"""The console admits visitors, and limits what its pages may load. Pure but for the clock.
+"""Authentication and security headers for the web console.
 
-Everybody on this machine may see it, and everybody with the token.
+If a token is configured, every request needs it, either in an `Authorization: Bearer …` header or through the login
+form, which sets a cookie. The cookie holds an expiry time and an HMAC keyed with the token, so changing the token ends
+all sessions.
 
-The token comes in the header `Authorization: Bearer …`, or once in the login form, which answers with a cookie. The
-cookie holds a time and a proof made with the token. So it expires, and a new token ends all sessions.
-
-Without a token, only requests to this machine's own names are answered. That stops a foreign website whose name was
-pointed at 127.0.0.1 (DNS rebinding), and visitors through a local proxy, if the proxy adds the usual headers.
+Without a token, the console accepts only requests that come from a loopback address and have a loopback `Host` header.
+That blocks DNS rebinding, and also requests through a local proxy if the proxy adds the usual forwarding headers.
 """
 
 import hmac
@@ -34,49 +33,49 @@ HEADERS = {
     "Cross-Origin-Resource-Policy": "same-origin",
     "Cache-Control": "no-store",
 }
-"""What browsers may load into a page, and do with it."""
+"""Security headers that restrict what browsers may load into a console page and do with it."""
 MIN_TOKEN = 16
-"""Characters; that many cannot be guessed over a network."""
+"""Minimum token length in characters, long enough to resist guessing over a network."""
 COOKIE = "hourglass-console"
-"""How its name begins."""
+"""Prefix of the session cookie's name."""
 SESSION_S = 12 * 3_600
-"""A working day."""
+"""Lifetime of a login session: 12 hours."""
 BEARER = "Bearer "
 PASSED_ON = ("Forwarded", "X-Forwarded-For", "X-Real-IP", "Via")
-"""Headers that proxies add to requests, which they send under this machine's own name."""
+"""Headers that reveal a proxied request, which would otherwise look local."""
 
 
 class Admission(Enum):
-    """How a request is answered."""
+    """The access control decision for a request."""
 
     ALLOWED = "allowed"
     NEEDS_TOKEN = "needs the token"
     LOCAL_ONLY = "local only"
-    """There is no token, and the request comes from elsewhere."""
+    """Denied, because no token is configured and the request is not local."""
 
 
 @dataclass(frozen=True, slots=True)
 class ConsoleAccess:
-    """`token`: None if there is none. It never shows in repr or logs."""
+    """Access control for the console. `token` is None if not configured, and never appears in repr or logs."""
 
     token: bytes | None = None
 
     @classmethod
     def read(cls, file: Path | None) -> "ConsoleAccess":
-        """Raises ConfigError(KEY_UNUSABLE) for a file without a usable token."""
+        """Load the token from `file`. Raises ConfigError(KEY_UNUSABLE) if the file has no usable token."""
         if file is None:
             return cls()
         token = read_open(file).encode()
         if len(token) < MIN_TOKEN:
             raise ConfigError(
                 Reason.KEY_UNUSABLE,
-                f"`console.token_file`: {file} has fewer than {MIN_TOKEN} characters. Make one with "
+                f"`console.token_file`: {file} has fewer than {MIN_TOKEN} characters. Generate a token with "
                 f"`openssl rand -hex 32 > {file}`.",
             )
         return cls(token)
 
     def judge(self, headers: Mapping[str, str], cookie: str, peer: str | None) -> Admission:
-        """`peer`: the address that the request comes from."""
+        """Decide whether to admit a request, given its headers, session cookie and remote address (`peer`)."""
         if self.token is None:
             is_direct = not any(name in headers for name in PASSED_ON)
             is_local = is_direct and _is_local(headers.get("Host", ""), peer)
@@ -88,15 +87,15 @@ class ConsoleAccess:
 
     @property
     def cookie(self) -> str:
-        """Its name, which differs by token: browsers send a host's cookies to each of its ports."""
+        """The session cookie's name. It depends on the token, because browsers share a host's cookies across ports."""
         return f"{COOKIE}-{self._proof('')[:8]}"
 
     def is_token(self, shown: str) -> bool:
-        """In constant time."""
+        """Compare `presented` with the token in constant time."""
         return self.token is not None and hmac.compare_digest(_bytes(shown.strip()), self.token)
 
     def session(self) -> str:
-        """The cookie of a visitor that has entered the token."""
+        """Return a new session cookie value for a user who has entered the token."""
         ends = str(int(time.time()) + SESSION_S)
         return f"{ends}.{self._proof(ends)}"
 
@@ -113,7 +112,7 @@ class ConsoleAccess:
 
 
 def _bytes(shown: str) -> bytes:
-    """Also of what is not valid text."""
+    """Encode a string as UTF-8, including surrogate escapes from invalid input."""
     return shown.encode("utf-8", "surrogateescape")
 
 

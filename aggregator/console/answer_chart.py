@@ -1,6 +1,6 @@
-"""A chart of one slot's answers over time: a row for each operator, and the stake behind each result. Pure.
+"""Builds the timeline chart of a slot's responses: one row per operator, and the stake behind each result.
 
-Positions are parts of the whole, 0 to 1, so the chart fits any screen and its text keeps its size.
+Positions are fractions from 0 to 1, so the chart scales to any screen without scaling its text.
 """
 
 from collections.abc import Iterable, Mapping
@@ -20,51 +20,51 @@ SCALES_S = (
     *(0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1, 2, 5, 10, 15, 30),
     *(60, 120, 300, 600, 1_800, 3_600, 7_200, 21_600, 86_400),
 )
-"""Seconds between two labels of the time axis."""
+"""Candidate intervals, in seconds, between labels on the time axis."""
 MAX_LABELS = 6
 MAX_ROWS = 100
-"""The operators with the most stake are drawn."""
+"""Maximum number of operator rows. The operators with the most stake are drawn."""
 MARGIN = 1.08
-"""The axis is this much longer than the latest answer took."""
+"""Ratio of the axis length to the time of the latest response."""
 SHORTEST_S = 0.05
 NARROWEST = 1 / 500
-"""A share of the axis. Stake that comes closer together is one step: a thousand operators may sign at once."""
+"""Minimum step width as a fraction of the axis. Closer responses are merged, as 1,000 operators may sign at once."""
 STEPS = ("quorum", "certified")
-"""Steps of the attempt that are drawn as lines. Those after them depend on the chain, not on operators."""
+"""The attempt steps drawn as vertical lines. Later steps depend on the chain rather than on operators."""
 
 
 @dataclass(frozen=True, slots=True)
 class AnswerMark:
-    """One answer in an operator's row."""
+    """A marker for one response in an operator's row."""
 
     x: float
     said: Said
     result: int | None
-    """Number of the signed result, from 0; None if it signed none of those shown."""
+    """Zero-based index of the signed result, or None if the response signs none of the results shown."""
     words: str
 
 
 @dataclass(frozen=True, slots=True)
 class OperatorRow:
-    """One operator."""
+    """The chart row of one operator."""
 
     operator: str
     name: str
     share: float
     answers: tuple[AnswerMark, ...]
     observed: str
-    """The value that it observed; empty if there is none."""
+    """The value that the operator observed, or an empty string."""
     signed: bool
     reason: str
-    """Why its answer is missing or does not count; empty if it counts."""
+    """Why the operator's response is missing or was rejected. Empty if the response counts."""
     advice: str
     detail: str
-    """The operator's own words about the reason."""
+    """The free-text detail that accompanies the reason."""
 
 
 @dataclass(frozen=True, slots=True)
 class StakeStep:
-    """From `x` until `until`, the stake behind a result is `high`; before, it was `low`."""
+    """One step of the stake curve: at `x` the stake share rises from `low` to `high`, and holds until `until`."""
 
     x: float
     until: float
@@ -87,31 +87,31 @@ class AnswerChart:
     scale: tuple[Label, ...]
     steps: tuple[Label, ...]
     stake: tuple[tuple[StakeStep, ...], ...]
-    """One for each result."""
+    """The stake curve of each result."""
     observed: tuple[StakeStep, ...]
-    """The stake that has observed; empty in phases without observations."""
+    """The stake curve of observations. Empty for phases without observations."""
     rows: tuple[OperatorRow, ...]
-    """The operators with the most stake, and all whose answer is missing or does not count; `shown` are drawn."""
+    """The operators with the most stake, plus all with a missing or rejected response. Only `shown` are drawn."""
     operators: int
-    """How many there are."""
+    """The total number of operators."""
     is_waiting: bool
-    """Nothing is decided yet, so the axis grows."""
+    """True while the attempt is undecided, so that the time axis keeps growing."""
 
     @property
     def shown(self) -> tuple[OperatorRow, ...]:
-        """In the table's order, or by stake if they are too many."""
+        """The rows to draw: all in table order, or the `MAX_ROWS` with the most stake for a large operator set."""
         if self.operators <= MAX_ROWS:
             return self.rows
         return tuple(sorted(self.rows, key=lambda row: -row.share)[:MAX_ROWS])
 
 
 def chart_of(phase: Snapshot, known: CountedAnswers, names: OperatorNames) -> AnswerChart:
-    """The chart is about the slot that is being worked, as `known` is."""
+    """Build the chart for the attempt's current slot, whose tallied responses are in `counted`."""
     told = [one for one in phase["answers"] if one["tick"] == phase["tick"]]
-    # Where there are ticks, the steps are those of the first one.
+    # In a CONTINUOUS phase the recorded steps belong to the first tick, so omit them.
     steps = phase["journey"] if phase["ticks"] is None else {}
     steps = [(steps[step], step) for step in STEPS if step in steps]
-    # A tick and a series begin long after the phase was opened: with their first answer.
+    # A tick or series starts long after the phase opened, so start the axis at its first response.
     began = 0.0 if phase["ticks"] is None else min((one["at_s"] for one in told), default=0.0)
     latest = max([one["at_s"] for one in told] + [at for at, _ in steps], default=began)
     waited_s = phase["open_s"] if phase["is_waiting"] and phase["ticks"] is None else 0.0
@@ -124,9 +124,9 @@ def chart_of(phase: Snapshot, known: CountedAnswers, names: OperatorNames) -> An
     heaviest = sorted(known.weights, key=lambda who: -known.part(known.weights[who]))[:MAX_ROWS]
     marks: dict[Address, list[AnswerMark]] = {who: [] for who in heaviest}
     seen: dict[Address, float] = {}
-    # Signers without a known time count from the beginning.
+    # Signers with no recorded time are counted from the start.
     signed = [dict.fromkeys(signers, 0.0) for signers in known.results.values()]
-    # The latest first, so that each operator's first answer remains.
+    # Iterate newest first, so that each operator's earliest response is the one that remains.
     for one in reversed(told):
         who, x, said = Address.parse(one["operator"]), position(one["at_s"]), Said(one["said"])
         number = numbers.get((one["about"], one["round"])) if said is Said.SIGNED else None
@@ -165,7 +165,7 @@ def _words(answer: Mapping[str, Any], number: int | None, began: float) -> str:
 
 
 def _stake(known: CountedAnswers, since: Mapping[Address, float]) -> tuple[StakeStep, ...]:
-    """`since`: from when on each operator's stake counts."""
+    """Build a stake curve. `since` gives the axis position from which each operator's stake counts."""
     ordered = sorted(since, key=lambda who: since[who])
     together = [list(whom) for _, whom in groupby(ordered, lambda who: since[who] // NARROWEST)]
     begins = [since[whom[0]] for whom in together]

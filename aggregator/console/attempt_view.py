@@ -1,7 +1,7 @@
-"""One phase attempt as a page shows it: the results, who signed which, and why other answers do not count. Pure.
+"""The view model of one phase attempt: its results, their signers, and why other responses were rejected.
 
-It is made of what the status API tells (`aggregator/attempt/snapshot.py`), so programs can read everything that a page
-shows.
+It is built from status API data (`aggregator/attempt/snapshot.py`), so everything on the page is also available to
+programs.
 """
 
 from collections.abc import Mapping, Sequence
@@ -15,19 +15,19 @@ from hourglass.records.result_text import MAX_CHARACTERS, Reading, alike, cut, r
 from hourglass.records.status_answers import CountedAnswers, Snapshot, counted, raw
 
 MAX_NAMES = 12
-"""In one sentence."""
+"""Maximum number of operators named in one sentence."""
 MAX_AT_ONCE = 400
-"""Characters. Of longer values, a page shows only the part around a difference."""
+"""Maximum characters of a value shown in full. For longer values, only the part around a difference is shown."""
 AROUND = 100
-"""Characters on each side of that difference."""
+"""Characters of context shown on each side of a difference."""
 PER_CENT = 100
 SHOWN_OTHERWISE = ("operators", "answers", "ticks")
-"""Parts of an attempt's status that may hold thousands of answers. The view has what it needs of them."""
+"""Status keys left out of the view, because they can hold thousands of responses and are shown in other forms."""
 
 
 @dataclass(frozen=True, slots=True)
 class Piece:
-    """A part of a value's text."""
+    """A segment of a value's text, and whether it differs from the leading result."""
 
     text: str
     differs: bool
@@ -41,7 +41,7 @@ class ResultView:
     signed: SignedResult
     form: str
     pieces: tuple[Piece, ...]
-    """Its value; parts that differ from the leading result are marked."""
+    """The value's text, with the segments that differ from the leading result marked."""
     distance: str
     share: float
     signers: tuple[str, ...]
@@ -49,31 +49,31 @@ class ResultView:
 
 @dataclass(frozen=True, slots=True)
 class TickView:
-    """A tick of a CONTINUOUS phase that is over."""
+    """A finished tick of a CONTINUOUS phase."""
 
     number: int
     value: Reading | None
-    """None: it was missed."""
+    """The certified value, or None if the tick was missed."""
     share: float
 
 
 @dataclass(frozen=True, slots=True)
 class AttemptView:
-    """One attempt."""
+    """The data that the template needs to render one phase attempt."""
 
     told: Snapshot
-    """The data of the status API, without `SHOWN_OTHERWISE`."""
+    """The attempt's status API data, without the keys in `SHOWN_OTHERWISE`."""
     is_decided: bool
     results: tuple[ResultView, ...]
-    """The leading one first."""
+    """The signed results, with the leading result first."""
     chart: AnswerChart
     ticks: tuple[TickView, ...]
     scheduled: int
-    """How many ticks there will be at most; 0 in phases without ticks."""
+    """The maximum number of ticks, or 0 for a phase without ticks."""
 
     @property
     def threshold(self) -> float:
-        """The share of stake that must sign one result; 0: any stake is enough."""
+        """The share of stake that must sign one result. 0 means that any stake suffices."""
         share: int = self.told["threshold_bps"]
         return share / FULL_BPS
 
@@ -84,22 +84,22 @@ class AttemptView:
 
     @property
     def is_contested(self) -> bool:
-        """Have operators signed different results?"""
+        """True if operators have signed different results."""
         return len({one.signed.result for one in self.results}) > 1
 
     @property
     def missing(self) -> tuple[str, ...]:
-        """A sentence for each reason why stake is missing, the one with the most stake first."""
+        """One sentence per reason for missing stake, in descending order of stake."""
         grouped: dict[str, list[OperatorRow]] = {}
         for row in self.chart.rows:
             if row.reason or not row.signed:
-                grouped.setdefault(row.reason or "No answer yet.", []).append(row)
+                grouped.setdefault(row.reason or "No response yet.", []).append(row)
         ordered = sorted(grouped.items(), key=lambda one: -sum(row.share for row in one[1]))
         return tuple(f"{_listed(rows)}: {reason}" for reason, rows in ordered)
 
 
 def _listed(rows: Sequence[OperatorRow]) -> str:
-    """Those with the most stake by name."""
+    """Format operators as a list, naming those with the most stake and summarizing the rest."""
     ordered = sorted(rows, key=lambda row: -row.share)
     names = [f"{row.name} ({percent(row.share)})" for row in ordered[:MAX_NAMES]]
     if len(rows) > MAX_NAMES:
@@ -109,7 +109,7 @@ def _listed(rows: Sequence[OperatorRow]) -> str:
 
 
 def attempt_view(told: Snapshot, names: OperatorNames) -> AttemptView:
-    """`told`: as `GET /executions/{id}` has it."""
+    """Build the view of an attempt from its entry in `GET /executions/{id}`."""
     known = counted(told)
     readings = [read(one.result, of_tick=bool(told["tick"])) for one in known.results]
     results = [
@@ -143,11 +143,11 @@ def _tick(tick: Mapping[str, Any], known: CountedAnswers) -> TickView:
     )
 
 
-# ── Where two results differ ──────────────────────────────────────────────────────────────────────────
+# ── Differences between results ──
 
 
 def compared(value: Reading, with_: Reading) -> tuple[Piece, ...]:
-    """A value's text in parts; those that differ from `with_` are marked."""
+    """Split a value's text into segments, marking the one that differs from `reference`."""
     one, other = value.whole, with_.whole
     if one == other:
         return (Piece(value.text, False),)
@@ -162,7 +162,7 @@ def compared(value: Reading, with_: Reading) -> tuple[Piece, ...]:
 
 
 def distance(value: Reading, from_: Reading) -> str:
-    """Between two different numbers, as “−3 (−0.06 %)”; otherwise empty."""
+    """Format the difference between two numeric values, as in “−3 (−0.06 %)”. Empty if equal or not numeric."""
     if value.number is None or from_.number is None or value.number == from_.number:
         return ""
     apart = value.number - from_.number

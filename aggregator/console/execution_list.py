@@ -1,4 +1,4 @@
-"""The list of executions: searched, filtered, one page at a time, newest first. Pure."""
+"""Searches, filters and paginates the console's list of executions, newest first."""
 
 from collections import Counter
 from collections.abc import Mapping
@@ -22,17 +22,17 @@ FILTERS = {
 
 @dataclass(frozen=True, slots=True)
 class Search:
-    """What a visitor searches for."""
+    """The search query, state filter and page number of a request."""
 
     query: str = ""
-    """Part of a workflow's name or of a payload's text, or the beginning of an id or address."""
+    """A substring of a workflow name or payload, or a prefix of an ID or address."""
     state: str = ""
-    """One of `FILTERS`; empty: any."""
+    """A key of `FILTERS`, or empty to match any state."""
     page: int = 1
 
     @classmethod
     def parse(cls, asked: Mapping[str, str]) -> "Search":
-        """From a URL's parameters; invalid ones are ignored."""
+        """Parse URL query parameters, ignoring invalid values."""
         page = asked.get("page", "1")
         number = int(page) if page.isascii() and page.isdigit() and len(page) < 9 else 1
         state = asked.get("state", "")
@@ -41,25 +41,25 @@ class Search:
 
 @dataclass(frozen=True, slots=True)
 class ExecutionList:
-    """One page of what was found."""
+    """One page of search results."""
 
     search: Search
     executions: tuple[ExecutionState, ...]
     count: int
-    """On all pages."""
+    """The number of matches on all pages."""
     total: int
-    """The count in the whole node."""
+    """The total number of executions that the node knows."""
     by_state: Mapping[str, int]
-    """How many were found in each state."""
+    """The number of query matches in each state."""
 
     @property
     def pages(self) -> int:
-        """At least one."""
+        """The number of pages, at least 1."""
         return max(1, -(-self.count // PAGE))
 
 
 def find(history: History, search: Search) -> ExecutionList:
-    """The newest executions that match."""
+    """Return the requested page of matching executions, newest first."""
     everything = history.executions
     matching = [
         one for one in everything.values() if not search.query or _matches(one, search.query, history.names)

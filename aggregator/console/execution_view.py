@@ -1,6 +1,7 @@
-"""The page of an execution or a plain task: what the chain says of each phase, and the answers to each attempt. Pure.
+"""The view model of an execution or TaskMailbox task: each phase's on-chain state and each attempt's responses.
 
-The chain's part is always there. This aggregator forgets answers when it restarts, and the oldest ones first.
+On-chain state is always available. Responses are held in memory only, so they are lost on restart and the oldest are
+evicted.
 """
 
 from collections.abc import Mapping, Sequence
@@ -32,30 +33,30 @@ TAKES_RESULT = [PHASES[status] for status in OPEN]
 
 @dataclass(frozen=True, slots=True)
 class PhaseSection:
-    """One phase."""
+    """The section of the execution page that shows one phase."""
 
     index: int
     name: str
     state: ShownState
     terms: tuple[str, ...]
-    """Its type and operator set, and how much stake it needs by when."""
+    """Labels for the phase's type, operator set, threshold and timeout."""
     attempts: tuple[AttemptView, ...]
-    """Those that the aggregator remembers, the latest first."""
+    """The attempts that the aggregator still has in memory, latest first."""
     result: Reading | None = None
     bars: tuple[Bar, ...] = ()
     deadline: ChainTime | None = None
-    """While it waits for a result."""
+    """The deadline, while the phase is waiting for a result."""
     obstacle: Reason | None = None
-    """Why it could not start."""
+    """The reason why the phase could not start, if it failed to."""
     notes: tuple[str, ...] = ()
     """Sentences that extensions add."""
     approvals: tuple[str, ...] = ()
-    """Who has approved, and who has not, while it waits for that."""
+    """Sentences that list who has and has not approved, while the phase waits for approvals."""
 
 
 @dataclass(frozen=True, slots=True)
 class ExecutionPage:
-    """An execution, or a plain task, of which the chain's part is not here."""
+    """The data for the page of an execution or TaskMailbox task. A task has no `execution` or `graph`."""
 
     execution_id: ExecutionId
     name: str
@@ -66,12 +67,12 @@ class ExecutionPage:
     started: ChainTime | None = None
     ended: ChainTime | None = None
     length: str = ""
-    """From its start to its end, or to now."""
+    """The formatted duration from the execution's start to its end, or to now if it is still running."""
     graph: PhaseGraph | None = None
 
     @property
     def failed(self) -> tuple[PhaseSection, ...]:
-        """The phases that explain its failure."""
+        """The phases that failed or timed out."""
         return tuple(phase for phase in self.phases if phase.state.icon is Icon.FAILED)
 
 
@@ -87,8 +88,11 @@ def execution_page(
     now: ChainTime,
     names: OperatorNames,
 ) -> ExecutionPage:
-    """`definition`: None if the chain did not answer in time. `told`: as `GET /executions/{id}` has it; its
-    phases are `remembered`."""
+    """Build the page of an execution.
+
+    `definition` is None if the chain read timed out. `status` is the response of `GET /executions/{id}`, and
+    `remembered` holds the views of its attempts.
+    """
     started, ended = span_of(events, times)
     as_of = now if ended is None else ended
     known = by_phase(one.told for one in remembered)
@@ -141,19 +145,19 @@ def execution_page(
 def states_of(
     execution: ExecutionState, definition: WorkflowDefinition | None, as_of: ChainTime
 ) -> tuple[ShownState, ...]:
-    """Every phase's; without the definition, of those that have begun."""
+    """Return the display state of every phase. Without the definition, stop at the last phase that has started."""
     size = len(definition.phases) if definition else max(execution.phases, default=-1) + 1
     return tuple(state_of(execution, PhaseIndex(index), as_of) for index in range(size))
 
 
 def _with_progress(state: ShownState, known: Snapshot | None) -> ShownState:
-    """The state, unless this aggregator knows more than the chain tells yet."""
+    """Return the on-chain state, or a more advanced one if this aggregator has progress that is not mined yet."""
     told = progress(known) if known is not None and state.icon in (Icon.WAITING, Icon.RUNNING) else ""
     return ShownState(Icon.RUNNING, told[0].upper() + told[1:]) if told else state
 
 
 def span_of(events: Events, times: Times) -> tuple[ChainTime | None, ChainTime | None]:
-    """When an execution started and ended, by its blocks. None: not yet, or that block's time is not known."""
+    """Return an execution's start and end timestamps. Each is None if it has not happened or is unknown."""
     if not events:
         return None, None
     last_block, last = events[-1]
@@ -168,18 +172,18 @@ def _terms(phase: PhaseDefinition) -> tuple[str, ...]:
     )
 
 
-# ── Plain tasks ───────────────────────────────────────────────────────────────────────────────────────
+# ── TaskMailbox tasks ──
 
 
 def task_state(is_decided: bool, deadline: ChainTime, now: ChainTime) -> ShownState:
-    """A task as this aggregator sees it, without asking the mailbox."""
+    """Return a task's display state from this aggregator's own data, without querying the mailbox."""
     if is_decided:
         return PHASES[PhaseStatus.COMPLETED]
     return PHASES[PhaseStatus.TIMED_OUT if now > deadline else PhaseStatus.ACTIVE]
 
 
 def task_page(task: ExecutionId, attempts: Sequence[AttemptView], now: ChainTime) -> ExecutionPage:
-    """A task is worked as one phase. `attempts`: at least one."""
+    """Build the page of a task, shown as a single phase. `attempts` must not be empty."""
     latest = attempts[-1].told
     state = task_state(latest["decided"] is not None, latest["deadline"], now)
     phase = PhaseSection(
@@ -191,4 +195,4 @@ def task_page(task: ExecutionId, attempts: Sequence[AttemptView], now: ChainTime
         result=read(raw(latest["result"])) if latest["result"] else None,
         deadline=latest["deadline"] if state.icon is Icon.RUNNING else None,
     )
-    return ExecutionPage(task, "Plain task", state, (phase,))
+    return ExecutionPage(task, "TaskMailbox task", state, (phase,))

@@ -1,4 +1,4 @@
-"""How pages write shares of stake, lengths of time, ids and operators' names. Pure."""
+"""Formats stake shares, durations, IDs, operator names and states for the console."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -11,29 +11,29 @@ from hourglass.workflow.identifiers import Address, ChainTime, PhaseIndex
 FULL_BPS = 10_000
 PER_CENT = 100
 SHOWN_DIGITS = 4
-"""Digits at either end of an address or an id."""
+"""Number of hexadecimal digits kept at each end of a shortened address or ID."""
 
 
 def percent(part: float) -> str:
-    """0.6667 as “66.67 %”, rounded down."""
+    """Format a fraction as a percentage, rounded down: 0.6667 becomes “66.67 %”."""
     hundredths = int(part * FULL_BPS + 1e-6)
     return f"{hundredths / PER_CENT:.2f}".rstrip("0").rstrip(".") + " %"
 
 
 def seconds(length_s: float) -> str:
-    """A duration: 0.31 s, 12.4 s, 3 min 20 s, 2 h 5 min."""
+    """Format a duration, for example 0.31 s, 12.4 s, 3 min 20 s or 2 h 5 min."""
     if length_s >= 60:
         return duration(round(length_s))
     return f"{length_s:.{1 if length_s >= 1 else 3}f}".rstrip("0").rstrip(".") + " s"
 
 
 def letter(number: int) -> str:
-    """A, B, …: names results, so that nobody has to tell them apart by colour."""
+    """Return the label A, B, … for a result index, so that results are distinguishable without color."""
     return chr(ord("A") + number) if number < 26 else f"#{number + 1}"
 
 
 def short(identifier: str) -> str:
-    """0x1932…19cb."""
+    """Shorten an address or ID to the form 0x1932…19cb."""
     if len(identifier) <= 2 + 2 * SHOWN_DIGITS:
         return identifier
     return f"{identifier[: 2 + SHOWN_DIGITS]}…{identifier[-SHOWN_DIGITS:]}"
@@ -41,20 +41,20 @@ def short(identifier: str) -> str:
 
 @dataclass(frozen=True, slots=True)
 class OperatorNames:
-    """Operators' names by address, as the settings give them."""
+    """The operators' display names by address, from the `console.names` setting."""
 
     given: Mapping[str, str]
 
     def shown(self, address: Address | str) -> str:
-        """The operator's name, else its shortened address."""
+        """Return the operator's display name, or its shortened address if it has none."""
         return self.given.get(str(address)) or short(str(address))
 
 
 class Icon(Enum):
-    """States differ by shape, and only then by colour."""
+    """The icon of a state. Icons differ in shape as well as color."""
 
     DONE = "done"
-    """A tick."""
+    """A check mark."""
     RUNNING = "running"
     """A ring with a dot."""
     WAITING = "waiting"
@@ -62,12 +62,12 @@ class Icon(Enum):
     FAILED = "failed"
     """A cross."""
     STOPPED = "stopped"
-    """A dash: neither a result nor a failure."""
+    """A dash, for a state that is neither a success nor a failure."""
 
 
 @dataclass(frozen=True, slots=True)
 class ShownState:
-    """A state as a page shows it."""
+    """The icon and label with which the console displays a state."""
 
     icon: Icon
     word: str
@@ -78,12 +78,12 @@ PHASES = {
     PhaseStatus.ACTIVE: ShownState(Icon.RUNNING, "Running"),
     PhaseStatus.COMPLETED: ShownState(Icon.DONE, "Completed"),
     PhaseStatus.FAILED: ShownState(Icon.FAILED, "Could not start"),
-    PhaseStatus.CONDITIONAL_WAITING: ShownState(Icon.RUNNING, "Waits for its trigger"),
+    PhaseStatus.CONDITIONAL_WAITING: ShownState(Icon.RUNNING, "Waiting for trigger"),
     PhaseStatus.TIMED_OUT: ShownState(Icon.FAILED, "Timed out"),
     PhaseStatus.SKIPPED: ShownState(Icon.STOPPED, "Skipped"),
 }
-CUT_SHORT = ShownState(Icon.STOPPED, "Cut short")
-"""A phase that was open when its execution ended for another reason."""
+CUT_SHORT = ShownState(Icon.STOPPED, "Interrupted")
+"""The display state of a phase that was still open when its execution ended."""
 EXECUTIONS = {
     ExecutionStatus.NONE: ShownState(Icon.WAITING, "Unknown"),
     ExecutionStatus.RUNNING: ShownState(Icon.RUNNING, "Running"),
@@ -94,7 +94,7 @@ EXECUTIONS = {
 
 
 def state_of(execution: ExecutionState, index: PhaseIndex, as_of: ChainTime) -> ShownState:
-    """A phase's state. `as_of`: when its execution ended, else now."""
+    """Return a phase's display state at `as_of`, which is the execution's end time or the current time."""
     status = status_at(execution.phase(index), as_of)
     is_over = execution.status is not ExecutionStatus.RUNNING
     return CUT_SHORT if is_over and status in OPEN else PHASES[status]

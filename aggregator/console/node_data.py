@@ -1,6 +1,6 @@
-"""What the console reads from its node, and the little that it asks the chain for.
+"""The console's read-only access to the node and to cached chain data.
 
-Pages never wait long for an endpoint. They leave out what does not come in time, and have it the next time.
+Chain reads have a short timeout. A page omits data that arrives late, and shows it on the next load.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -26,19 +26,19 @@ PATIENCE_S = 0.1
 
 
 class ConsoleNode(Protocol):
-    """The node."""
+    """The parts of the aggregator node that the console reads."""
 
     @property
     def head(self) -> Block | None:
-        """The newest block whose events it has read."""
+        """The latest block whose events the node has read."""
         ...
 
     def evidence(self) -> list[dict[str, Any]]:
-        """Pieces of evidence, as plain data."""
+        """Return the stored equivocation evidence as JSON-compatible data."""
         ...
 
     def execution_status(self, execution_id: ExecutionId) -> dict[str, Any]:
-        """One execution, as plain data; `phases` is an asynchronous iterator."""
+        """Return an execution's status as JSON-compatible data, with `phases` as an asynchronous iterator."""
         ...
 
     def result_states(self, execution_id: ExecutionId) -> Mapping[PhaseIndex, str]:
@@ -50,17 +50,17 @@ class ConsoleNode(Protocol):
         ...
 
     def over(self) -> Sequence[Worked]:
-        """Phase attempts and tasks that are over and remembered, oldest first."""
+        """Return the closed phase attempts and tasks that are still in memory, oldest first."""
         ...
 
     def plain_tasks(self) -> Sequence[Worked] | None:
-        """Tasks that are worked or remembered, oldest first; None where none are served."""
+        """Return the open and recent TaskMailbox tasks, oldest first, or None if the node serves no tasks."""
         ...
 
 
 @dataclass(frozen=True, slots=True)
 class ConsoleData:
-    """One node's."""
+    """The data sources from which console pages are built."""
 
     node: ConsoleNode
     source: PhaseSource
@@ -69,18 +69,18 @@ class ConsoleData:
 
     @property
     def history(self) -> History:
-        """Every execution."""
+        """The node's history of executions."""
         return self.source.history
 
     @property
     def now(self) -> ChainTime:
-        """The chain's time."""
+        """The timestamp of the head block, or 0 before the first block is read."""
         return ChainTime(0) if self.node.head is None else self.node.head.timestamp
 
     async def definitions(self, ids: Iterable[WorkflowId]) -> Mapping[WorkflowId, WorkflowDefinition]:
-        """Those that the chain gives in time."""
+        """Return the workflow definitions that are cached or can be read within the timeout."""
         return await self.source.definitions.look_up(ids, PATIENCE_S)
 
     async def times(self, blocks: Iterable[BlockNumber]) -> Mapping[BlockNumber, ChainTime]:
-        """The blocks' timestamps, if the chain gives them in time."""
+        """Return the block timestamps that are cached or can be read within the timeout."""
         return await self.source.times.look_up(blocks, PATIENCE_S)

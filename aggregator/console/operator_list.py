@@ -1,4 +1,4 @@
-"""How each operator has answered in the phases that this aggregator remembers: share, latency, evidence. Pure."""
+"""Computes each operator's participation, latency and equivocation count over this aggregator's recent phases."""
 
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
@@ -15,40 +15,40 @@ from hourglass.records.standings import Standing
 from hourglass.workflow.identifiers import Address, Tick
 
 MAX_LOOKED_AT = 8_000
-"""Answers, of all operators together. For very large sets fewer phases count."""
+"""Maximum operator responses evaluated in total. With very large operator sets, fewer phases are included."""
 SECOND_MS = 1_000
 PERCENTILES = {"median": MEDIAN, "p95": MOST, "p99": NEARLY_ALL}
 
 
 @dataclass(slots=True)
 class OperatorSummary:
-    """A row of the page."""
+    """One operator's row on the operators page."""
 
     address: Address
     name: str
     evidence: int
-    """Pieces of evidence that it signed two results in one slot."""
+    """The number of equivocations recorded against the operator."""
     sets: set[str] = field(default_factory=set)
     standings: list[tuple[Standing, str]] = field(default_factory=list)
-    """How it answered in each phase, oldest first, each with the phase's name."""
+    """The operator's participation outcome in each phase, with the phase's label, oldest first."""
     reasons: Counter[Reason] = field(default_factory=Counter)
-    """Why its answers were missing or did not count."""
+    """Counts of the reasons why the operator's responses were missing or rejected."""
     latencies_ms: list[int] = field(default_factory=list)
-    """From request to signature, but for phases that waited for a condition."""
+    """Times from request to signature, excluding phases that waited for a condition."""
 
     @property
     def asked(self) -> int:
-        """How many phases it was asked to work."""
+        """The number of phases that the operator was expected to sign."""
         return len(self.standings)
 
     @property
     def signed(self) -> int:
-        """How many of them it signed, late or not."""
+        """The number of phases that the operator signed, including late signatures."""
         return sum(one in (Standing.IN_TIME, Standing.LATE) for one, _ in self.standings)
 
     @property
     def latency(self) -> Mapping[str, str]:
-        """`PERCENTILES`; empty if none is known."""
+        """The formatted latency at each of `PERCENTILES`, or an empty mapping without samples."""
         values = {name: percentile(self.latencies_ms, percent) for name, percent in PERCENTILES.items()}
         return {name: seconds(value / SECOND_MS) for name, value in values.items() if value is not None}
 
@@ -56,9 +56,10 @@ class OperatorSummary:
 def operators_of(
     over: Sequence[Worked], evidence: Sequence[Mapping[str, Any]], names: OperatorNames
 ) -> Iterator[list[OperatorSummary]]:
-    """The operators, by phases that are over and were signed: others say nothing about a single operator.
+    """Summarize operators over the closed phases that had at least one signature.
 
-    The last list is whole. The others are empty, one for each phase, since each may take some milliseconds.
+    The last list yielded is the result. An empty list is yielded after each phase, so that the caller can return
+    control to the event loop.
     """
     accused = Counter(one["operator"] for one in evidence)
     rows: dict[Address, OperatorSummary] = {}
@@ -74,7 +75,7 @@ def operators_of(
 
 
 def _latest(over: Sequence[Worked]) -> Sequence[Worked]:
-    """The phases that can be evaluated in a moment, oldest first."""
+    """Return the most recent signed phases that fit within `MAX_LOOKED_AT`, oldest first."""
     kept: list[Worked] = []
     left = MAX_LOOKED_AT
     for worked in reversed(over):
@@ -89,7 +90,7 @@ def _latest(over: Sequence[Worked]) -> Sequence[Worked]:
 def _take(worked: Worked, rows: Mapping[Address, OperatorSummary]) -> None:
     session, terms = worked.session, worked.session.terms
     latest, signers, asked_at = session.latest, session.signers(), worked.steps.at.get(Step.ASKED)
-    # Later ticks are not due when the phase is asked for.
+    # Measure only the first tick, since later ticks are not due at the time of the first request.
     asked_for = Tick(1) if terms.plan.ticks else WHOLE
     what = f"{terms.phase.name}, 0x{terms.slot.execution_id.hex()[:4]}…"
     for who in session.asked():
@@ -103,13 +104,13 @@ def _take(worked: Worked, rows: Mapping[Address, OperatorSummary]) -> None:
             for one, at in worked.answers.at.get(who, {}).items()
             if one.said is Said.SIGNED and one.tick == asked_for
         ]
-        # In phases that wait for a condition, the time says nothing about the operator.
+        # If a phase waits for a condition, the latency does not reflect the operator's speed.
         if signed and asked_at is not None and not terms.plan.gated:
             row.latencies_ms.append(round(max(0.0, min(signed) - asked_at) * SECOND_MS))
 
 
 def _standing(signed: bool, reason: Reason | None) -> Standing:
-    """The score of `hourglass operator score`, but by what this aggregator heard."""
+    """Classify participation as `hourglass operator score` does, but from the responses that this node received."""
     if signed:
         return Standing.LATE if reason is Reason.LATE else Standing.IN_TIME
     if reason in (Reason.OUTVOTED, Reason.CONFLICTING):

@@ -1,7 +1,7 @@
-"""The overview on an execution's page: its phases as a graph, and when each attempt ran. Pure.
+"""Builds the overview on an execution's page: the phase dependency graph and a Gantt chart of the attempts.
 
-Bars follow the chain's clock, which counts whole blocks. If an execution took only a few of them, this aggregator's own
-clock is used, provided that it remembers every attempt.
+The chart uses block timestamps. For a very short execution it uses this aggregator's clock instead, provided that all
+attempts are still in memory.
 """
 
 from collections.abc import Mapping, Sequence
@@ -29,7 +29,7 @@ Times = Mapping[BlockNumber, ChainTime]
 Events = Sequence[tuple[BlockNumber, ExecutionEvent]]
 
 COARSE_S = 10
-"""Shorter executions are timed by the aggregator's clock: block timestamps would say next to nothing."""
+"""Executions shorter than this are timed with the aggregator's clock, because block timestamps are too coarse."""
 ENDS: dict[type[Any], Icon] = {
     PhaseCompleted: Icon.DONE,
     PhaseTimedOut: Icon.FAILED,
@@ -37,19 +37,19 @@ ENDS: dict[type[Any], Icon] = {
     PhaseSkipped: Icon.STOPPED,
 }
 NODE_WIDTH, NODE_HEIGHT = 196, 50
-"""In pixels, as all sizes of the graph."""
+"""Size of a graph node in pixels."""
 MARGIN = 6
-"""Around the graph, for outlines and arrows."""
+"""Padding around the graph in pixels, for outlines and arrows."""
 MAX_DRAWN = 32
-"""Graphs that are kept: the largest takes 0.2 MB, and 30 ms to draw."""
+"""Number of graph layouts cached. The largest takes 0.2 MB and 30 ms to compute."""
 
 
-# ── When attempts ran ─────────────────────────────────────────────────────────────────────────────────
+# ── Gantt chart ──
 
 
 @dataclass(frozen=True, slots=True)
 class Bar:
-    """One attempt; `x` and `width` are parts of the whole."""
+    """The Gantt bar of one attempt. `x` and `width` are fractions of the chart's width."""
 
     x: float
     width: float
@@ -59,7 +59,7 @@ class Bar:
 
 @dataclass(frozen=True, slots=True)
 class BarChart:
-    """Every attempt, by phase."""
+    """The Gantt bars of all attempts by phase, and the formatted total duration."""
 
     bars: Mapping[int, tuple[Bar, ...]]
     length: str
@@ -85,8 +85,11 @@ def bars_of(
     remembered: Sequence[Mapping[str, Any]],
     icons: Sequence[Icon],
 ) -> BarChart:
-    """`as_of`: the execution's end, or now. `remembered`: attempts as the status API tells them. `icons`: the phases'
-    current ones, for attempts that have no end of their own."""
+    """Build the Gantt chart of an execution's attempts.
+
+    `as_of` is the execution's end time or the current time. `remembered` holds the attempts' status API data. `icons`
+    holds each phase's current icon, which is used for attempts that have no end event.
+    """
     found, spans = attempts_in(starmap(_Happened, events)), []
     for attempt in found:
         index, last = attempt.started.phase_index, attempt.last
@@ -97,7 +100,7 @@ def bars_of(
     ended = {(one.phase, one.attempt): one.icon for one in spans}
     begun = {(one.started.phase_index, one.started.attempt) for one in found}
     seen = {(one["phase"], one["attempt"]) for one in remembered}
-    # Beside them there may be phases that the chain has yet to start.
+    # The attempts in memory may also include speculative phases that have not started on-chain.
     if _length(spans) < COARSE_S and begun and begun <= seen:
         spans = [
             _Span(*slot, one["opened_at"], one["opened_at"] + one["open_s"], ended.get(slot, Icon.RUNNING))
@@ -108,7 +111,7 @@ def bars_of(
     bars: dict[int, list[Bar]] = {}
     for one in spans:
         took, after = seconds(one.end - one.start), seconds(one.start - began)
-        words = f"attempt {one.attempt}: {took}, from {after} after the start"
+        words = f"attempt {one.attempt}: took {took}, started at +{after}"
         whole = length_s or 1.0
         bar = Bar((one.start - began) / whole, (one.end - one.start) / whole, one.icon, words)
         bars.setdefault(one.phase, []).append(bar)
@@ -119,12 +122,12 @@ def _length(spans: Sequence[_Span]) -> float:
     return max(one.end for one in spans) - min(one.start for one in spans) if spans else 0.0
 
 
-# ── What depends on what ──────────────────────────────────────────────────────────────────────────────
+# ── Dependency graph ──
 
 
 @dataclass(frozen=True, slots=True)
 class PhaseGraph:
-    """Every phase, and the arrows between them as SVG paths, each with whether it leads to a fallback."""
+    """The laid-out phase graph: its nodes, and its edges as SVG paths with a flag for fallback edges."""
 
     nodes: tuple[tuple[DiagramNode, ShownState, Box], ...]
     arrows: tuple[tuple[str, bool], ...]
@@ -133,14 +136,14 @@ class PhaseGraph:
 
 
 def graph_of(definition: WorkflowDefinition, states: Sequence[ShownState]) -> PhaseGraph:
-    """`states`: each phase's."""
+    """Return the workflow's graph, with each phase's display state taken from `states`."""
     nodes, boxes, arrows, width, height = _drawn(definition)
     return PhaseGraph(tuple(zip(nodes, states, boxes, strict=True)), arrows, width, height)
 
 
 @lru_cache(MAX_DRAWN)
 def _drawn(definition: WorkflowDefinition) -> tuple[Any, ...]:
-    """All of a graph that stays the same while its phases are worked."""
+    """Compute the graph's layout, which does not depend on the phases' states and can be cached."""
     drawing = drawing_of(definition)
     layout = lay_out(drawing, [(NODE_WIDTH, NODE_HEIGHT)] * len(drawing.nodes))
     arrows = tuple((curve(points), edge.is_fallback) for edge, points in layout.routes)

@@ -1,4 +1,4 @@
-"""Puts each page together."""
+"""Loads the data for each console page and renders its template."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping, Sequence
@@ -51,17 +51,17 @@ class ConsolePage:
 
 @dataclass(frozen=True, slots=True)
 class Pages:
-    """Every page that shows something of the node."""
+    """Renders the console pages that show the node's data."""
 
     data: ConsoleData
     names: OperatorNames
     extension_pages: Sequence[ConsolePage] = ()
 
     async def executions(self, asked: Mapping[str, str]) -> BytesIO:
-        """The list that this search asks for."""
+        """Render the execution list for the given URL query parameters."""
         history = self.data.history
         found = find(history, Search.parse(asked))
-        # Copies: a reorg may remove events while the chain is asked for times.
+        # Copy the events, because a reorg may remove some while block timestamps are being read.
         events = [tuple(history.events[one.execution_id]) for one in found.executions]
         times, definitions = await asyncio.gather(
             self.data.times(block for mine in events for block, _ in (mine[0], mine[-1])),
@@ -89,7 +89,7 @@ class Pages:
         return await self._page("executions.html", "executions", found=found, rows=rows)
 
     async def tasks(self) -> BytesIO:
-        """The plain tasks that are remembered."""
+        """Render the list of open and recent TaskMailbox tasks."""
         worked = self.data.node.plain_tasks() or ()
         rows = [_task_row(one.session, self.data.now) for one in reversed(worked)]
         return await self._page("tasks.html", "tasks", rows=rows)
@@ -100,7 +100,7 @@ class Pages:
         return None if values is None else await self._page(page.template, page.section, False, **values)
 
     async def execution(self, execution_id: ExecutionId, alone: bool = False) -> BytesIO | None:
-        """One execution or plain task; None if it is not known. `alone`: as a file that needs no server."""
+        """Render an execution or task, or return None if it is unknown. `standalone` makes a self-contained file."""
         told = self.data.node.execution_status(execution_id)
         notes = self.data.node.phase_notes(execution_id)
         told["approvals"] = self.data.approvals.given_for(execution_id)
@@ -108,7 +108,7 @@ class Pages:
         history = self.data.history
         execution = history.executions.get(execution_id)
         if execution is None:
-            # On a busy network, phases are remembered longer than their executions.
+            # On a busy network, a phase's session can outlive its execution's entry in the history.
             if not attempts or attempts[0].told["kind"] != ContractKind.TASK.value:
                 return None
             view = task_page(execution_id, attempts, self.data.now)
@@ -126,7 +126,7 @@ class Pages:
         return await self._page("execution.html", "executions", alone, view=view)
 
     async def workflow(self, workflow_id: WorkflowId) -> BytesIO | None:
-        """The results of a workflow over time; None if it is not known."""
+        """Render a workflow's results over time, or return None if the workflow is unknown."""
         history = self.data.history
         mine = [one for one in history.executions.values() if one.workflow_id == workflow_id]
         definition = (await self.data.definitions([workflow_id])).get(workflow_id)
@@ -143,7 +143,7 @@ class Pages:
         return await self._page("workflow.html", "executions", name=name, phases=phases, times=times)
 
     async def operators(self) -> BytesIO:
-        """Every operator that was asked lately, and the evidence against them."""
+        """Render the recently active operators and any equivocation evidence against them."""
         evidence = self.data.node.evidence()
         *_, rows = await LoopShare().each(operators_of(self.data.node.over(), evidence, self.names))
         found = [
@@ -158,7 +158,7 @@ class Pages:
         return await self._page("operators.html", "operators", operators=rows, evidence=found)
 
     async def _page(self, template: str | Path, here: str, alone: bool = False, **values: Any) -> BytesIO:
-        """Written while the node works on. `here`: the entry of the navigation."""
+        """Render a template, yielding to the event loop between chunks. `here` selects the navigation entry."""
         node = self.data.node
         frame = {
             "here": here,
@@ -177,7 +177,7 @@ def _task_row(session: PhaseSession, now: ChainTime) -> dict[str, Any]:
     state = task_state(session.decision is not None, terms.started.deadline, now)
     return {
         "id": "0x" + terms.slot.execution_id.hex(),
-        "name": "Plain task",
+        "name": "TaskMailbox task",
         "state": state,
         "phases": (state,),
         "payload": read(terms.payload).text,

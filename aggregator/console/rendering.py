@@ -25,47 +25,47 @@ TYPES = {
     "theme.js": "text/javascript",
     "icon.svg": "image/svg+xml",
 }
-"""Every asset there is."""
+"""The content type of every static asset, by file name."""
 PER_PIECE = 200
-"""Texts and values. It takes a fraction of a millisecond to write them."""
+"""Template fragments per rendered chunk. One chunk takes a fraction of a millisecond."""
 LAST_S = 253_402_300_799
 """The last Unix time that `datetime` can represent."""
 INVISIBLE = ("Cc", "Cf")
-"""Unicode's categories of control and format characters."""
+"""The Unicode categories of control and format characters."""
 
 
 @dataclass(frozen=True, slots=True)
 class Asset:
-    """A file that pages need."""
+    """A static file that console pages load."""
 
     content: bytes
     content_type: str
 
     @property
     def version(self) -> str:
-        """Changes with the file, so browsers may cache it for ever."""
+        """A content hash for cache busting, which lets browsers cache the asset indefinitely."""
         return sha256(self.content).hexdigest()[:12]
 
     @property
     def source(self) -> str:
-        """Names it in a content security policy, which then allows it inside a page."""
+        """The Content-Security-Policy hash source that allows the asset to be inlined in a page."""
         return f"'sha256-{b64encode(sha256(self.content).digest()).decode()}'"
 
 
 @cache
 def assets() -> Mapping[str, Asset]:
-    """The files that pages load, by name."""
+    """Return the static assets by file name."""
     folder = files(__package__) / "assets"
     return {name: Asset((folder / name).read_bytes(), kind) for name, kind in TYPES.items()}
 
 
 def rendered(template: str | Path, **values: Any) -> str:
-    """A page that takes its assets from the console."""
+    """Render a template to a string, linking to the assets that the console serves."""
     return "".join(pieces(template, **values))
 
 
 def pieces(template: str | Path, standalone: bool = False, **values: Any) -> Iterator[str]:
-    """The page, made while it is read. `standalone`: as one file that needs, and may load, nothing else."""
+    """Render a template lazily in chunks. With `standalone`, assets are inlined and the page can load nothing else."""
     inline = {name: Markup(asset.content.decode()) for name, asset in assets().items()} if standalone else {}
     page = _template(template)
     stream = page.stream(assets=assets(), inline=inline, standalone=standalone, **values)
@@ -74,7 +74,7 @@ def pieces(template: str | Path, standalone: bool = False, **values: Any) -> Ite
 
 
 def prepare(extra: Iterable[Path] = ()) -> None:
-    """Compile the console's templates and `extra` now, so that the first visitor need not wait."""
+    """Compile the console's templates and `extra` in advance, so that the first request is fast."""
     for name in _environment().list_templates():
         _template(name)
     for path in extra:
@@ -90,7 +90,7 @@ def _template(template: str | Path) -> Template:
 
 
 def _visible(value: Any) -> Any:
-    """Text without invisible characters: one that reverses the direction of writing makes a name look like another."""
+    """Replace invisible characters, since a bidirectional override can make one name look like another."""
     if type(value) is not str or value.isprintable():
         return value
     return "".join(

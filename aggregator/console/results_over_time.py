@@ -1,6 +1,6 @@
-"""A workflow's page: the results of each phase over time, with what is missing and what contracts have acted on. Pure.
+"""The view model of a workflow's page: each phase's results over time, with missed results and delivery states.
 
-Positions are parts of the whole, 0 to 1, so the chart fits any screen.
+Chart positions are fractions from 0 to 1, so the chart scales to any screen.
 """
 
 from collections.abc import Mapping, Sequence
@@ -15,7 +15,7 @@ from hourglass.workflow.execution import ExecutionState, PhaseStatus
 from hourglass.workflow.identifiers import BlockNumber, PhaseIndex
 
 MOST_EXECUTIONS = 200
-"""The latest ones: each is unpacked for the page."""
+"""Number of recent executions shown. It is limited because each must be unpacked for the page."""
 MOST_LISTED = 20
 ENDS = PhaseCompleted | PhaseTimedOut | PhaseFailed
 MISSED = frozenset({PhaseStatus.TIMED_OUT, PhaseStatus.FAILED})
@@ -23,54 +23,54 @@ MISSED = frozenset({PhaseStatus.TIMED_OUT, PhaseStatus.FAILED})
 
 @dataclass(frozen=True, slots=True)
 class Outcome:
-    """How one execution of the phase ended."""
+    """The outcome of one phase in one execution."""
 
     execution: str
     block: BlockNumber
     state: ShownState
     result: Reading | None
-    """None: there is none."""
+    """The phase's result, or None if it timed out or failed."""
     delivery: str
-    """How its delivery stands; empty if there is none, or it is forgotten."""
+    """The delivery state, or empty if there is no delivery or it is no longer in memory."""
 
 
 @dataclass(frozen=True, slots=True)
 class Mark:
-    """An outcome in the chart."""
+    """The position of one outcome in the chart."""
 
     x: float
     y: float
-    """From the top. Of an outcome without a result it means nothing."""
+    """Distance from the top. Not meaningful for an outcome without a result."""
     outcome: Outcome
 
 
 @dataclass(frozen=True, slots=True)
 class PhaseResults:
-    """One phase, in the latest executions."""
+    """The outcomes of one phase across the workflow's recent executions."""
 
     name: str
     outcomes: tuple[Outcome, ...]
-    """Oldest first."""
+    """The outcomes, oldest first."""
     marks: tuple[Mark, ...]
-    """Empty unless most results are numbers."""
+    """The chart points. Empty unless most results are numeric."""
     lowest: int = 0
     highest: int = 0
 
     @property
     def line(self) -> str:
-        """The numbers as the points of an SVG polyline in a square of 100."""
+        """The numeric results as SVG polyline points in a 100 by 100 box."""
         return " ".join(f"{100 * one.x:.2f},{100 * one.y:.2f}" for one in self.marks if one.outcome.result)
 
     @property
     def listed(self) -> tuple[Outcome, ...]:
-        """The latest, newest first."""
+        """The most recent outcomes for the table, newest first."""
         return self.outcomes[: -MOST_LISTED - 1 : -1]
 
 
 def outcomes_of(
     execution: ExecutionState, events: Events, delivered: Mapping[PhaseIndex, str]
 ) -> dict[PhaseIndex, Outcome]:
-    """How each phase of an execution ended. `delivered`: how the deliveries of its results stand."""
+    """Return the outcome of each ended phase of an execution. `delivered` holds each result's delivery state."""
     blocks = {one.phase_index: block for block, one in events if isinstance(one, ENDS)}
     return {
         index: Outcome(
@@ -88,7 +88,7 @@ def outcomes_of(
 def results_over_time(
     executions: Sequence[Mapping[PhaseIndex, Outcome]], definition: WorkflowDefinition
 ) -> tuple[PhaseResults, ...]:
-    """The phases that have ended at least once. `executions`: those of this definition, as they started."""
+    """Group the executions' outcomes by phase, omitting phases that have never ended."""
     found: dict[PhaseIndex, list[Outcome]] = {}
     for outcomes in executions:
         for index, outcome in outcomes.items():

@@ -1,14 +1,14 @@
-"""The console over HTTP: pages, their assets, and the stream that tells them when to load again.
+"""The console's HTTP routes: pages, static assets, and the event stream that triggers live reloads.
 
-GET  /console/                          the executions, to search and filter
-GET  /console/executions/{id}           one of them; with `.html` at the end as a file that needs no server
-GET  /console/workflows/{id}            a workflow's results over time
-GET  /console/tasks                     plain tasks, where they are served
-GET  /console/operators                 how well each operator answers
-GET  /console/events                    server-sent events; with `?execution=0x…` about that one alone
-POST /console/login                     takes the token, gives a cookie
+    GET  /console/                 the execution list, with search and filters
+    GET  /console/executions/{id}  one execution; append `.html` to download a self-contained file
+    GET  /console/workflows/{id}   a workflow's results over time
+    GET  /console/tasks            TaskMailbox tasks, if the node serves them
+    GET  /console/operators        each operator's participation and latency
+    GET  /console/events           server-sent events; `?execution=0x…` limits them to one execution
+    POST /console/login            exchanges the token for a session cookie
 
-Extensions add their own pages. No request changes anything but the visitor's own cookie.
+Extensions add their own pages. No request changes any state except the user's own cookie.
 """
 
 import asyncio
@@ -31,14 +31,14 @@ from hourglass.workflow.identifiers import ExecutionId, WorkflowId
 HOME = "/console/"
 ID = "{id:0x[0-9a-fA-F]{64}}"
 IN_CONSOLE = re.compile(r"/console/[\w/.?=&%+-]*", re.ASCII)
-"""Where the login form may redirect to."""
+"""The paths to which the login form may redirect."""
 FOR_EVER = "public, max-age=31536000, immutable"
 MAX_STREAMS = 256
-"""Open pages: each is rendered whenever something happens."""
+"""Maximum number of live-updating pages. Each is rendered again on every change."""
 PAUSE_S = 0.5
-"""The least time between two events."""
+"""Minimum interval between two change events."""
 SILENCE_S = 15.0
-"""After this long without an event a comment is sent, which shows whether the connection still exists."""
+"""Idle time after which a keepalive comment is sent to detect closed connections."""
 STREAM_HEADERS = {
     "Content-Type": "text/event-stream",
     "Cache-Control": "no-store",
@@ -48,7 +48,7 @@ STREAM_HEADERS = {
 
 
 class Console:
-    """All routes. Raises ConfigError(KEY_UNUSABLE) for an unusable token."""
+    """The web console's request handlers. The constructor raises ConfigError(KEY_UNUSABLE) for an unusable token."""
 
     def __init__(
         self, data: ConsoleData, config: ConsoleConfig, extension_pages: Sequence[ConsolePage] = ()
@@ -60,14 +60,14 @@ class Console:
 
     @property
     def routes(self) -> list[web.RouteDef]:
-        """Everything that it serves."""
+        """All routes that the console serves."""
         pages = self._pages
         return [
             web.get("/", _to_home),
             web.get("/console", _to_home),
             web.get("/console/assets/{name}", _asset),
             web.post("/console/login", self._login),
-            # A HEAD request would never end.
+            # Disable HEAD: on an event stream, such a request would never complete.
             web.get("/console/events", self._guarded(self._events), allow_head=False),
             *(
                 web.get(path, self._guarded(self._in_turn(_shown(page, notice))))
@@ -99,27 +99,27 @@ class Console:
         return self._guarded(self._in_turn(answer))
 
     def close(self) -> None:
-        """End the streams of open pages, for which the server waits."""
+        """End the event streams of open pages, which would otherwise block the server's shutdown."""
         self._pages.data.changes.close()
 
     def guarded_data(self, handler: RequestHandler) -> RequestHandler:
-        """The status API's data, which needs the token as well: pages are made of it."""
+        """Wrap a status API handler with the console's access control, and serialize its requests."""
         return self.guarded(self._in_turn(handler))
 
     def guarded(self, handler: RequestHandler) -> RequestHandler:
-        """The same for answers that take long, and little of the node's time."""
+        """Wrap a handler with access control only. Use it for long-lived responses that need little CPU."""
         if self._access.token is None:
             return refuse_websites(handler)
 
         async def answer(request: web.Request) -> web.StreamResponse:
             if self._judge(request) is not Admission.ALLOWED:
-                return web.json_response({"error": "It needs the console's token."}, status=401)
+                return web.json_response({"error": "This request requires the console's token."}, status=401)
             return await handler(request)
 
         return answer
 
     def _in_turn(self, handler: RequestHandler) -> RequestHandler:
-        """One request at a time, so that the node gets on with its own work in between."""
+        """Serialize requests to a handler, so that the node can do its own work between them."""
 
         async def answer(request: web.Request) -> web.StreamResponse:
             async with self._turn:
@@ -146,11 +146,11 @@ class Console:
         return answer
 
     async def _login(self, request: web.Request) -> web.StreamResponse:
-        """Takes the token from the form only: URLs end up in histories and logs."""
+        """Handle the login form. The token is never read from the URL, which could end up in histories and logs."""
         try:
             form = await request.post()
         except (ValueError, LookupError) as error:
-            raise web.HTTPBadRequest(text="That is no form.") from error
+            raise web.HTTPBadRequest(text="The request body is not a valid form.") from error
         shown, to = str(form.get("token", "")), str(form.get("to", HOME))
         to = to if IN_CONSOLE.fullmatch(to) else HOME
         if not self._access.is_token(shown):
@@ -183,7 +183,7 @@ class Console:
 
 
 def _shown(page: Callable[[web.Request], Awaitable[BytesIO | None]], notice: str) -> RequestHandler:
-    """`notice`: what is said where there is no such page."""
+    """Turn a page renderer into a handler. If it returns None, respond with 404 and the given notice."""
 
     async def answer(request: web.Request) -> web.StreamResponse:
         body = await page(request)
@@ -219,14 +219,14 @@ async def _asset(request: web.Request) -> web.StreamResponse:
 async def _stream(
     request: web.Request, changes: ChangeSignal, execution_id: ExecutionId | None
 ) -> web.StreamResponse:
-    """Send an event whenever something is new, until the visitor leaves or the node stops.
+    """Send an event on every change until the client disconnects or the node stops.
 
-    Events do not say what is new: the page loads itself again. The first one comes at once, since something may have
-    happened after the page was loaded.
+    Events carry no data; the page reloads itself. The first event is sent without waiting for a change, because one may
+    have happened since the page loaded.
     """
     if changes.watchers >= MAX_STREAMS:
         raise web.HTTPServiceUnavailable(
-            text=f"{MAX_STREAMS} pages are open; this one does not update itself."
+            text=f"Live updates are unavailable: the limit of {MAX_STREAMS} open pages has been reached."
         )
     response = web.StreamResponse(headers=STREAM_HEADERS)
     await response.prepare(request)
@@ -236,7 +236,7 @@ async def _stream(
             while not changes.closed:
                 await response.write(await _next(changed))
         except ConnectionError:
-            pass  # The visitor has left.
+            pass  # The client disconnected.
     return response
 
 

@@ -1,1 +1,1 @@
-"""Where an aggregator's work comes from: phases from `WorkflowStateMachine`, plain tasks from `TaskMailbox`."""
+"""The aggregator's work sources: phases from `WorkflowStateMachine` and tasks from `TaskMailbox`."""

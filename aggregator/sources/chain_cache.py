@@ -1,4 +1,4 @@
-"""Facts of the chain that nobody may wait long for: read on demand, and cached."""
+"""A read-through cache for chain data, for callers that can wait only briefly."""
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Set
@@ -10,7 +10,7 @@ from hourglass.errors import ChainError
 
 MAX_REMEMBERED = 16_384
 MAX_ASKED = 256
-"""Pending requests: an endpoint that does not answer gets no more of them."""
+"""Maximum reads in flight, so that requests do not pile up at an unresponsive endpoint."""
 
 Key = TypeVar("Key")
 Value = TypeVar("Value")
@@ -18,39 +18,39 @@ Value = TypeVar("Value")
 
 @dataclass(slots=True)
 class ChainCache(Generic[Key, Value]):
-    """One kind of fact."""
+    """A bounded read-through cache for one kind of chain data. Concurrent reads of a key are coalesced."""
 
     read: Callable[[Key], Awaitable[Value | None]]
-    """None: there is none. Raises ChainError."""
+    """Reads one value, returning None if it does not exist. Raises ChainError."""
     _known: BoundedCache[Key, Value] = field(default_factory=lambda: BoundedCache(MAX_REMEMBERED))
     _asked: dict[Key, asyncio.Task[None]] = field(default_factory=dict)
 
     async def look_up(self, keys: Iterable[Key], patience_s: float) -> Mapping[Key, Value]:
-        """Those that the chain gives in time. What comes later is there the next time."""
+        """Return the values available within `timeout_s`. Slower reads continue and are cached for the next call."""
         wanted = set(keys)
         self.ask(wanted)
         waited_for = [self._asked[key] for key in wanted if key in self._asked]
         if waited_for:
-            # Not cancelled then: otherwise nothing would ever come from a slow endpoint.
+            # Do not cancel on timeout, or a slow endpoint would never fill the cache.
             await asyncio.wait(waited_for, timeout=patience_s)
         return {key: self._known[key] for key in wanted if key in self._known}
 
     def ask(self, keys: Set[Key]) -> None:
-        """Read what is not known yet, without waiting for it."""
+        """Start background reads for the keys that are neither cached nor in flight."""
         for key in keys - self._known.keys() - self._asked.keys():
             if len(self._asked) < MAX_ASKED:
                 self._asked[key] = asyncio.create_task(self._read(key), name="lookup")
 
     def known(self, key: Key | None) -> Value | None:
-        """None unless it is there already."""
+        """Return the cached value, or None without reading the chain."""
         return None if key is None else self._known.get(key)
 
     def know(self, key: Key, value: Value) -> None:
-        """Somebody has read it for another reason."""
+        """Cache a value that was obtained elsewhere."""
         self._known[key] = value
 
     def forget(self, is_gone: Callable[[Key], bool]) -> None:
-        """After a reorg. Pending answers about what is gone do not count either."""
+        """Invalidate the matching keys after a reorg, including their in-flight reads."""
         for gone in [key for key in self._known if is_gone(key)]:
             del self._known[gone]
         self._asked = {key: task for key, task in self._asked.items() if not is_gone(key)}
@@ -60,7 +60,7 @@ class ChainCache(Generic[Key, Value]):
         try:
             found = await self.read(key)
         except ChainError:
-            pass  # The next caller asks again.
+            pass  # The next lookup retries.
         finally:
             is_wanted = self._asked.get(key) is asyncio.current_task()
             if is_wanted:

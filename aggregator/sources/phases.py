@@ -1,4 +1,4 @@
-"""Workflow phases as an aggregator's work: `WorkflowStateMachine`'s events, folded into executions."""
+"""The work source for workflow phases, which builds execution state from `WorkflowStateMachine` events."""
 
 from collections.abc import Hashable, Iterable
 from dataclasses import dataclass, field
@@ -33,19 +33,19 @@ from hourglass.workflow.identifiers import (
 from hourglass.workflow.phases import PLANS
 
 MAX_ENDED = 10_000
-"""Executions that are over and remembered, for the console: a network that runs for months has no end of them."""
+"""Maximum ended executions kept for the console, which bounds memory on a long-running network."""
 MAX_ENDED_BYTES = 2**25
-"""What they may take: fewer are remembered if their results are long."""
+"""Memory limit for ended executions. Fewer are kept if their results are large."""
 
 Inputs = tuple[bytes, tuple[tuple[PhaseIndex, bytes | None], ...], bytes | None]
-"""Payload, the dependencies' results, and what a source has triggered the phase with."""
+"""A phase's inputs: the payload, its dependencies' results, and its trigger data."""
 Beginning = tuple[ChainTime, tuple[Address, ...]]
-"""When an attempt started, and who may submit it."""
+"""An attempt's start time and its aggregator allowlist."""
 
 
 @dataclass(slots=True)
 class PhaseSource:
-    """A `WorkSource`."""
+    """The `WorkSource` for the phases of the `WorkflowStateMachine`."""
 
     chain: Chain
     turns: Turns
@@ -53,17 +53,17 @@ class PhaseSource:
         default_factory=lambda: History(most_ended=MAX_ENDED, most_bytes=MAX_ENDED_BYTES)
     )
     times: ChainCache[BlockNumber, ChainTime] = field(init=False)
-    """The blocks' times: the console shows them, and a new phase needs no request for its start."""
+    """Cached block timestamps, which the console shows and which save a request when a phase opens."""
     definitions: ChainCache[WorkflowId, WorkflowDefinition] = field(init=False)
-    """The workflows' definitions, for console and approvals."""
+    """Cached workflow definitions, for the console and approvals."""
     initiators: Initiators | None = None
     causes: Causes = field(init=False)
     """Determines who sponsors each execution."""
     _workflows: dict[WorkflowId, RegisteredWorkflow] = field(default_factory=dict)
     _sequences: set[WorkflowId] = field(default_factory=set)
-    """Workflows whose phases are open one after another."""
+    """Workflows whose phases run strictly in sequence."""
     _confirmed: set[WorkflowId] = field(default_factory=set)
-    """Workflows that the contract still had as they are known, since the latest reorg."""
+    """Workflows whose cached definition has been checked against the contract since the latest reorg."""
 
     def __post_init__(self) -> None:
         self.times = ChainCache(self._time_of)
@@ -72,15 +72,15 @@ class PhaseSource:
 
     @property
     def name(self) -> str:
-        """What logs call it."""
+        """The source's name in logs."""
         return "workflows"
 
     def slot(self, started: PhaseStarted) -> ObservationSlot:
-        """The slot in which operators observe and sign for this phase attempt as a whole."""
+        """Return the slot in which operators observe and sign for the phase attempt as a whole."""
         return phase_slot(self.chain.chain_id, self.chain.state_machine, started)
 
     async def begin(self, first: BlockNumber) -> None:
-        """What is worked already is not let go until its start has been read again."""
+        """Reset the history, but keep the attempts that the contract still has open so that their sessions continue."""
         before = tuple(self.history.open_attempts)
         self.history = History(names=self.history.names, most_ended=MAX_ENDED, most_bytes=MAX_ENDED_BYTES)
         self.history.is_whole = False
@@ -89,44 +89,44 @@ class PhaseSource:
             try:
                 view = await self.chain.phase(started.execution_id, started.phase_index)
             except ChainError:
-                continue  # The events tell as well, later.
+                continue  # The backfilled events will restore the attempt later.
             if view is not None and open_attempt(started.execution_id, started.phase_index, view) == started:
                 self.history.add_open(view.started_block, started)
 
     def add(self, logged: Any) -> None:
-        """Fold one event, if it is the state machine's."""
+        """Apply an event to the history if it comes from the state machine."""
         if isinstance(logged, LoggedEvent):
             self.history.rewind_blocks = REWIND.blocks(self.turns.pace.block_s)
             self.history.add(logged.block, logged.event)
 
     def add_earlier(self, earlier: Earlier[Any]) -> None:
-        """Fold what happened before all that is known."""
+        """Apply backfilled events that precede all known ones."""
         own = [(one.block, one.event) for one in earlier.events if isinstance(one, LoggedEvent)]
         self.history.add_earlier(own)
         if earlier.is_last and not self.history.unread:
             self.history.is_whole = True
 
     def rewind(self, first_removed: BlockNumber) -> None:
-        """After a reorg."""
+        """Undo the events from block `first_removed` onward, and invalidate the affected caches."""
         self.history.rewind(first_removed)
         self.times.forget(lambda block: block >= first_removed)
         self._confirmed = set()
 
     def new_block(self, block: Block) -> None:
-        """Note its time."""
+        """Cache the block's timestamp."""
         self.times.know(block.number, block.timestamp)
 
     def open_work(self, chain_time: ChainTime) -> Iterable[OpenWork]:
-        """Every phase attempt that the chain has open, past its deadline too: it is the contract that closes it."""
+        """Return every open phase attempt. Expired ones are included, because only the contract closes them."""
         return (OpenWork(self.slot(started), started) for started in self.history.open_attempts)
 
     def is_pending(self, slot: ObservationSlot) -> bool:
-        """Does the phase wait for others, in an execution that runs?"""
+        """Return True if the phase has not started yet and its execution is running."""
         execution = self.history.running.get(slot.execution_id)
         return execution is not None and execution.phase(slot.phase_index).status is PhaseStatus.PENDING
 
     def may_wait(self, work: OpenWork) -> bool:
-        """Yes, unless it has ticks, or its workflow has not been read yet."""
+        """Return True if a backup may delay this attempt: its workflow is cached and the phase has no ticks."""
         execution = self.history.executions.get(work.started.execution_id)
         workflow = None if execution is None else self._workflows.get(execution.workflow_id)
         if workflow is None:
@@ -134,11 +134,12 @@ class PhaseSource:
         return not PLANS[workflow.definition.phases[work.started.phase_index].phase_type].ticks
 
     async def read_terms(self, work: OpenWork) -> AttemptTerms:
-        """The phase as the chain holds it, with the execution as it stands here."""
+        """Read the attempt's parameters from the event history and the chain. Raises ChainError."""
         started = work.started
         if not self.history.knows(started):
             raise ChainError(
-                Reason.UNKNOWN_EXECUTION, "A reorg has removed it, or events are being read again."
+                Reason.UNKNOWN_EXECUTION,
+                "The attempt was removed by a reorg, or the event history is being reread.",
             )
         execution = self.history.executions.get(started.execution_id)
         if execution is None:
@@ -151,8 +152,7 @@ class PhaseSource:
         self.causes.expect(started.execution_id)
         table = await self.chain.operator_table(started.operator_set, started.reference_timestamp)
         phase = workflow.definition.phases[started.phase_index]
-        # The only request that is for this phase alone, and the last: where an endpoint answers few at once, whoever
-        # needed two of them would lose the first for the second.
+        # Make the only uncached request last. With a rate-limited endpoint, a later failure would waste its response.
         started_at, aggregators = self._known_of(started, phase, workflow) or await self._view(
             started, workflow
         )
@@ -173,7 +173,10 @@ class PhaseSource:
         )
 
     def _like(self, started: PhaseStarted, workflow: RegisteredWorkflow) -> Hashable:
-        """Where phases run side by side, the last to end starts what waits for all, and takes more gas."""
+        """Return the gas estimate cache key, or None if the workflow has parallel phases.
+
+        With parallel phases the gas varies, because the last one to finish also starts their dependents.
+        """
         if workflow.workflow_id not in self._sequences:
             return None
         return workflow.workflow_id, started.phase_index, started.attempt, started.reference_timestamp
@@ -181,9 +184,10 @@ class PhaseSource:
     def _known_of(
         self, started: PhaseStarted, phase: PhaseDefinition, workflow: RegisteredWorkflow
     ) -> Beginning | None:
-        """What `_view` would answer, if events and earlier answers tell it.
+        """Return what `_view` would read, if events and cached data suffice, otherwise None.
 
-        Whose turn it is to propose must follow the very latest list: agents compare. To submit, any turn will do.
+        Phases with proposals always need a fresh read, because agents check the proposer against the latest allowlist.
+        For submission alone, a stale rotation order is harmless.
         """
         plan = PLANS[phase.phase_type]
         if (
@@ -201,29 +205,31 @@ class PhaseSource:
         confirmed = self._confirmed
         view = await self.chain.phase(started.execution_id, started.phase_index)
         if view is None or view.attempt != started.attempt:
-            raise ChainError(Reason.UNKNOWN_EXECUTION, "The endpoint does not hold this attempt any more.")
+            raise ChainError(Reason.UNKNOWN_EXECUTION, "The RPC endpoint no longer has this attempt.")
         if view.definition_hash != workflow.definition_hash:
             self._workflows.pop(workflow.workflow_id, None)
             self.definitions.forget(lambda one: one == workflow.workflow_id)
-            raise ChainError(Reason.UNKNOWN_EXECUTION, "A reorg has replaced its workflow.")
+            raise ChainError(
+                Reason.UNKNOWN_EXECUTION, "A reorg replaced the execution's workflow definition."
+            )
         confirmed.add(workflow.workflow_id)
         return view.started_at, view.aggregators
 
     async def _read_inputs(self, started: PhaseStarted) -> tuple[RegisteredWorkflow, Inputs]:
-        """The inputs of a phase whose execution started before what has been read. Raises ChainError."""
+        """Read the inputs of a phase whose execution started before the known history. Raises ChainError."""
         execution = await self.chain.execution(started.execution_id)
         if execution is None:
-            raise ChainError(Reason.UNKNOWN_EXECUTION, "The endpoint does not hold this execution.")
+            raise ChainError(Reason.UNKNOWN_EXECUTION, "The RPC endpoint does not have this execution.")
         workflow, index = await self.workflow(execution.workflow_id), started.phase_index
         results = await dependency_results(self.chain, execution, workflow.definition, index)
         trigger_data = self.history.trigger_data(started.execution_id, index)
         if inputs_hash(execution.payload, results, trigger_data) != started.inputs_hash:
-            # An earlier attempt was triggered: no view tells with what.
-            raise ChainError(Reason.UNKNOWN_EXECUTION, "Its trigger's event has not been read yet.")
+            # An earlier attempt was triggered, and its trigger data is available only from the event.
+            raise ChainError(Reason.UNKNOWN_EXECUTION, "The phase's trigger event has not been read yet.")
         return workflow, (execution.payload, results, trigger_data)
 
     def creator_that_started(self, execution_id: ExecutionId) -> Address | None:
-        """The workflow's creator; None if somebody else has started the execution, or that takes a request to know."""
+        """Return the workflow's creator if cached data shows that they started the execution, otherwise None."""
         execution = self.history.executions.get(execution_id)
         workflow = None if execution is None else self._workflows.get(execution.workflow_id)
         if execution is None or workflow is None or execution.initiator != workflow.creator:
@@ -231,11 +237,13 @@ class PhaseSource:
         return workflow.creator
 
     async def workflow(self, workflow_id: WorkflowId) -> RegisteredWorkflow:
-        """A registered workflow; asked for once. Raises ChainError."""
+        """Return a registered workflow, reading it from the chain on first use. Raises ChainError."""
         if workflow_id not in self._workflows:
             found = await self.chain.workflow(workflow_id)
             if found is None:
-                raise ChainError(Reason.UNKNOWN_EXECUTION, f"Workflow {workflow_id.hex()} is not there.")
+                raise ChainError(
+                    Reason.UNKNOWN_EXECUTION, f"Workflow {workflow_id.hex()} was not found on-chain."
+                )
             self._workflows[workflow_id] = found
             if found.definition.is_sequence:
                 self._sequences.add(workflow_id)
@@ -243,7 +251,7 @@ class PhaseSource:
         return self._workflows[workflow_id]
 
     async def is_stream(self, workflow_id: WorkflowId, phase_index: PhaseIndex) -> bool:
-        """Does this phase keep the latest value? Raises ChainError."""
+        """Return True if the phase is a stream, which keeps only its latest value. Raises ChainError."""
         return (await self.workflow(workflow_id)).definition.phases[phase_index].is_stream
 
     async def _time_of(self, number: BlockNumber) -> ChainTime | None:
@@ -254,7 +262,7 @@ class PhaseSource:
         return (await self.workflow(workflow_id)).definition
 
     def why_no_session(self, slot: ObservationSlot) -> Reason:
-        """Why no session takes an answer for this slot."""
+        """Return the reason for rejecting a response whose slot has no session."""
         if slot.chain_id != self.chain.chain_id:
             return Reason.WRONG_CHAIN
         if slot.state_machine != self.chain.state_machine:

@@ -1,8 +1,7 @@
-"""What the two sources of work have in common: `WorkflowStateMachine` has phases, `TaskMailbox` plain tasks.
+"""The interface shared by the two work sources: `WorkflowStateMachine` phases and `TaskMailbox` tasks.
 
-A source folds its contract's events, says what takes a result at the moment, and reads what a session needs to open.
-From there on a task is worked as the IMMEDIATE phase that it is: nobody who tallies, certifies or signs asks which of
-the two it was.
+A source applies its contract's events, lists what currently accepts a result, and reads the parameters that a session
+needs. A task is then processed as an IMMEDIATE phase, with the same code for tallying and certifying.
 """
 
 from collections.abc import Iterable
@@ -19,52 +18,52 @@ from hourglass.workflow.identifiers import BlockNumber, ChainTime
 
 @dataclass(frozen=True, slots=True)
 class OpenWork:
-    """A phase attempt, or a task, that takes a result."""
+    """A phase attempt or task that is open on-chain."""
 
     slot: ObservationSlot
     started: PhaseStarted
 
 
 class WorkSource(Protocol):
-    """One contract's work. Owned by the event loop; pure but for what it reads."""
+    """Tracks the open work of one contract. Use it only from the event loop."""
 
     @property
     def name(self) -> str:
-        """What logs call it."""
+        """The source's name in logs."""
         ...
 
     async def begin(self, first: BlockNumber) -> None:
-        """Forget all events; those from this block on come next. What was open stays so, if the contract says so."""
+        """Discard all events before a replay from block `first`. Keep the work that the contract confirms as open."""
         ...
 
     def add(self, logged: Any) -> None:
-        """Fold an event, if it is its contract's. Raises IllegalTransitionError if it fits no history."""
+        """Apply an event from this source's contract. Raises IllegalTransitionError if it contradicts the history."""
         ...
 
     def add_earlier(self, earlier: Earlier[Any]) -> None:
-        """Fold what happened before all that is known. Raises IllegalTransitionError if it fits no history."""
+        """Apply backfilled events. Raises IllegalTransitionError if they contradict the history."""
         ...
 
     def rewind(self, first_removed: BlockNumber) -> None:
-        """Everything from this block on never happened. Raises RewindError if that is too long ago."""
+        """Undo the events from block `first_removed` onward. Raises RewindError if the reorg is too deep."""
         ...
 
     def open_work(self, chain_time: ChainTime) -> Iterable[OpenWork]:
-        """What takes a result now, or waits for its gate to open."""
+        """Return the work that currently accepts a result or is waiting for its trigger."""
         ...
 
     def is_pending(self, slot: ObservationSlot) -> bool:
-        """Does it wait for others before it, in something that still runs?"""
+        """Return True if the slot's phase has not started yet and its execution is running."""
         ...
 
     def may_wait(self, work: OpenWork) -> bool:
-        """Can it be left to the aggregator whose turn is first? Not if that changes from tick to tick."""
+        """Return True if a backup may leave this work to the leader. With ticks it may not: each has its own leader."""
         ...
 
     async def read_terms(self, work: OpenWork) -> AttemptTerms:
-        """All that a session of it needs. Raises ChainError."""
+        """Read the parameters needed to open a session for this work. Raises ChainError."""
         ...
 
     def why_no_session(self, slot: ObservationSlot) -> Reason:
-        """Why no session takes an answer for this slot."""
+        """Return the reason for rejecting a response whose slot has no session."""
         ...

@@ -1,4 +1,4 @@
-"""Plain tasks as an aggregator's work: `TaskMailbox`'s events, folded into the tasks that still take a result."""
+"""The work source for TaskMailbox tasks, which tracks open tasks from the mailbox's events."""
 
 from collections.abc import Iterable
 from dataclasses import dataclass, field, replace
@@ -25,7 +25,7 @@ from hourglass.workflow.identifiers import Address, BlockNumber, ChainTime
 
 @dataclass(slots=True)
 class TaskSource:
-    """A `WorkSource`. `avss`: whose tasks it serves."""
+    """The `WorkSource` for the TaskMailbox tasks of the AVSs in `avss`."""
 
     chain: Chain
     mailbox: TaskMailbox
@@ -35,28 +35,28 @@ class TaskSource:
 
     @property
     def name(self) -> str:
-        """What logs call it."""
+        """The source's name in logs."""
         return "tasks"
 
     async def begin(self, first: BlockNumber) -> None:
-        """What is worked already is not let go until its creation has been read again."""
+        """Reset the task history, but keep the tasks that the mailbox still has open so that their sessions continue."""
         before, self.book = self.book.unanswered, TaskBook(is_whole=False)
         for task in before:
             try:
                 view = await self.mailbox.task(task.task_hash)
             except ChainError:
-                continue  # The events tell as well, later.
+                continue  # The backfilled events will restore the task later.
             if view is not None and view.status is TaskStatus.CREATED:
                 self.book.add_earlier([(BlockNumber(0), task)])
 
     def add(self, logged: Any) -> None:
-        """Fold one event, if it is about an AVS that is served: the mailbox is everybody's."""
+        """Apply an event if it concerns a served AVS. All AVSs share the mailbox."""
         if self._is_served(logged):
             self.book.rewind_blocks = REWIND.blocks(self.turns.pace.block_s)
             self.book.add(logged.block, logged.event)
 
     def add_earlier(self, earlier: Earlier[Any]) -> None:
-        """Fold what happened before all that is known."""
+        """Apply backfilled events that precede all known ones."""
         served = [(one.block, one.event) for one in earlier.events if self._is_served(one)]
         self.book.add_earlier(served, is_last=earlier.is_old)
 
@@ -64,11 +64,11 @@ class TaskSource:
         return isinstance(logged, LoggedTaskEvent) and logged.event.operator_set.avs in self.avss
 
     def rewind(self, first_removed: BlockNumber) -> None:
-        """After a reorg."""
+        """Undo the events from block `first_removed` onward after a reorg."""
         self.book.rewind(first_removed)
 
     def open_work(self, chain_time: ChainTime) -> Iterable[OpenWork]:
-        """Every task that takes a result. The mailbox says nothing when one expires: the clock does."""
+        """Return the tasks that accept a result. Expiry emits no event, so it is derived from `chain_time`."""
         mailbox = self.mailbox
         return (
             OpenWork(slot_of(mailbox.chain_id, mailbox.address, task), started_by(task))
@@ -76,23 +76,25 @@ class TaskSource:
         )
 
     def is_pending(self, slot: ObservationSlot) -> bool:
-        """Never: a task waits for nothing."""
+        """Return False, because a task has no dependencies."""
         return False
 
     def may_wait(self, work: OpenWork) -> bool:
-        """Always: a task has no ticks."""
+        """Return True: a task has no ticks, so a backup can always leave it to the leader."""
         return True
 
     async def read_terms(self, work: OpenWork) -> AttemptTerms:
-        """The task as the mailbox holds it."""
+        """Read the task's parameters from the mailbox. Raises ChainError."""
         started = work.started
         if not self.turns.listed:
-            raise ChainError(Reason.CHAIN_UNREACHABLE, "It has not told yet whom it lists as aggregators.")
+            raise ChainError(
+                Reason.CHAIN_UNREACHABLE, "The aggregator allowlist has not been read from the chain yet."
+            )
         table = await self.chain.operator_table(started.operator_set, started.reference_timestamp)
-        # Last, as it is for this task alone: see `PhaseSource`.
+        # Make the only uncached request last, as in `PhaseSource.read_terms`.
         task = await self.mailbox.task(work.slot.execution_id)
         if task is None:
-            raise ChainError(Reason.TASK_UNKNOWN, "The endpoint does not hold this task any more.")
+            raise ChainError(Reason.TASK_UNKNOWN, "The RPC endpoint no longer has this task.")
         return AttemptTerms(
             me=self.turns.me,
             slot=work.slot,
@@ -107,7 +109,7 @@ class TaskSource:
         )
 
     def why_no_session(self, slot: ObservationSlot) -> Reason:
-        """Why no session takes an answer for this slot."""
+        """Return the reason for rejecting a response whose slot has no session."""
         if slot.chain_id != self.mailbox.chain_id:
             return Reason.WRONG_CHAIN
         if slot.state_machine != self.mailbox.address:
@@ -117,13 +119,16 @@ class TaskSource:
 
 @dataclass(frozen=True, slots=True)
 class TaskResultSender:
-    """Stands before an account's `send_call`."""
+    """Wraps `send_call` to reduce the gas of non-signer proofs in task submissions."""
 
     mailbox: TaskMailbox
     send_call: SendCall
 
     async def send(self, call: Call) -> Receipt:
-        """The receipt of the submission itself. Raises ChainError."""
+        """Send a call without already stored proofs, and return its receipt. Raises ChainError.
+
+        If the submission needs too much gas, its non-signers are first stored in a separate transaction.
+        """
         if not isinstance(call, SubmitTaskResult) or not isinstance(call.certificate, Certificate):
             return await self.send_call(call)
         certificate, absent = call.certificate, call.certificate.absent
@@ -137,7 +142,7 @@ class TaskResultSender:
         return await self.send_call(replace(call, certificate=certificate.without_proofs_of(absent)))
 
     async def _stored(self, call: SubmitTaskResult, certificate: Certificate) -> frozenset[int]:
-        """Nobody if the endpoint does not tell: all proofs are sent then, which only costs gas."""
+        """Return the non-signers that are already stored. On failure return none, which only costs extra gas."""
         try:
             return await self.mailbox.stored(call.task_hash, certificate)
         except ChainError:

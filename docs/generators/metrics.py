@@ -1,4 +1,4 @@
-"""What nodes tell Prometheus."""
+"""Generates the reference page for the nodes' Prometheus metrics and alerts."""
 
 from agent.metrics import METRICS as AGENT
 from generators.prose import NOTE, table
@@ -9,13 +9,16 @@ from hourglass.monitoring.metrics import BUCKETS_S
 
 
 def page() -> str:
-    """docs/reference/metrics.md."""
+    """Return the content of docs/reference/metrics.md."""
     lines = [
         NOTE + "# Metrics\n",
-        "`GET /metrics` of every node that has an `api`: [watch-a-node.md](../operators/watch-a-node.md). Times are in",
-        "seconds. The label `reason` is a code of [reasons.md](../reasons.md); every code is present from the start,",
-        "with 0. The usual `process_…` metrics are there, too.\n",
-        f"Histograms count up to {', '.join(f'{one:g}' for one in BUCKETS_S)} seconds.\n",
+        (
+            "Every node with an `api` setting serves these metrics at `GET /metrics` (see "
+            "[Monitoring](../operators/watch-a-node.md)). Times are in"
+        ),
+        "seconds. The `reason` label holds a [reason code](../reasons.md), and every code is initialized",
+        "to 0 at startup. The standard `process_…` metrics are also exported.\n",
+        f"The upper bounds of the histogram buckets are {', '.join(f'{one:g}' for one in BUCKETS_S)} seconds.\n",
     ]
     for title, metrics in (("Agent", AGENT), ("Aggregator", AGGREGATOR)):
         lines += [f"## {title}\n"]
@@ -31,7 +34,10 @@ def page() -> str:
         lines += table(("metric", "type", "labels", "meaning"), rows)
     lines += [
         "## Alerts\n",
-        "[alerts.yaml](../../deploy/monitoring/alerts.yaml) has these rules with a remedy for each.\n",
+        (
+            "[alerts.yaml](../../deploy/monitoring/alerts.yaml) defines these alert rules, each with a suggested "
+            "remedy.\n"
+        ),
         *table(("alert", "severity", "condition", "must hold for"), map(_alert, RULES)),
     ]
     return "\n".join(lines)

@@ -1,4 +1,4 @@
-"""The JSON schemas of what nodes answer to GET /status."""
+"""Generates the JSON schemas of the nodes' `GET /status` responses."""
 
 import json
 from collections.abc import Callable
@@ -16,7 +16,7 @@ ANSWERS: dict[str, Any] = {"agent": AgentStatus, "aggregator": AggregatorStatus}
 
 
 def schema(node: str) -> Callable[[], str]:
-    """Writes docs/reference/schemas/NODE-status.json."""
+    """Return a function that generates docs/reference/schemas/NODE-status.json."""
 
     def write() -> str:
         found = TypeAdapter(ANSWERS[node]).json_schema(schema_generator=_Described)
@@ -26,7 +26,7 @@ def schema(node: str) -> Callable[[], str]:
 
 
 class _Described(GenerateJsonSchema):
-    """With the docstrings of the answers, and without titles that repeat their names."""
+    """A schema generator that uses docstrings as descriptions and omits redundant titles."""
 
     def field_title_should_be_set(self, schema: Any) -> bool:
         return False
