@@ -67,9 +67,9 @@ class Accusations:
         try:
             self.folder.mkdir(parents=True, exist_ok=True)
             # Write atomically, because another process may read the directory at any time.
-            half = path.with_suffix(".half")
-            half.write_bytes(encode_evidence(evidence))
-            half.replace(path)
+            temporary = path.with_suffix(".half")
+            temporary.write_bytes(encode_evidence(evidence))
+            temporary.replace(path)
         except OSError as error:
             log.error("evidence cannot be written", file=str(path), detail=str(error))
             return None

@@ -104,31 +104,31 @@ class Feed:
         )
         clock = asyncio.get_running_loop().time
         async with aclosing(following) as events:
-            async for told in events:
-                if isinstance(told, HeadAdvanced):
-                    self.head = told
-                elif isinstance(told, Reorged):
-                    log.warning("blocks were replaced", first_removed=told.first_removed)
+            async for event in events:
+                if isinstance(event, HeadAdvanced):
+                    self.head = event
+                elif isinstance(event, Reorged):
+                    log.warning("blocks were replaced", first_removed=event.first_removed)
                 for follower in self.followers:
-                    self._tell(follower, told)
+                    self._tell(follower, event)
                 if (self._must_read_again or self._failed) and clock() >= self._reads_again_at:
                     self._must_read_again, self._reads_again_at = False, clock() + READ_AGAIN_S
                     return
 
-    def _tell(self, follower: Follower, told: Any) -> None:
+    def _tell(self, follower: Follower, event: Any) -> None:
         """Dispatch one event to a subscriber, isolating the other subscribers from its failures."""
         if follower in self._failed:
             return
         try:
-            match told:
+            match event:
                 case HeadAdvanced():
-                    follower.on_block(told)
+                    follower.on_block(event)
                 case Reorged(first_removed):
                     follower.rewind(first_removed)
                 case Earlier():
-                    follower.add_earlier(told)
+                    follower.add_earlier(event)
                 case _:
-                    follower.add(told)
+                    follower.add(event)
         except (RewindError, IllegalTransitionError):
             raise
         except Exception:

@@ -209,10 +209,10 @@ class AggregatorMetrics:
         """Count a received message by its kind."""
         self._messages[KINDS.get(type(message), "other")] += 1
 
-    def ended(self, worked: Worked) -> None:
+    def ended(self, attempt: Worked) -> None:
         """Count a closed phase attempt or task, and record its step durations."""
-        self._phases[UNDECIDED if worked.session.decision is None else DECIDED] += 1
-        at = worked.steps.at
+        self._phases[UNDECIDED if attempt.session.decision is None else DECIDED] += 1
+        at = attempt.steps.at
         opened = at.get(Step.OPENED, 0.0)
         for step, seconds in self._timed.items():
             if step in at:
@@ -248,8 +248,9 @@ class AggregatorMetrics:
 def received(sent: Mapping[str, Sent]) -> Iterator[Family]:
     """Yield the per-operator metrics for messages, bytes and throttling."""
     named = {
-        (name if name == OTHERS else str(Address(bytes.fromhex(name))),): one for name, one in sent.items()
+        (name if name == OTHERS else str(Address(bytes.fromhex(name))),): traffic
+        for name, traffic in sent.items()
     }
-    yield OPERATOR_MESSAGES.counted({name: one.messages for name, one in named.items()})
-    yield OPERATOR_BYTES.counted({name: one.bytes for name, one in named.items()})
-    yield OPERATOR_IGNORED.counted({name: one.ignored for name, one in named.items()})
+    yield OPERATOR_MESSAGES.counted({name: traffic.messages for name, traffic in named.items()})
+    yield OPERATOR_BYTES.counted({name: traffic.bytes for name, traffic in named.items()})
+    yield OPERATOR_IGNORED.counted({name: traffic.ignored for name, traffic in named.items()})

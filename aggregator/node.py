@@ -108,29 +108,29 @@ async def run(
             config, chain, bus, sender, costs, tracer, contracts, extensions, stopping or asyncio.Event()
         )
         report, approvals = node.report, Approvals(node.source)
-        surroundings, balance = NodeDependencies(chain, bus), AccountBalance(chain, sender)
-        pays = ReadinessCheck(
+        dependencies, balance = NodeDependencies(chain, bus), AccountBalance(chain, sender)
+        funds_check = ReadinessCheck(
             "account",
             partial(balance.ask, costs),
             Reason.CHAIN_UNREACHABLE,
             ACCOUNT_PASS_S,
             lambda: sender.spending.spent_wei,
         )
-        listed = ReadinessCheck(
+        allowlist_check = ReadinessCheck(
             "listed", balance.ask_listed, Reason.CHAIN_UNREACHABLE, LISTED_PASS_S, lambda: node.turns.listed
         )
-        readiness = Readiness(node.obstacle, (*surroundings.checks, pays, listed))
-        exposition = Exposition(COMMON, config, surroundings, readiness, partial(report.families, balance))
+        readiness = Readiness(node.obstacle, (*dependencies.checks, funds_check, allowlist_check))
+        exposition = Exposition(COMMON, config, dependencies, readiness, partial(report.families, balance))
         data = ConsoleData(report, node.source, node.edges.changes, approvals)
         pages = [page for extension in node.extensions for page in extension.console_pages()]
         routes = [route for extension in node.extensions for route in extension.routes()]
         console = None if config.console is None else Console(data, config.console, pages)
-        told_as = {"job": "hourglass-aggregators", "instance": str(account.address)}
+        alert_labels = {"job": "hourglass-aggregators", "instance": str(account.address)}
         async with (
             serve_status(
                 report, approvals, exposition, config.api, console, routes, node.edges.streams
             ) as port,
-            telling_alerts(config.alerts, exposition, told_as, report.cause_of),
+            telling_alerts(config.alerts, exposition, alert_labels, report.cause_of),
             asyncio.TaskGroup() as group,
         ):
             await until_streams(bus, STREAMS)
@@ -295,18 +295,18 @@ class AggregatorNode:
     ) -> None:
         """Run the node's tasks until `stopping` is set. Work started in `group` continues to drain afterwards."""
         self.port = port
-        async with asyncio.TaskGroup() as own:
+        async with asyncio.TaskGroup() as main_group:
             chain = self.feed.events.chain
             self.main_tasks = (
-                own.create_task(self.feed.run(), name="events"),
-                own.create_task(
+                main_group.create_task(self.feed.run(), name="events"),
+                main_group.create_task(
                     self.turns.follow_list(chain.aggregators, self._relisted), name="aggregators"
                 ),
-                own.create_task(self.answers.receive_all(), name="answers"),
-                *(own.create_task(job.run(group), name=job.name) for job in self.jobs),
+                main_group.create_task(self.answers.receive_all(), name="answers"),
+                *(main_group.create_task(job.run(group), name=job.name) for job in self.jobs),
             )
             if self.conflicts is not None:
-                self.main_tasks += (own.create_task(self.conflicts.run(), name="conflicts"),)
+                self.main_tasks += (main_group.create_task(self.conflicts.run(), name="conflicts"),)
             log.info("aggregator up", address=str(self.turns.me), api_port=self.port)
             if ready is not None:
                 ready(self)

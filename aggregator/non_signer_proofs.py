@@ -82,10 +82,10 @@ class NonSignerProofs:
         if self.ask_verifier is None or not isinstance(certificate, Certificate):
             return certificate
         table = _table_of(terms)
-        proven = certificate.absent & {terms.table.index_of(who) for who in self.proven(terms)}
-        if unsure := proven - self._stored_in(table):
+        proven = certificate.absent & {terms.table.index_of(operator) for operator in self.proven(terms)}
+        if unconfirmed := proven - self._stored_in(table):
             with suppress(ChainError):
-                confirmed = await self.ask_verifier(*table, unsure)
+                confirmed = await self.ask_verifier(*table, unconfirmed)
                 if table in self._proven:
                     self._stored[table] = self._stored_in(table) | confirmed
         stored = proven & self._stored_in(table)

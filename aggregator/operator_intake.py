@@ -66,7 +66,7 @@ class OperatorIntake:
     def ignored(self, members: Collection[str], waiting: int, now: float) -> frozenset[str]:
         """Return the operators to ignore now, given all known `members` and the backlog size `waiting`."""
         if waiting > MOST_WAITING and len(members) > 1:
-            limit = FREE_BYTES + TIMES_THE_MEDIAN * median_low(self._taken[one] for one in members)
+            limit = FREE_BYTES + TIMES_THE_MEDIAN * median_low(self._taken[member] for member in members)
             for name, taken in self._taken.items():
                 if taken > limit and now >= self._ignored_until.get(name, 0.0):
                     sent = self.sent[name]

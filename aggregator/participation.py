@@ -17,49 +17,53 @@ LATELY_S = 3_600
 """A set with no phase for this long counts as idle, and its table's staleness is not reported."""
 
 
-def participation(over: Iterable[Worked]) -> Iterator[Family | None]:
+def participation(closed: Iterable[Worked]) -> Iterator[Family | None]:
     """Yield participation metrics over each operator set's recent phases that had at least one signature.
 
     A yielded None marks a point where the caller may return control to the event loop.
     """
-    asked: Counter[Address] = Counter()
+    expected: Counter[Address] = Counter()
     signed: Counter[Address] = Counter()
     stakes: dict[str, float] = {}
     thresholds: dict[str, float] = {}
-    found = _latest_by_set(over)
+    found = _latest_by_set(closed)
     members_now = {
-        name: max((one.terms.table for one, _ in latest), key=lambda table: table.reference_timestamp)
+        name: max((recent.terms.table for recent, _ in latest), key=lambda table: table.reference_timestamp)
         for name, latest in found.items()
     }
     # Take the smallest sets first, so that a set padded with operators cannot crowd out the others.
-    for name, newest in sorted(members_now.items(), key=lambda one: len(one[1].operators)):
+    for name, newest in sorted(members_now.items(), key=lambda entry: len(entry[1].operators)):
         latest, shares = found[name], []
-        has_room = len(asked) + len(newest.operators) <= MAX_OPERATORS
+        has_room = len(expected) + len(newest.operators) <= MAX_OPERATORS
         for session, signers in latest:
             table, could_sign = session.terms.table, session.asked()
             # Ignore operators that have left the set.
             members = could_sign & newest.members
             if has_room:
-                asked.update(members)
+                expected.update(members)
                 signed.update(members & signers)
             weights = zip(table.weight_of(signers), table.weight_of(could_sign), strict=True)
             shares.append(min((weight / total for weight, total in weights if total), default=None))
         counted = [share for share in shares if share is not None]
         if counted:
             stakes[name] = sum(counted) / len(counted)
-            thresholds[name] = max(one.terms.phase.consensus_threshold for one, _ in latest) / FULL
+            thresholds[name] = max(recent.terms.phase.consensus_threshold for recent, _ in latest) / FULL
         yield None
-    yield PARTICIPATION.counted({(str(who),): signed[who] / times for who, times in asked.items()})
+    yield PARTICIPATION.counted(
+        {(str(operator),): signed[operator] / times for operator, times in expected.items()}
+    )
     yield STAKE.counted({(name,): share for name, share in stakes.items()})
     yield THRESHOLD.counted({(name,): threshold for name, threshold in thresholds.items()})
 
 
-def _latest_by_set(over: Iterable[Worked]) -> Mapping[str, Sequence[tuple[PhaseSession, frozenset[Address]]]]:
+def _latest_by_set(
+    closed: Iterable[Worked],
+) -> Mapping[str, Sequence[tuple[PhaseSession, frozenset[Address]]]]:
     """Return each operator set's recent sessions with their signers. `closed` must be ordered oldest first."""
     found: dict[str, deque[tuple[PhaseSession, frozenset[Address]]]] = defaultdict(
         lambda: deque(maxlen=RECENT)
     )
-    for session in (one.session for one in over):
+    for session in (attempt.session for attempt in closed):
         if signers := session.signers():
             found[str(session.terms.operator_set)].append((session, signers))
     # Require several samples, so that one missed phase just after startup does not read as 0% participation.
@@ -69,18 +73,18 @@ def _latest_by_set(over: Iterable[Worked]) -> Mapping[str, Sequence[tuple[PhaseS
 def tables(known: Iterable[Worked]) -> Iterator[Family]:
     """Yield the reference timestamp and staleness time of each operator set's latest table."""
     newest: dict[str, AnyTable] = {}
-    at_work: set[str] = set()
-    for one in known:
-        table, name = one.session.terms.table, str(one.session.terms.operator_set)
+    active_sets: set[str] = set()
+    for attempt in known:
+        table, name = attempt.session.terms.table, str(attempt.session.terms.operator_set)
         if name not in newest or table.reference_timestamp > newest[name].reference_timestamp:
             newest[name] = table
-        if one.over_s < LATELY_S:
-            at_work.add(name)
+        if attempt.over_s < LATELY_S:
+            active_sets.add(name)
     yield TABLE.counted({(name,): table.reference_timestamp for name, table in newest.items()})
     yield STALE.counted(
         {
             (name,): table.reference_timestamp + table.max_staleness_s
             for name, table in newest.items()
-            if table.max_staleness_s and name in at_work
+            if table.max_staleness_s and name in active_sets
         }
     )

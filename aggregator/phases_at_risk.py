@@ -28,8 +28,8 @@ def longest_of(past: Sequence[SigningTimes]) -> SigningTimes | None:
         return None
     longest: dict[Address, float] = {}
     for times in past:
-        for who, took in times.items():
-            longest[who] = max(took, longest.get(who, 0.0))
+        for operator, took in times.items():
+            longest[operator] = max(took, longest.get(operator, 0.0))
     return longest
 
 
@@ -46,38 +46,41 @@ def falls_short(
     """
     if longest is None:
         return False
-    expected = {who for who, took in longest.items() if open_s <= LEEWAY * took}
+    expected = {operator for operator, took in longest.items() if open_s <= LEEWAY * took}
     return not quorum_reached(table.weight_of(signed | expected), table.total_weights, threshold)
 
 
-def of_the_moment(running: Iterable[Worked], over: Sequence[Worked]) -> Iterator[Family | None]:
+def of_the_moment(running: Iterable[Worked], closed: Sequence[Worked]) -> Iterator[Family | None]:
     """Yield the open, at-risk and inbox gauges. A yielded None lets the caller return control to the event loop."""
     drivers = list(running)
     # Cache per phase definition, since hundreds of open attempts usually share a few definitions.
-    longest = cache(partial(_longest, over))
+    longest = cache(partial(_longest, closed))
     yield OPEN.one(len(drivers))
     at_risk = 0
-    for one in drivers:
-        at_risk += _is_at_risk(one, longest)
+    for attempt in drivers:
+        at_risk += _is_at_risk(attempt, longest)
         yield None
     yield AT_RISK.one(at_risk)
-    yield INBOX.one(sum(one.waiting for one in drivers))
+    yield INBOX.one(sum(attempt.waiting for attempt in drivers))
 
 
-def _is_at_risk(one: Worked, longest: Callable[[PhaseDefinition], SigningTimes | None]) -> bool:
-    session, terms = one.session, one.session.terms
-    takes_its_time = terms.plan.ticks or terms.awaits_condition
+def _is_at_risk(attempt: Worked, longest: Callable[[PhaseDefinition], SigningTimes | None]) -> bool:
+    session, terms = attempt.session, attempt.session.terms
+    is_long_running = terms.plan.ticks or terms.awaits_condition
     # A speculative phase is not at risk: if speculation fails, it is signed after its on-chain start.
-    if takes_its_time or terms.is_ahead or session.decision is not None:
+    if is_long_running or terms.is_ahead or session.decision is not None:
         return False
     if session.chain_time - terms.started_at > terms.length_s / 2:
         return True
     threshold = terms.phase.consensus_threshold
-    return falls_short(terms.table, threshold, session.signers(), one.open_s, longest(terms.phase))
+    return falls_short(terms.table, threshold, session.signers(), attempt.open_s, longest(terms.phase))
 
 
-def _longest(over: Sequence[Worked], phase: PhaseDefinition) -> SigningTimes | None:
-    alike = (one for one in reversed(over) if one.session.terms.phase == phase)
+def _longest(closed: Sequence[Worked], phase: PhaseDefinition) -> SigningTimes | None:
+    alike = (attempt for attempt in reversed(closed) if attempt.session.terms.phase == phase)
     return longest_of(
-        [one.answers.signing_times(one.steps.at.get(Step.OPENED, 0.0)) for one in islice(alike, LATEST)]
+        [
+            attempt.answers.signing_times(attempt.steps.at.get(Step.OPENED, 0.0))
+            for attempt in islice(alike, LATEST)
+        ]
     )

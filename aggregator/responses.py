@@ -65,8 +65,8 @@ class Answers:
         if self.intake.is_calm(waiting, now):
             return ()
         drivers = (driver for work in self.sessions.values() for driver in work.known())
-        tables = {id(one.session.terms.table): one.session.terms.table for one in drivers}
-        members = {who.hex() for table in tables.values() for who in table.members}
+        tables = {id(driver.session.terms.table): driver.session.terms.table for driver in drivers}
+        members = {member.hex() for table in tables.values() for member in table.members}
         ignored = self.intake.ignored(members, waiting, now)
         return answers_of(members - ignored) if ignored else ()
 
@@ -100,14 +100,14 @@ class Answers:
         else:
             self._route(received(message), delivery.subject, delivery.traceparent)
 
-    def _route(self, answer: Answer, subject: str, traceparent: str | None) -> None:
-        slot = answer.message.slot
+    def _route(self, response: Answer, subject: str, traceparent: str | None) -> None:
+        slot = response.message.slot
         slot = (slot if isinstance(slot, ObservationSlot) else slot.observation_slot).at_tick(Tick(0))
         if (handler := self.handlers.get(slot.kind)) is not None:
-            reason = handler(answer.message)
+            reason = handler(response.message)
         else:
             work = self.sessions.get(slot.kind)
-            reason = Reason.WRONG_CONTRACT if work is None else work.route(answer, slot, traceparent)
+            reason = Reason.WRONG_CONTRACT if work is None else work.route(response, slot, traceparent)
         if reason is not None:
             self._refuse(reason, subject, "")
 

@@ -41,7 +41,7 @@ class SendingOrder:
     cause_of: Callable[[Call], Awaitable[Cause]] = _creators
     _under_way: Counter[Place] = field(default_factory=Counter)
     _queues: dict[Place, asyncio.Lock] = field(
-        default_factory=lambda: {place: asyncio.Lock() for place in Place}
+        default_factory=lambda: {priority: asyncio.Lock() for priority in Place}
     )
     _for_strangers: asyncio.Semaphore = field(default_factory=lambda: asyncio.Semaphore(MOST_FOR_STRANGERS))
 
@@ -53,22 +53,22 @@ class SendingOrder:
         """Send a delivery or scheduled start, after in-flight certificates. Raises ChainError."""
         return await self._send(call, Place.DELIVERIES)
 
-    async def _send(self, call: Call, place: Place) -> Receipt:
+    async def _send(self, call: Call, priority: Place) -> Receipt:
         cause = await self.cause_of(call)
         if cause is not Cause.STRANGER:
-            return await self._send_at(call, cause, place)
+            return await self._send_at(call, cause, priority)
         async with self._for_strangers:
             return await self._send_at(call, cause, Place.STRANGERS)
 
-    async def _send_at(self, call: Call, cause: Cause, place: Place) -> Receipt:
+    async def _send_at(self, call: Call, cause: Cause, priority: Place) -> Receipt:
         clock = asyncio.get_running_loop().time
         until = clock() + YIELD_S
         # Keep FIFO order: delivering a later result first would make the consumer reject the earlier one.
-        async with self._queues[place]:
-            while any(self._under_way[earlier] for earlier in Place if earlier < place) and clock() < until:
+        async with self._queues[priority]:
+            while any(self._under_way[higher] for higher in Place if higher < priority) and clock() < until:
                 await asyncio.sleep(POLL_S)
-            self._under_way[place] += 1
+            self._under_way[priority] += 1
         try:
             return await self.send(call, cause)
         finally:
-            self._under_way[place] -= 1
+            self._under_way[priority] -= 1

@@ -194,15 +194,15 @@ class Driver:
         if not self.session.notes(chain_time):
             self.put(ClockMoved(chain_time, self._tick_time(chain_time)))
 
-    def _has_room(self, answer: Answer) -> bool:
-        sender = answer.message.operator
-        who = sender if sender in self.session.terms.table.members else None
-        waiting = self._waiting.get(who, 0) + _size(answer)
+    def _has_room(self, response: Answer) -> bool:
+        sender = response.message.operator
+        quota_key = sender if sender in self.session.terms.table.members else None
+        waiting = self._waiting.get(quota_key, 0) + _size(response)
         if waiting > MAX_WAITING_BYTES:
             self.dropped += 1
-            self._log(who, Reason.INBOX_FULL, f"{self.dropped} responses dropped so far.")
+            self._log(quota_key, Reason.INBOX_FULL, f"{self.dropped} responses dropped so far.")
             return False
-        self._waiting[who] = waiting
+        self._waiting[quota_key] = waiting
         return True
 
     def close(self) -> None:
@@ -332,13 +332,13 @@ class Driver:
     def _sign(self, effect: SignProposal | SignSeries) -> Proposal | SeriesProposal:
         """Build and sign a proposal. This blocks on the signer, so run it in a thread."""
         terms = self.session.terms
-        about = effect.slot, terms.operator_set, terms.inputs_hash
+        common_fields = effect.slot, terms.operator_set, terms.inputs_hash
         unsigned: Proposal | SeriesProposal
         if isinstance(effect, SignSeries):
-            unsigned = SeriesProposal(*about, effect.ticks, effect.certified, terms.me, signature=b"")
+            unsigned = SeriesProposal(*common_fields, effect.ticks, effect.certified, terms.me, signature=b"")
         else:
             unsigned = Proposal(
-                *about, effect.observations, terms.me, signature=b"", certified=terms.certified
+                *common_fields, effect.observations, terms.me, signature=b"", certified=terms.certified
             )
         return replace(unsigned, signature=self.edges.account.sign(digest_of(unsigned)))
 
@@ -348,10 +348,10 @@ class Driver:
     async def _make_certificate(self, effect: Certify) -> CertificateHolds | BadSigners:
         """Verify the aggregate signature, and identify the invalid signers only if that fails."""
         table, backend = self.session.terms.table, self.edges.backend
-        made = await self.edges.checks.certify(table, effect.message_hash, effect.signatures, backend)
-        if isinstance(made, BadSignatures):
-            return BadSigners(effect.slot, effect.digest, made.operators)
-        return CertificateHolds(effect.slot, effect.digest, made, tuple(effect.signatures))
+        certificate = await self.edges.checks.certify(table, effect.message_hash, effect.signatures, backend)
+        if isinstance(certificate, BadSignatures):
+            return BadSigners(effect.slot, effect.digest, certificate.operators)
+        return CertificateHolds(effect.slot, effect.digest, certificate, tuple(effect.signatures))
 
     async def _submit(self, effect: Submit) -> None:
         terms = self.session.terms
@@ -418,12 +418,12 @@ class Driver:
         slot = self.session.terms.slot
         self.edges.metrics.noted[reason] += 1
         self.remarks.note(operator, reason, detail)
-        of_node = operator is None and reason in HOLDS_UP_NODE
-        times = (self.edges.repeated if of_node else self.repeated).times((reason, operator))
+        is_node_wide = operator is None and reason in HOLDS_UP_NODE
+        times = (self.edges.repeated if is_node_wide else self.repeated).times((reason, operator))
         if not times:
             return
-        tell = partial(log.warning, advice=reason.advice) if of_node else log.info
-        tell(
+        log_method = partial(log.warning, advice=reason.advice) if is_node_wide else log.info
+        log_method(
             reason.summary,
             reason=reason.code,
             operator=None if operator is None else str(operator),
@@ -434,8 +434,8 @@ class Driver:
         )
 
 
-def _size(answer: Answer) -> int:
-    match answer:
+def _size(response: Answer) -> int:
+    match response:
         case AttestationReceived(message):
             return ANSWER_BYTES + len(message.result)
         case ObservationReceived(message):

@@ -118,8 +118,8 @@ class Causes:
         return Authorization(self.source.chain, self.initiators)
 
 
-async def confirmed_in_time(answer: Awaitable[bool]) -> bool:
+async def confirmed_in_time(read: Awaitable[bool]) -> bool:
     """Return the result of a chain read, or False if the read fails or times out."""
     with suppress(ChainError, TimeoutError):
-        return await asyncio.wait_for(answer, PATIENCE_S)
+        return await asyncio.wait_for(read, PATIENCE_S)
     return False

@@ -83,14 +83,16 @@ class NodeReport:
             "head": None if head is None else head.number,
             "chain_time": None if head is None else head.timestamp,
             "executions": len(node.source.history.executions),
-            "open_phases": [told async for _, told in status_of(node.phases.drivers.values(), share)],
-            "open_tasks": [told async for _, told in status_of(tasks, share)],
+            "open_phases": [
+                attempt_status async for _, attempt_status in status_of(node.phases.drivers.values(), share)
+            ],
+            "open_tasks": [attempt_status async for _, attempt_status in status_of(tasks, share)],
             "refused": {reason.code: count for reason, count in node.answers.refused.items()},
         }
 
     def evidence(self) -> list[dict[str, Any]]:
         """Return all stored equivocation evidence, in the same format as the evidence files."""
-        return [_as_data(one) for one in tuple(self.node.accusations.found.values())]
+        return [_as_data(equivocation) for equivocation in tuple(self.node.accusations.found.values())]
 
     def cause_of(self, label: str, value: str) -> HourglassError | None:
         """Return the latest recorded reason why an operator did not sign, for alerts. Other labels return None.
@@ -99,9 +101,11 @@ class NodeReport:
         """
         if label != "operator":
             return None
-        who = Address.parse(value)
-        remarks = (driver.remarks.operators.get(who) for driver in reversed(self.over()))
-        latest = next((one for one in remarks if one and one.reason is not Reason.NOT_AHEAD), None)
+        operator = Address.parse(value)
+        remarks = (driver.remarks.operators.get(operator) for driver in reversed(self.over()))
+        latest = next(
+            (problem for problem in remarks if problem and problem.reason is not Reason.NOT_AHEAD), None
+        )
         return HourglassError(Reason.NO_ANSWER if latest is None else latest.reason)
 
     def over(self) -> list[Driver]:
@@ -130,21 +134,23 @@ class NodeReport:
         `phases` is an asynchronous iterator over the attempts that this node is running or still has in memory.
         """
         attempts = (driver for work in self.node.sessions for driver in work.known())
-        mine = [one for one in attempts if one.session.terms.slot.execution_id == execution_id]
-        status: dict[str, object] = {"execution": "0x" + execution_id.hex(), "phases": details_of(mine)}
+        matching = [driver for driver in attempts if driver.session.terms.slot.execution_id == execution_id]
+        status: dict[str, object] = {"execution": "0x" + execution_id.hex(), "phases": details_of(matching)}
         for extension in self.node.extensions:
             status.update(extension.execution_status(execution_id))
         return status
 
     def families(self, balance: AccountBalance) -> Iterator[Family | None]:
         """Yield the aggregator's current metrics. A yielded None lets the caller return control to the event loop."""
-        node, metrics, over = self.node, self.node.edges.metrics, self.over()
+        node, metrics, closed = self.node, self.node.edges.metrics, self.over()
         yield from metrics.events()
         yield metrics.refusals(node.answers.refused)
         yield from received(node.answers.intake.sent)
-        yield from of_the_moment([one for work in node.sessions for one in work.drivers.values()], over)
-        yield from participation(over)
-        yield from tables([one for work in node.sessions for one in work.known()])
+        yield from of_the_moment(
+            [driver for work in node.sessions for driver in work.drivers.values()], closed
+        )
+        yield from participation(closed)
+        yield from tables([driver for work in node.sessions for driver in work.known()])
         yield FOLLOWED.one(None if node.head is None else node.head.number)
         yield EVIDENCE.one(len(node.accusations.found))
         yield EVIDENCE_AT.one(node.accusations.found_at)
@@ -166,17 +172,17 @@ async def status_of(
     """Yield each driver with its session's status, returning control to the event loop between drivers."""
     for driver in tuple(drivers):
         ticks = await share.each(known_ticks(driver.session))
-        told = snapshot(driver.session, ticks, is_over=driver.closed_at is not None)
+        attempt_status = snapshot(driver.session, ticks, is_over=driver.closed_at is not None)
         await share.pause()
-        yield driver, told
+        yield driver, attempt_status
         await share.pause()
 
 
 async def details_of(drivers: Iterable[Driver]) -> AsyncIterator[dict[str, Any]]:
     """Yield each session's status, extended with recorded problems and timings."""
     clock, share = time.time() - asyncio.get_running_loop().time(), LoopShare()
-    async for driver, told in status_of(drivers, share):
-        details = driver.remarks.added_to(told) | {
+    async for driver, attempt_status in status_of(drivers, share):
+        details = driver.remarks.added_to(attempt_status) | {
             "journey": driver.steps.seconds(),
             "answers": driver.answers.told(driver.steps.at.get(Step.OPENED, 0.0)),
             "opened_at": clock + driver.steps.at.get(Step.OPENED, 0.0),

@@ -53,14 +53,14 @@ def stream_routes(streams: Streams) -> list[tuple[str, RequestHandler]]:
             while is_open:
                 try:
                     async with asyncio.timeout(SILENCE_S):
-                        one = await streams.after(key, time)
+                        value = await streams.after(key, time)
                 except TimeoutError:
                     await response.write(b": nothing new\n\n")
                     continue
-                is_open = one is not None
-                if one is not None:
-                    await response.write(_event(one))
-                    time = one.time
+                is_open = value is not None
+                if value is not None:
+                    await response.write(_event(value))
+                    time = value.time
         except ConnectionError:
             pass  # The client disconnected.
         return response
@@ -68,8 +68,8 @@ def stream_routes(streams: Streams) -> list[tuple[str, RequestHandler]]:
     return [(f"/streams/{WORKFLOW}/latest", latest), (f"/streams/{WORKFLOW}/events", events)]
 
 
-def _event(one: Streamed) -> bytes:
-    return f"id: {one.time}\ndata: {json.dumps(one.as_data())}\n\n".encode()
+def _event(value: Streamed) -> bytes:
+    return f"id: {value.time}\ndata: {json.dumps(value.as_data())}\n\n".encode()
 
 
 def _nothing(streams: Streams) -> web.Response:

@@ -136,8 +136,8 @@ class Streams:
         """Return the stream for the named phase, or for the first phase with values. Return None if there is none."""
         found = [
             key
-            for key, one in self.latest.items()
-            if key[0] == workflow_id and key[2] == keccak(payload) and phase in (None, one.phase_name)
+            for key, value in self.latest.items()
+            if key[0] == workflow_id and key[2] == keccak(payload) and phase in (None, value.phase_name)
         ]
         return min(found, default=None)
 
@@ -147,13 +147,13 @@ class Streams:
             latest = self.latest.get(key)
             if latest is not None and latest.time > time:
                 return latest
-            news = asyncio.get_running_loop().create_future()
+            wakeup = asyncio.get_running_loop().create_future()
             waiting = self._waiting.setdefault(key, set())
-            waiting.add(news)
+            waiting.add(wakeup)
             try:
-                await news
+                await wakeup
             finally:
-                waiting.discard(news)
+                waiting.discard(wakeup)
                 if not waiting:
                     self._waiting.pop(key, None)
         return None
@@ -170,9 +170,9 @@ class Streams:
             self._tell(key)
 
     def _tell(self, key: StreamKey) -> None:
-        for news in self._waiting.pop(key, ()):
-            if not news.done():
-                news.set_result(None)
+        for wakeup in self._waiting.pop(key, ()):
+            if not wakeup.done():
+                wakeup.set_result(None)
 
     async def _start_of(self, execution_id: ExecutionId, number_of: NumberOf) -> _Start:
         if execution_id not in self._starts:

@@ -86,10 +86,10 @@ class AttemptSpans:
         return certify() if self.whole is None else self._certifying(slot, certify)
 
     async def _certifying(self, slot: Slot, certify: Callable[[], Awaitable[T]]) -> T:
-        asked = self._asked.get((PhaseRequest, slot.tick, Round(0)))
-        reached = None if asked is None else self._next("reach threshold", slot)
-        if asked is not None and reached is not None:
-            reached.began = asked.began
+        request_span = self._asked.get((PhaseRequest, slot.tick, Round(0)))
+        reached = None if request_span is None else self._next("reach threshold", slot)
+        if request_span is not None and reached is not None:
+            reached.began = request_span.began
             self.tracer.tell(reached)
         with step(self.tracer, self._next("certify", slot)):
             return await certify()
@@ -106,16 +106,16 @@ class AttemptSpans:
                 span.attributes = {**span.attributes, "hourglass.transaction": f"0x{receipt.tx_hash.hex()}"}
             return receipt
 
-    def heard(self, answer: Observation | Attestation | Refusal, traceparent: str | None) -> None:
+    def heard(self, response: Observation | Attestation | Refusal, traceparent: str | None) -> None:
         """Record a response's arrival under the agent's span. Responses without a valid `traceparent` are skipped."""
         if self.whole is None:
             return
-        parent = SpanContext.of_peer(traceparent, answer.slot.execution_id)
-        span = None if parent is None else self._next(f"hear {type(answer).__name__}", answer.slot)
+        parent = SpanContext.of_peer(traceparent, response.slot.execution_id)
+        span = None if parent is None else self._next(f"hear {type(response).__name__}", response.slot)
         if span is not None:
             span.parent, span.ended = parent, span.began
-            span.attributes = {**span.attributes, "hourglass.operator": str(answer.operator)}
-            span.reason = reason_by_code(answer.reason_code) if isinstance(answer, Refusal) else None
+            span.attributes = {**span.attributes, "hourglass.operator": str(response.operator)}
+            span.reason = reason_by_code(response.reason_code) if isinstance(response, Refusal) else None
             self.tracer.tell(span)
 
     def _next(self, name: str, slot: ObservationSlot | Slot | None = None) -> Span | None:

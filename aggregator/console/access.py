@@ -80,8 +80,8 @@ class ConsoleAccess:
             is_direct = not any(name in headers for name in PASSED_ON)
             is_local = is_direct and _is_local(headers.get("Host", ""), peer)
             return Admission.ALLOWED if is_local else Admission.LOCAL_ONLY
-        shown = headers.get("Authorization", "")
-        if shown.startswith(BEARER) and self.is_token(shown[len(BEARER) :]):
+        presented = headers.get("Authorization", "")
+        if presented.startswith(BEARER) and self.is_token(presented[len(BEARER) :]):
             return Admission.ALLOWED
         return Admission.ALLOWED if self._is_session(cookie) else Admission.NEEDS_TOKEN
 
@@ -90,30 +90,30 @@ class ConsoleAccess:
         """The session cookie's name. It depends on the token, because browsers share a host's cookies across ports."""
         return f"{COOKIE}-{self._proof('')[:8]}"
 
-    def is_token(self, shown: str) -> bool:
+    def is_token(self, presented: str) -> bool:
         """Compare `presented` with the token in constant time."""
-        return self.token is not None and hmac.compare_digest(_bytes(shown.strip()), self.token)
+        return self.token is not None and hmac.compare_digest(_bytes(presented.strip()), self.token)
 
     def session(self) -> str:
         """Return a new session cookie value for a user who has entered the token."""
-        ends = str(int(time.time()) + SESSION_S)
-        return f"{ends}.{self._proof(ends)}"
+        expires_at = str(int(time.time()) + SESSION_S)
+        return f"{expires_at}.{self._proof(expires_at)}"
 
     def _is_session(self, cookie: str) -> bool:
-        ends, _, proof = cookie.partition(".")
-        genuine = hmac.compare_digest(_bytes(proof), self._proof(ends).encode())
-        return genuine and int(ends) > time.time()
+        expires_at, _, proof = cookie.partition(".")
+        genuine = hmac.compare_digest(_bytes(proof), self._proof(expires_at).encode())
+        return genuine and int(expires_at) > time.time()
 
-    def _proof(self, ends: str) -> str:
-        return hmac.new(self.token or b"", b"console session until " + _bytes(ends), sha256).hexdigest()
+    def _proof(self, expires_at: str) -> str:
+        return hmac.new(self.token or b"", b"console session until " + _bytes(expires_at), sha256).hexdigest()
 
     def __repr__(self) -> str:
         return "ConsoleAccess(…)"
 
 
-def _bytes(shown: str) -> bytes:
+def _bytes(presented: str) -> bytes:
     """Encode a string as UTF-8, including surrogate escapes from invalid input."""
-    return shown.encode("utf-8", "surrogateescape")
+    return presented.encode("utf-8", "surrogateescape")
 
 
 def _is_local(host: str, peer: str | None) -> bool:

@@ -105,49 +105,57 @@ class AnswerChart:
         return tuple(sorted(self.rows, key=lambda row: -row.share)[:MAX_ROWS])
 
 
-def chart_of(phase: Snapshot, known: CountedAnswers, names: OperatorNames) -> AnswerChart:
+def chart_of(phase: Snapshot, counted: CountedAnswers, names: OperatorNames) -> AnswerChart:
     """Build the chart for the attempt's current slot, whose tallied responses are in `counted`."""
-    told = [one for one in phase["answers"] if one["tick"] == phase["tick"]]
+    responses = [response for response in phase["answers"] if response["tick"] == phase["tick"]]
     # In a CONTINUOUS phase the recorded steps belong to the first tick, so omit them.
     steps = phase["journey"] if phase["ticks"] is None else {}
     steps = [(steps[step], step) for step in STEPS if step in steps]
     # A tick or series starts long after the phase opened, so start the axis at its first response.
-    began = 0.0 if phase["ticks"] is None else min((one["at_s"] for one in told), default=0.0)
-    latest = max([one["at_s"] for one in told] + [at for at, _ in steps], default=began)
+    began = 0.0 if phase["ticks"] is None else min((response["at_s"] for response in responses), default=0.0)
+    latest = max([response["at_s"] for response in responses] + [at for at, _ in steps], default=began)
     waited_s = phase["open_s"] if phase["is_waiting"] and phase["ticks"] is None else 0.0
     length_s = max(SHORTEST_S, (latest - began) * MARGIN, waited_s)
 
     def position(at_s: float) -> float:
         return min(1.0, max(0.0, (at_s - began) / length_s))
 
-    numbers = {(short_hash(one.result), one.round): number for number, one in enumerate(known.results)}
-    heaviest = sorted(known.weights, key=lambda who: -known.part(known.weights[who]))[:MAX_ROWS]
-    marks: dict[Address, list[AnswerMark]] = {who: [] for who in heaviest}
+    numbers = {
+        (short_hash(result.result), result.round): number for number, result in enumerate(counted.results)
+    }
+    heaviest = sorted(counted.weights, key=lambda operator: -counted.part(counted.weights[operator]))[
+        :MAX_ROWS
+    ]
+    marks: dict[Address, list[AnswerMark]] = {operator: [] for operator in heaviest}
     seen: dict[Address, float] = {}
     # Signers with no recorded time are counted from the start.
-    signed = [dict.fromkeys(signers, 0.0) for signers in known.results.values()]
+    signed = [dict.fromkeys(signers, 0.0) for signers in counted.results.values()]
     # Iterate newest first, so that each operator's earliest response is the one that remains.
-    for one in reversed(told):
-        who, x, said = Address.parse(one["operator"]), position(one["at_s"]), Said(one["said"])
-        number = numbers.get((one["about"], one["round"])) if said is Said.SIGNED else None
-        if said is Said.OBSERVED:
-            seen[who] = x
-        elif number is not None and who in signed[number]:
-            signed[number][who] = x
-        if who in marks:
-            marks[who].insert(0, AnswerMark(x, said, number, _words(one, number, began)))
+    for response in reversed(responses):
+        operator, x, kind = (
+            Address.parse(response["operator"]),
+            position(response["at_s"]),
+            Said(response["said"]),
+        )
+        number = numbers.get((response["about"], response["round"])) if kind is Said.SIGNED else None
+        if kind is Said.OBSERVED:
+            seen[operator] = x
+        elif number is not None and operator in signed[number]:
+            signed[number][operator] = x
+        if operator in marks:
+            marks[operator].insert(0, AnswerMark(x, kind, number, _words(response, number, began)))
     rows = tuple(
-        _row(who, known, marks.get(who, ()), names, bool(phase["tick"]))
-        for who, answer in known.answers.by_operator.items()
-        if who in marks or answer.problem or not answer.signed
+        _row(operator, counted, marks.get(operator, ()), names, bool(phase["tick"]))
+        for operator, answer in counted.answers.by_operator.items()
+        if operator in marks or answer.problem or not answer.signed
     )
     return AnswerChart(
         tuple(_scale(length_s)),
         tuple(Label(position(at), step) for at, step in steps),
-        tuple(_stake(known, since) for since in signed),
-        _stake(known, seen),
+        tuple(_stake(counted, since) for since in signed),
+        _stake(counted, seen),
         rows,
-        len(known.weights),
+        len(counted.weights),
         phase["is_waiting"],
     )
 
@@ -158,33 +166,41 @@ def _words(answer: Mapping[str, Any], number: int | None, began: float) -> str:
         case Said.OBSERVED:
             return f"observed {when}"
         case Said.SIGNED:
-            what = f"in {round_name(answer['round'])}" if number is None else f"result {letter(number)}"
-            return f"signed {what} {when}"
+            signed_text = (
+                f"in {round_name(answer['round'])}" if number is None else f"result {letter(number)}"
+            )
+            return f"signed {signed_text} {when}"
         case Said.REFUSED:
             return f"refused {when}: {answer['about']}"
 
 
-def _stake(known: CountedAnswers, since: Mapping[Address, float]) -> tuple[StakeStep, ...]:
+def _stake(counted: CountedAnswers, since: Mapping[Address, float]) -> tuple[StakeStep, ...]:
     """Build a stake curve. `since` gives the axis position from which each operator's stake counts."""
-    ordered = sorted(since, key=lambda who: since[who])
-    together = [list(whom) for _, whom in groupby(ordered, lambda who: since[who] // NARROWEST)]
-    begins = [since[whom[0]] for whom in together]
-    stakes = map(known.stake, together)
-    behind = accumulate(stakes, lambda one, other: tuple(map(add, one, other)), initial=known.stake(()))
-    shares = list(map(known.part, behind))
+    ordered = sorted(since, key=lambda operator: since[operator])
+    together = [
+        list(operators) for _, operators in groupby(ordered, lambda operator: since[operator] // NARROWEST)
+    ]
+    begins = [since[operators[0]] for operators in together]
+    stakes = map(counted.stake, together)
+    behind = accumulate(stakes, lambda total, added: tuple(map(add, total, added)), initial=counted.stake(()))
+    shares = list(map(counted.part, behind))
     return tuple(map(StakeStep, begins, [*begins[1:], 1.0], shares, shares[1:]))
 
 
 def _row(
-    who: Address, known: CountedAnswers, marks: Iterable[AnswerMark], names: OperatorNames, in_tick: bool
+    operator: Address,
+    counted: CountedAnswers,
+    marks: Iterable[AnswerMark],
+    names: OperatorNames,
+    in_tick: bool,
 ) -> OperatorRow:
-    answer = known.answers.by_operator[who]
+    answer = counted.answers.by_operator[operator]
     problem, observed = answer.problem, answer.observed
     reason = None if problem is None else problem.reason
     return OperatorRow(
-        str(who),
-        names.shown(who),
-        known.part(known.weights[who]),
+        str(operator),
+        names.shown(operator),
+        counted.part(counted.weights[operator]),
         tuple(marks),
         "" if observed is None else read(observed, of_tick=in_tick).text,
         bool(answer.signed),
@@ -195,7 +211,7 @@ def _row(
 
 
 def _scale(length_s: float) -> Iterable[Label]:
-    step = next((one for one in SCALES_S if length_s / one <= MAX_LABELS), SCALES_S[-1])
+    step = next((interval for interval in SCALES_S if length_s / interval <= MAX_LABELS), SCALES_S[-1])
     return (
         Label(number * step / length_s, seconds(number * step)) for number in range(int(length_s / step) + 1)
     )

@@ -80,12 +80,12 @@ class AttemptView:
     @property
     def best(self) -> float:
         """The share of stake behind the leading result."""
-        return max((one.share for one in self.results), default=0.0)
+        return max((result.share for result in self.results), default=0.0)
 
     @property
     def is_contested(self) -> bool:
         """True if operators have signed different results."""
-        return len({one.signed.result for one in self.results}) > 1
+        return len({result.signed.result for result in self.results}) > 1
 
     @property
     def missing(self) -> tuple[str, ...]:
@@ -94,7 +94,7 @@ class AttemptView:
         for row in self.chart.rows:
             if row.reason or not row.signed:
                 grouped.setdefault(row.reason or "No response yet.", []).append(row)
-        ordered = sorted(grouped.items(), key=lambda one: -sum(row.share for row in one[1]))
+        ordered = sorted(grouped.items(), key=lambda group: -sum(row.share for row in group[1]))
         return tuple(f"{_listed(rows)}: {reason}" for reason, rows in ordered)
 
 
@@ -108,64 +108,64 @@ def _listed(rows: Sequence[OperatorRow]) -> str:
     return ", ".join(names)
 
 
-def attempt_view(told: Snapshot, names: OperatorNames) -> AttemptView:
+def attempt_view(status: Snapshot, names: OperatorNames) -> AttemptView:
     """Build the view of an attempt from its entry in `GET /executions/{id}`."""
-    known = counted(told)
-    readings = [read(one.result, of_tick=bool(told["tick"])) for one in known.results]
+    responses = counted(status)
+    readings = [read(result.result, of_tick=bool(status["tick"])) for result in responses.results]
     results = [
         ResultView(
             letter(number),
-            one,
+            result,
             readings[number].form,
             compared(readings[number], readings[0]),
             distance(readings[number], readings[0]),
-            known.share(signers),
+            responses.share(signers),
             tuple(map(names.shown, signers)),
         )
-        for number, (one, signers) in enumerate(known.results.items())
+        for number, (result, signers) in enumerate(responses.results.items())
     ]
-    ticks = told["ticks"]["known"] if told["ticks"] else ()
+    ticks = status["ticks"]["known"] if status["ticks"] else ()
     return AttemptView(
-        {name: value for name, value in told.items() if name not in SHOWN_OTHERWISE},
-        known.is_decided,
+        {name: value for name, value in status.items() if name not in SHOWN_OTHERWISE},
+        responses.is_decided,
         tuple(results),
-        chart_of(told, known, names),
-        tuple(_tick(one, known) for one in ticks),
-        told["ticks"]["scheduled"] if told["ticks"] else 0,
+        chart_of(status, responses, names),
+        tuple(_tick(tick, responses) for tick in ticks),
+        status["ticks"]["scheduled"] if status["ticks"] else 0,
     )
 
 
-def _tick(tick: Mapping[str, Any], known: CountedAnswers) -> TickView:
+def _tick(tick: Mapping[str, Any], responses: CountedAnswers) -> TickView:
     if tick["missed"]:
         return TickView(tick["tick"], None, 0.0)
     return TickView(
-        tick["tick"], read(raw(tick["value"])), known.part(tuple(map(int, tick["signed_weights"])))
+        tick["tick"], read(raw(tick["value"])), responses.part(tuple(map(int, tick["signed_weights"])))
     )
 
 
 # ── Differences between results ──
 
 
-def compared(value: Reading, with_: Reading) -> tuple[Piece, ...]:
+def compared(value: Reading, reference: Reading) -> tuple[Piece, ...]:
     """Split a value's text into segments, marking the one that differs from `reference`."""
-    one, other = value.whole, with_.whole
-    if one == other:
+    text, reference_text = value.whole, reference.whole
+    if text == reference_text:
         return (Piece(value.text, False),)
-    before = alike(one, other)
-    end = len(one) - alike(one[before:][::-1], other[before:][::-1])
-    head, tail = one[:before], one[end:]
-    if len(one) > MAX_AT_ONCE:
+    before = alike(text, reference_text)
+    end = len(text) - alike(text[before:][::-1], reference_text[before:][::-1])
+    head, tail = text[:before], text[end:]
+    if len(text) > MAX_AT_ONCE:
         head = head if len(head) <= AROUND else "…" + head[-AROUND:]
         tail = cut(tail, AROUND)
-    pieces = (Piece(head, False), Piece(cut(one[before:end], MAX_CHARACTERS), True), Piece(tail, False))
+    pieces = (Piece(head, False), Piece(cut(text[before:end], MAX_CHARACTERS), True), Piece(tail, False))
     return tuple(piece for piece in pieces if piece.text)
 
 
-def distance(value: Reading, from_: Reading) -> str:
+def distance(value: Reading, reference: Reading) -> str:
     """Format the difference between two numeric values, as in “−3 (−0.06 %)”. Empty if equal or not numeric."""
-    if value.number is None or from_.number is None or value.number == from_.number:
+    if value.number is None or reference.number is None or value.number == reference.number:
         return ""
-    apart = value.number - from_.number
+    apart = value.number - reference.number
     sign = "+" if apart > 0 else "−"
-    share = f" ({sign}{abs(apart) * PER_CENT / abs(from_.number):.2f} %)" if from_.number else ""
+    share = f" ({sign}{abs(apart) * PER_CENT / abs(reference.number):.2f} %)" if reference.number else ""
     return f"{sign}{abs(apart):,}{share}"

@@ -31,12 +31,12 @@ class Search:
     page: int = 1
 
     @classmethod
-    def parse(cls, asked: Mapping[str, str]) -> "Search":
+    def parse(cls, params: Mapping[str, str]) -> "Search":
         """Parse URL query parameters, ignoring invalid values."""
-        page = asked.get("page", "1")
+        page = params.get("page", "1")
         number = int(page) if page.isascii() and page.isdigit() and len(page) < 9 else 1
-        state = asked.get("state", "")
-        return cls(asked.get("q", "").strip()[:MAX_QUERY], state if state in FILTERS else "", max(1, number))
+        state = params.get("state", "")
+        return cls(params.get("q", "").strip()[:MAX_QUERY], state if state in FILTERS else "", max(1, number))
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,11 +62,15 @@ def find(history: History, search: Search) -> ExecutionList:
     """Return the requested page of matching executions, newest first."""
     everything = history.executions
     matching = [
-        one for one in everything.values() if not search.query or _matches(one, search.query, history.names)
+        execution
+        for execution in everything.values()
+        if not search.query or _matches(execution, search.query, history.names)
     ]
-    counts = Counter(one.status for one in matching)
+    counts = Counter(execution.status for execution in matching)
     wanted = FILTERS.get(search.state)
-    shown = matching if wanted is None else [one for one in matching if one.status is wanted]
+    shown = (
+        matching if wanted is None else [execution for execution in matching if execution.status is wanted]
+    )
     page = min(search.page, max(1, -(-len(shown) // PAGE)))
     start = (page - 1) * PAGE
     return ExecutionList(
@@ -84,4 +88,6 @@ def _matches(execution: ExecutionState, query: str, names: Mapping[WorkflowId, s
         return True
     digits = lowered.removeprefix("0x")
     ids = (execution.execution_id, execution.workflow_id, execution.initiator)
-    return any(one.hex().startswith(digits) for one in ids) or query.encode() in execution.payload
+    return (
+        any(identifier.hex().startswith(digits) for identifier in ids) or query.encode() in execution.payload
+    )

@@ -82,7 +82,7 @@ def execution_page(
     name: str,
     definition: WorkflowDefinition | None,
     remembered: Sequence[AttemptView],
-    told: Mapping[str, Any],
+    status: Mapping[str, Any],
     notes: Sequence[tuple[PhaseIndex, str]],
     times: Times,
     now: ChainTime,
@@ -95,24 +95,34 @@ def execution_page(
     """
     started, ended = span_of(events, times)
     as_of = now if ended is None else ended
-    known = by_phase(one.told for one in remembered)
+    known = by_phase(attempt.told for attempt in remembered)
     states = tuple(
         _with_progress(state, known.get(index))
         for index, state in enumerate(states_of(execution, definition, as_of))
     )
-    chart = bars_of(events, times, as_of, [one.told for one in remembered], [state.icon for state in states])
+    chart = bars_of(
+        events, times, as_of, [attempt.told for attempt in remembered], [state.icon for state in states]
+    )
 
     def phase(index: PhaseIndex, shown: ShownState) -> PhaseSection:
         state = execution.phase(index)
-        mine = [one for one in remembered if one.told["phase"] == index]
+        phase_attempts = [attempt for attempt in remembered if attempt.told["phase"] == index]
         planned = definition.phases[index] if definition else None
-        errors = [one.error for _, one in events if isinstance(one, PhaseFailed) and one.phase_index == index]
+        errors = [
+            event.error
+            for _, event in events
+            if isinstance(event, PhaseFailed) and event.phase_index == index
+        ]
         return PhaseSection(
             index=index,
-            name=planned.name if planned else mine[0].told["name"] if mine else f"phase {index}",
+            name=planned.name
+            if planned
+            else phase_attempts[0].told["name"]
+            if phase_attempts
+            else f"phase {index}",
             state=shown,
             terms=_terms(planned) if planned else (),
-            attempts=tuple(reversed(mine)),
+            attempts=tuple(reversed(phase_attempts)),
             result=None if state.completed is None else read(state.completed.result),
             bars=chart.bars.get(index, ()),
             deadline=state.started.deadline if state.started and shown in TAKES_RESULT else None,
@@ -121,8 +131,8 @@ def execution_page(
             else None,
             notes=tuple(note for noted, note in notes if noted == index),
             approvals=tuple(
-                one.sentence(names.given)
-                for one in approval_states(planned, given_in(told["approvals"], index))
+                approval.sentence(names.given)
+                for approval in approval_states(planned, given_in(status["approvals"], index))
             )
             if planned and state.status in OPEN
             else (),
@@ -152,8 +162,10 @@ def states_of(
 
 def _with_progress(state: ShownState, known: Snapshot | None) -> ShownState:
     """Return the on-chain state, or a more advanced one if this aggregator has progress that is not mined yet."""
-    told = progress(known) if known is not None and state.icon in (Icon.WAITING, Icon.RUNNING) else ""
-    return ShownState(Icon.RUNNING, told[0].upper() + told[1:]) if told else state
+    progress_text = (
+        progress(known) if known is not None and state.icon in (Icon.WAITING, Icon.RUNNING) else ""
+    )
+    return ShownState(Icon.RUNNING, progress_text[0].upper() + progress_text[1:]) if progress_text else state
 
 
 def span_of(events: Events, times: Times) -> tuple[ChainTime | None, ChainTime | None]:

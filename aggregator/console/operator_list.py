@@ -44,7 +44,7 @@ class OperatorSummary:
     @property
     def signed(self) -> int:
         """The number of phases that the operator signed, including late signatures."""
-        return sum(one in (Standing.IN_TIME, Standing.LATE) for one, _ in self.standings)
+        return sum(outcome in (Standing.IN_TIME, Standing.LATE) for outcome, _ in self.standings)
 
     @property
     def latency(self) -> Mapping[str, str]:
@@ -54,55 +54,55 @@ class OperatorSummary:
 
 
 def operators_of(
-    over: Sequence[Worked], evidence: Sequence[Mapping[str, Any]], names: OperatorNames
+    closed: Sequence[Worked], evidence: Sequence[Mapping[str, Any]], names: OperatorNames
 ) -> Iterator[list[OperatorSummary]]:
     """Summarize operators over the closed phases that had at least one signature.
 
     The last list yielded is the result. An empty list is yielded after each phase, so that the caller can return
     control to the event loop.
     """
-    accused = Counter(one["operator"] for one in evidence)
+    accused = Counter(equivocation["operator"] for equivocation in evidence)
     rows: dict[Address, OperatorSummary] = {}
-    for worked in _latest(over):
-        for member in worked.session.terms.table.operators:
-            who = member.address
-            if who not in rows:
-                rows[who] = OperatorSummary(who, names.shown(who), accused[str(who)])
-        _take(worked, rows)
+    for attempt in _latest(closed):
+        for member in attempt.session.terms.table.operators:
+            operator = member.address
+            if operator not in rows:
+                rows[operator] = OperatorSummary(operator, names.shown(operator), accused[str(operator)])
+        _take(attempt, rows)
         yield []
-    asked = [row for row in rows.values() if row.asked]
-    yield sorted(asked, key=lambda row: (row.signed / row.asked, row.name))
+    active_rows = [row for row in rows.values() if row.asked]
+    yield sorted(active_rows, key=lambda row: (row.signed / row.asked, row.name))
 
 
-def _latest(over: Sequence[Worked]) -> Sequence[Worked]:
+def _latest(closed: Sequence[Worked]) -> Sequence[Worked]:
     """Return the most recent signed phases that fit within `MAX_LOOKED_AT`, oldest first."""
     kept: list[Worked] = []
-    left = MAX_LOOKED_AT
-    for worked in reversed(over):
-        left -= len(worked.session.terms.table.operators)
-        if left < 0 and kept:
+    budget = MAX_LOOKED_AT
+    for attempt in reversed(closed):
+        budget -= len(attempt.session.terms.table.operators)
+        if budget < 0 and kept:
             break
-        if worked.session.signers():
-            kept.append(worked)
+        if attempt.session.signers():
+            kept.append(attempt)
     return kept[::-1]
 
 
-def _take(worked: Worked, rows: Mapping[Address, OperatorSummary]) -> None:
-    session, terms = worked.session, worked.session.terms
-    latest, signers, asked_at = session.latest, session.signers(), worked.steps.at.get(Step.ASKED)
+def _take(attempt: Worked, rows: Mapping[Address, OperatorSummary]) -> None:
+    session, terms = attempt.session, attempt.session.terms
+    latest, signers, asked_at = session.latest, session.signers(), attempt.steps.at.get(Step.ASKED)
     # Measure only the first tick, since later ticks are not due at the time of the first request.
-    asked_for = Tick(1) if terms.plan.ticks else WHOLE
-    what = f"{terms.phase.name}, 0x{terms.slot.execution_id.hex()[:4]}…"
-    for who in session.asked():
-        row, reason = rows[who], None if latest is None else latest.objections.get(who)
+    first_tick = Tick(1) if terms.plan.ticks else WHOLE
+    phase_label = f"{terms.phase.name}, 0x{terms.slot.execution_id.hex()[:4]}…"
+    for operator in session.asked():
+        row, reason = rows[operator], None if latest is None else latest.objections.get(operator)
         row.sets.add(str(terms.operator_set.number))
-        row.standings.append((_standing(who in signers, reason), what))
+        row.standings.append((_standing(operator in signers, reason), phase_label))
         if reason is not None:
             row.reasons[reason] += 1
         signed = [
             at
-            for one, at in worked.answers.at.get(who, {}).items()
-            if one.said is Said.SIGNED and one.tick == asked_for
+            for response, at in attempt.answers.at.get(operator, {}).items()
+            if response.said is Said.SIGNED and response.tick == first_tick
         ]
         # If a phase waits for a condition, the latency does not reflect the operator's speed.
         if signed and asked_at is not None and not terms.plan.gated:

@@ -97,29 +97,34 @@ def bars_of(
             start, end = times[attempt.first.block], as_of if last is None else times.get(last.block, as_of)
             icon = icons[index] if last is None else ENDS.get(type(last.event), icons[index])
             spans.append(_Span(index, attempt.started.attempt, start, end, icon))
-    ended = {(one.phase, one.attempt): one.icon for one in spans}
-    begun = {(one.started.phase_index, one.started.attempt) for one in found}
-    seen = {(one["phase"], one["attempt"]) for one in remembered}
+    ended = {(span.phase, span.attempt): span.icon for span in spans}
+    begun = {(chain_attempt.started.phase_index, chain_attempt.started.attempt) for chain_attempt in found}
+    seen = {(status["phase"], status["attempt"]) for status in remembered}
     # The attempts in memory may also include speculative phases that have not started on-chain.
     if _length(spans) < COARSE_S and begun and begun <= seen:
         spans = [
-            _Span(*slot, one["opened_at"], one["opened_at"] + one["open_s"], ended.get(slot, Icon.RUNNING))
-            for one in remembered
-            for slot in [(one["phase"], one["attempt"])]
+            _Span(
+                *slot,
+                status["opened_at"],
+                status["opened_at"] + status["open_s"],
+                ended.get(slot, Icon.RUNNING),
+            )
+            for status in remembered
+            for slot in [(status["phase"], status["attempt"])]
         ]
-    began, length_s = min((one.start for one in spans), default=0.0), _length(spans)
+    began, length_s = min((span.start for span in spans), default=0.0), _length(spans)
     bars: dict[int, list[Bar]] = {}
-    for one in spans:
-        took, after = seconds(one.end - one.start), seconds(one.start - began)
-        words = f"attempt {one.attempt}: took {took}, started at +{after}"
-        whole = length_s or 1.0
-        bar = Bar((one.start - began) / whole, (one.end - one.start) / whole, one.icon, words)
-        bars.setdefault(one.phase, []).append(bar)
-    return BarChart({phase: tuple(mine) for phase, mine in bars.items()}, seconds(length_s))
+    for span in spans:
+        took, after = seconds(span.end - span.start), seconds(span.start - began)
+        tooltip = f"attempt {span.attempt}: took {took}, started at +{after}"
+        total_s = length_s or 1.0
+        bar = Bar((span.start - began) / total_s, (span.end - span.start) / total_s, span.icon, tooltip)
+        bars.setdefault(span.phase, []).append(bar)
+    return BarChart({phase: tuple(phase_bars) for phase, phase_bars in bars.items()}, seconds(length_s))
 
 
 def _length(spans: Sequence[_Span]) -> float:
-    return max(one.end for one in spans) - min(one.start for one in spans) if spans else 0.0
+    return max(span.end for span in spans) - min(span.start for span in spans) if spans else 0.0
 
 
 # ── Dependency graph ──

@@ -57,31 +57,35 @@ class Pages:
     names: OperatorNames
     extension_pages: Sequence[ConsolePage] = ()
 
-    async def executions(self, asked: Mapping[str, str]) -> BytesIO:
+    async def executions(self, params: Mapping[str, str]) -> BytesIO:
         """Render the execution list for the given URL query parameters."""
         history = self.data.history
-        found = find(history, Search.parse(asked))
+        found = find(history, Search.parse(params))
         # Copy the events, because a reorg may remove some while block timestamps are being read.
-        events = [tuple(history.events[one.execution_id]) for one in found.executions]
+        events = [tuple(history.events[execution.execution_id]) for execution in found.executions]
         times, definitions = await asyncio.gather(
-            self.data.times(block for mine in events for block, _ in (mine[0], mine[-1])),
-            self.data.definitions(one.workflow_id for one in found.executions),
+            self.data.times(
+                block
+                for execution_events in events
+                for block, _ in (execution_events[0], execution_events[-1])
+            ),
+            self.data.definitions(execution.workflow_id for execution in found.executions),
         )
         rows = []
-        for one, mine in zip(found.executions, events, strict=True):
-            began, ended = span_of(mine, times)
+        for execution, execution_events in zip(found.executions, events, strict=True):
+            began, ended = span_of(execution_events, times)
             rows.append(
                 {
-                    "id": "0x" + one.execution_id.hex(),
-                    "name": history.names.get(one.workflow_id, "unnamed"),
-                    "state": EXECUTIONS[one.status],
+                    "id": "0x" + execution.execution_id.hex(),
+                    "name": history.names.get(execution.workflow_id, "unnamed"),
+                    "state": EXECUTIONS[execution.status],
                     "phases": states_of(
-                        one,
-                        definitions.get(one.workflow_id),
+                        execution,
+                        definitions.get(execution.workflow_id),
                         self.data.now if ended is None else ended,
                     ),
-                    "payload": read(one.payload).text if one.payload else "",
-                    "block": mine[0][0],
+                    "payload": read(execution.payload).text if execution.payload else "",
+                    "block": execution_events[0][0],
                     "began": began,
                     "ended": ended,
                 }
@@ -90,8 +94,8 @@ class Pages:
 
     async def tasks(self) -> BytesIO:
         """Render the list of open and recent TaskMailbox tasks."""
-        worked = self.data.node.plain_tasks() or ()
-        rows = [_task_row(one.session, self.data.now) for one in reversed(worked)]
+        tasks = self.data.node.plain_tasks() or ()
+        rows = [_task_row(task.session, self.data.now) for task in reversed(tasks)]
         return await self._page("tasks.html", "tasks", rows=rows)
 
     async def of_extension(self, page: ConsolePage, request: web.Request) -> BytesIO | None:
@@ -101,10 +105,10 @@ class Pages:
 
     async def execution(self, execution_id: ExecutionId, alone: bool = False) -> BytesIO | None:
         """Render an execution or task, or return None if it is unknown. `standalone` makes a self-contained file."""
-        told = self.data.node.execution_status(execution_id)
+        status = self.data.node.execution_status(execution_id)
         notes = self.data.node.phase_notes(execution_id)
-        told["approvals"] = self.data.approvals.given_for(execution_id)
-        attempts = [attempt_view(one, self.names) async for one in told["phases"]]
+        status["approvals"] = self.data.approvals.given_for(execution_id)
+        attempts = [attempt_view(attempt, self.names) async for attempt in status["phases"]]
         history = self.data.history
         execution = history.executions.get(execution_id)
         if execution is None:
@@ -121,24 +125,28 @@ class Pages:
         workflow = execution.workflow_id
         name, definition = history.names.get(workflow, "unnamed"), definitions.get(workflow)
         view = execution_page(
-            execution, events, name, definition, attempts, told, notes, times, self.data.now, self.names
+            execution, events, name, definition, attempts, status, notes, times, self.data.now, self.names
         )
         return await self._page("execution.html", "executions", alone, view=view)
 
     async def workflow(self, workflow_id: WorkflowId) -> BytesIO | None:
         """Render a workflow's results over time, or return None if the workflow is unknown."""
         history = self.data.history
-        mine = [one for one in history.executions.values() if one.workflow_id == workflow_id]
+        executions = [
+            execution for execution in history.executions.values() if execution.workflow_id == workflow_id
+        ]
         definition = (await self.data.definitions([workflow_id])).get(workflow_id)
         if definition is None:
             return None
         delivered = self.data.node.result_states
         latest = await LoopShare().each(
-            outcomes_of(one, history.events.get(one.execution_id, ()), delivered(one.execution_id))
-            for one in mine[-MOST_EXECUTIONS:]
+            outcomes_of(
+                execution, history.events.get(execution.execution_id, ()), delivered(execution.execution_id)
+            )
+            for execution in executions[-MOST_EXECUTIONS:]
         )
         phases = results_over_time(latest, definition)
-        times = await self.data.times(one.block for phase in phases for one in phase.listed)
+        times = await self.data.times(outcome.block for phase in phases for outcome in phase.listed)
         name = definition.name
         return await self._page("workflow.html", "executions", name=name, phases=phases, times=times)
 
@@ -148,16 +156,20 @@ class Pages:
         *_, rows = await LoopShare().each(operators_of(self.data.node.over(), evidence, self.names))
         found = [
             {
-                "operator": self.names.shown(one["operator"]),
-                "execution": one["slot"]["execution"],
-                "phase": one["slot"]["phase"],
-                "values": [read(raw(one[which]["result"])).text for which in ("first", "second")],
+                "operator": self.names.shown(equivocation["operator"]),
+                "execution": equivocation["slot"]["execution"],
+                "phase": equivocation["slot"]["phase"],
+                "values": [
+                    read(raw(equivocation[statement]["result"])).text for statement in ("first", "second")
+                ],
             }
-            for one in evidence
+            for equivocation in evidence
         ]
         return await self._page("operators.html", "operators", operators=rows, evidence=found)
 
-    async def _page(self, template: str | Path, here: str, alone: bool = False, **values: Any) -> BytesIO:
+    async def _page(
+        self, template: str | Path, here: str, standalone: bool = False, **values: Any
+    ) -> BytesIO:
         """Render a template, yielding to the event loop between chunks. `here` selects the navigation entry."""
         node = self.data.node
         frame = {
@@ -167,7 +179,9 @@ class Pages:
             "links": [page for page in self.extension_pages if page.link_title is not None],
         }
         page = BytesIO()
-        await LoopShare().each(page.write(one.encode()) for one in pieces(template, alone, **frame, **values))
+        await LoopShare().each(
+            page.write(chunk.encode()) for chunk in pieces(template, standalone, **frame, **values)
+        )
         page.seek(0)
         return page
 

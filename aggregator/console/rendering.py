@@ -94,8 +94,10 @@ def _visible(value: Any) -> Any:
     if type(value) is not str or value.isprintable():
         return value
     return "".join(
-        "\N{REPLACEMENT CHARACTER}" if category(one) in INVISIBLE and one not in "\t\n" else one
-        for one in value
+        "\N{REPLACEMENT CHARACTER}"
+        if category(character) in INVISIBLE and character not in "\t\n"
+        else character
+        for character in value
     )
 
 

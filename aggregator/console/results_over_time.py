@@ -59,7 +59,9 @@ class PhaseResults:
     @property
     def line(self) -> str:
         """The numeric results as SVG polyline points in a 100 by 100 box."""
-        return " ".join(f"{100 * one.x:.2f},{100 * one.y:.2f}" for one in self.marks if one.outcome.result)
+        return " ".join(
+            f"{100 * mark.x:.2f},{100 * mark.y:.2f}" for mark in self.marks if mark.outcome.result
+        )
 
     @property
     def listed(self) -> tuple[Outcome, ...]:
@@ -71,7 +73,7 @@ def outcomes_of(
     execution: ExecutionState, events: Events, delivered: Mapping[PhaseIndex, str]
 ) -> dict[PhaseIndex, Outcome]:
     """Return the outcome of each ended phase of an execution. `delivered` holds each result's delivery state."""
-    blocks = {one.phase_index: block for block, one in events if isinstance(one, ENDS)}
+    blocks = {event.phase_index: block for block, event in events if isinstance(event, ENDS)}
     return {
         index: Outcome(
             "0x" + execution.execution_id.hex(),
@@ -94,22 +96,24 @@ def results_over_time(
         for index, outcome in outcomes.items():
             found.setdefault(index, []).append(outcome)
     return tuple(
-        _phase(definition.phases[index].name, sorted(outcomes, key=lambda one: one.block))
+        _phase(definition.phases[index].name, sorted(outcomes, key=lambda ended: ended.block))
         for index, outcomes in sorted(found.items())
     )
 
 
 def _phase(name: str, outcomes: Sequence[Outcome]) -> PhaseResults:
-    numbers = [one.result.number for one in outcomes if one.result and one.result.number is not None]
-    results = sum(one.result is not None for one in outcomes)
+    numbers = [
+        outcome.result.number for outcome in outcomes if outcome.result and outcome.result.number is not None
+    ]
+    results = sum(outcome.result is not None for outcome in outcomes)
     if len(numbers) < 2 or 2 * len(numbers) <= results:
         return PhaseResults(name, tuple(outcomes), ())
     lowest, highest = min(numbers), max(numbers)
     first, length = outcomes[0].block, max(1, outcomes[-1].block - outcomes[0].block)
     marks = tuple(
-        Mark((one.block - first) / length, _height(one, lowest, highest), one)
-        for one in outcomes
-        if one.result is None or one.result.number is not None
+        Mark((outcome.block - first) / length, _height(outcome, lowest, highest), outcome)
+        for outcome in outcomes
+        if outcome.result is None or outcome.result.number is not None
     )
     return PhaseResults(name, tuple(outcomes), marks, lowest, highest)
 

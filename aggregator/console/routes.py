@@ -72,11 +72,15 @@ class Console:
             *(
                 web.get(path, self._guarded(self._in_turn(_shown(page, notice))))
                 for path, page, notice in (
-                    (HOME, lambda asked: pages.executions(asked.query), ""),
-                    (f"/console/executions/{ID}", lambda asked: pages.execution(_id_in(asked)), "unknown"),
+                    (HOME, lambda request: pages.executions(request.query), ""),
+                    (
+                        f"/console/executions/{ID}",
+                        lambda request: pages.execution(_id_in(request)),
+                        "unknown",
+                    ),
                     (
                         f"/console/workflows/{ID}",
-                        lambda asked: pages.workflow(WorkflowId(_id_in(asked))),
+                        lambda request: pages.workflow(WorkflowId(_id_in(request))),
                         "workflow",
                     ),
                     ("/console/tasks", lambda _: pages.tasks(), ""),
@@ -151,12 +155,12 @@ class Console:
             form = await request.post()
         except (ValueError, LookupError) as error:
             raise web.HTTPBadRequest(text="The request body is not a valid form.") from error
-        shown, to = str(form.get("token", "")), str(form.get("to", HOME))
-        to = to if IN_CONSOLE.fullmatch(to) else HOME
-        if not self._access.is_token(shown):
-            return _page(rendered("login.html", to=to, wrong=True), 401)
-        answer = web.Response(status=303, headers={**HEADERS, "Location": to})
-        answer.set_cookie(
+        token, redirect_to = str(form.get("token", "")), str(form.get("to", HOME))
+        redirect_to = redirect_to if IN_CONSOLE.fullmatch(redirect_to) else HOME
+        if not self._access.is_token(token):
+            return _page(rendered("login.html", to=redirect_to, wrong=True), 401)
+        response = web.Response(status=303, headers={**HEADERS, "Location": redirect_to})
+        response.set_cookie(
             self._access.cookie,
             self._access.session(),
             max_age=SESSION_S,
@@ -165,15 +169,15 @@ class Console:
             samesite="Strict",
             secure=request.secure,
         )
-        return answer
+        return response
 
     async def _exported(self, request: web.Request) -> web.StreamResponse:
-        shown = _shown(lambda asked: self._pages.execution(_id_in(asked), alone=True), "unknown")
-        answer = await shown(request)
-        if answer.status == 200:
+        handler = _shown(lambda request: self._pages.execution(_id_in(request), alone=True), "unknown")
+        response = await handler(request)
+        if response.status == 200:
             name = f"execution-{request.match_info['id'][2:10]}.html"
-            answer.headers["Content-Disposition"] = f'attachment; filename="{name}"'
-        return answer
+            response.headers["Content-Disposition"] = f'attachment; filename="{name}"'
+        return response
 
     async def _events(self, request: web.Request) -> web.StreamResponse:
         wanted = request.query.get("execution", "")

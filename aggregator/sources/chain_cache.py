@@ -25,14 +25,14 @@ class ChainCache(Generic[Key, Value]):
     _known: BoundedCache[Key, Value] = field(default_factory=lambda: BoundedCache(MAX_REMEMBERED))
     _asked: dict[Key, asyncio.Task[None]] = field(default_factory=dict)
 
-    async def look_up(self, keys: Iterable[Key], patience_s: float) -> Mapping[Key, Value]:
+    async def look_up(self, keys: Iterable[Key], timeout_s: float) -> Mapping[Key, Value]:
         """Return the values available within `timeout_s`. Slower reads continue and are cached for the next call."""
         wanted = set(keys)
         self.ask(wanted)
         waited_for = [self._asked[key] for key in wanted if key in self._asked]
         if waited_for:
             # Do not cancel on timeout, or a slow endpoint would never fill the cache.
-            await asyncio.wait(waited_for, timeout=patience_s)
+            await asyncio.wait(waited_for, timeout=timeout_s)
         return {key: self._known[key] for key in wanted if key in self._known}
 
     def ask(self, keys: Set[Key]) -> None:

@@ -101,8 +101,10 @@ class PhaseSource:
 
     def add_earlier(self, earlier: Earlier[Any]) -> None:
         """Apply backfilled events that precede all known ones."""
-        own = [(one.block, one.event) for one in earlier.events if isinstance(one, LoggedEvent)]
-        self.history.add_earlier(own)
+        own_events = [
+            (logged.block, logged.event) for logged in earlier.events if isinstance(logged, LoggedEvent)
+        ]
+        self.history.add_earlier(own_events)
         if earlier.is_last and not self.history.unread:
             self.history.is_whole = True
 
@@ -208,7 +210,7 @@ class PhaseSource:
             raise ChainError(Reason.UNKNOWN_EXECUTION, "The RPC endpoint no longer has this attempt.")
         if view.definition_hash != workflow.definition_hash:
             self._workflows.pop(workflow.workflow_id, None)
-            self.definitions.forget(lambda one: one == workflow.workflow_id)
+            self.definitions.forget(lambda workflow_id: workflow_id == workflow.workflow_id)
             raise ChainError(
                 Reason.UNKNOWN_EXECUTION, "A reorg replaced the execution's workflow definition."
             )

@@ -57,7 +57,7 @@ class TaskSource:
 
     def add_earlier(self, earlier: Earlier[Any]) -> None:
         """Apply backfilled events that precede all known ones."""
-        served = [(one.block, one.event) for one in earlier.events if self._is_served(one)]
+        served = [(logged.block, logged.event) for logged in earlier.events if self._is_served(logged)]
         self.book.add_earlier(served, is_last=earlier.is_old)
 
     def _is_served(self, logged: Any) -> bool:

@@ -18,18 +18,18 @@ def page() -> str:
         ),
         "seconds. The `reason` label holds a [reason code](../reasons.md), and every code is initialized",
         "to 0 at startup. The standard `process_…` metrics are also exported.\n",
-        f"The upper bounds of the histogram buckets are {', '.join(f'{one:g}' for one in BUCKETS_S)} seconds.\n",
+        f"The upper bounds of the histogram buckets are {', '.join(f'{bound:g}' for bound in BUCKETS_S)} seconds.\n",
     ]
     for title, metrics in (("Agent", AGENT), ("Aggregator", AGGREGATOR)):
         lines += [f"## {title}\n"]
         rows = (
             (
-                f"`{one.name}`",
-                one.kind.value,
-                ", ".join(f"`{label}`" for label in one.labels),
-                one.meaning,
+                f"`{metric.name}`",
+                metric.kind.value,
+                ", ".join(f"`{label}`" for label in metric.labels),
+                metric.meaning,
             )
-            for one in metrics
+            for metric in metrics
         )
         lines += table(("metric", "type", "labels", "meaning"), rows)
     lines += [

@@ -32,9 +32,9 @@ class _Described(GenerateJsonSchema):
         return False
 
     def typed_dict_schema(self, schema: core_schema.TypedDictSchema) -> JsonSchemaValue:
-        found, answer = super().typed_dict_schema(schema), schema["cls"]
-        found.pop("title", None)
-        found["description"] = one_line(answer.__doc__)
-        for name, words in attribute_words(answer).items():
-            found["properties"][name]["description"] = words
-        return found
+        json_schema, response_type = super().typed_dict_schema(schema), schema["cls"]
+        json_schema.pop("title", None)
+        json_schema["description"] = one_line(response_type.__doc__)
+        for name, words in attribute_words(response_type).items():
+            json_schema["properties"][name]["description"] = words
+        return json_schema
