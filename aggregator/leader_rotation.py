@@ -177,14 +177,14 @@ class Progress:
     state: WorkState = WorkState.DUE
     next_try: float = 0.0
     tries: int = 0
-    """Refusals."""
+    """Number of rejected attempts."""
     paid: int = 0
-    """Those that cost gas."""
+    """Number of rejected attempts that cost gas."""
     delays: int = 0
     looks: int = 0
-    """Since it was done."""
+    """Number of rechecks scheduled since the job was completed."""
     error: str = ""
-    """Why the latest try failed."""
+    """The error message of the latest failed attempt."""
     is_under_way: bool = False
     turn: tuple[Sequence[Address], int] | None = None
     """Cache of this node's rotation position, together with the aggregator list that it was computed from."""
@@ -243,7 +243,7 @@ class Rests:
         self._of[address] = failures, now + pause_s(failures, self.first_s, self.longest_s)
 
     def succeeded(self, address: Address) -> None:
-        """Reduce the failure count by one. A full reset would let a malicious contract alternate success and failure."""
+        """Reduce the failure count by one. A full reset would let a contract evade backoff by alternating outcomes."""
         failures, until = self._of.pop(address, (0, 0.0))
         if failures > 1:
             self._of[address] = failures - 1, until

@@ -59,7 +59,7 @@ class Started:
 
 @dataclass(slots=True)
 class Causes:
-    """Determines who sponsors executions and calls. Executions started by the workflow's creator need no RPC request."""
+    """Determines who sponsors executions and calls. An execution started by its creator needs no RPC request."""
 
     source: Executions
     initiators: Initiators | None = None
@@ -85,7 +85,7 @@ class Causes:
         return Cause.CREATOR
 
     async def is_own_start(self, execution_id: ExecutionId) -> bool:
-        """Return True if the workflow's creator, or an account that they sponsor, started it. Raises ChainError."""
+        """Return True if the workflow's creator or a sponsored account started the execution. Raises ChainError."""
         if self.source.creator_that_started(execution_id) is not None:
             return True
         found = await self._find(execution_id)

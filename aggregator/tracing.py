@@ -119,7 +119,7 @@ class AttemptSpans:
             self.tracer.tell(span)
 
     def _next(self, name: str, slot: ObservationSlot | Slot | None = None) -> Span | None:
-        """Create a child span, or return None if tracing is off or `MAX_STEPS` is reached. `slot` sets its attributes."""
+        """Create a child span, or return None if tracing is off or `MAX_STEPS` is reached."""
         if self.whole is None or self._steps >= MAX_STEPS:
             return None
         self._steps += 1

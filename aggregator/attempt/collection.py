@@ -1,10 +1,10 @@
 """Collects operators' responses for one slot until a stake quorum certifies a result. Performs no I/O.
 
-    request ─▶ Attestation… ─▶ stake quorum ─▶ Certify ─▶ CertificateHolds ─▶ decision
+    request ─▶ Attestation… ─▶ stake quorum ─▶ Certify ─▶ CertificateVerified ─▶ decision
      │                              ▲             └─▶ BadSigners: invalid signatures are dropped
      └─▶ Observation… ─▶ stake quorum ─▶ SignProposal, if this node leads the round ─▶ PublishRequest
 
-A single-result phase has one collection. A CONTINUOUS phase has one per tick and one for the final series. A collection
+A single-result phase has one collector. A CONTINUOUS phase has one per tick and one for the final series. A collection
 is level-triggered: `sweep` derives the outstanding actions from the current state, so a lost message only causes a
 delay.
 
@@ -130,7 +130,7 @@ class Collection:
             self._proposal = proposal
         return (PublishRequest(proposal),)
 
-    # ── Responses ──
+    # ── Responses ─────────────────────────────────────────────────────────────────────────────────────────
 
     def observed(self, message: Observation) -> Effects:
         """Validate and record an operator's observation."""
@@ -408,7 +408,7 @@ class Collection:
         ]
         return tuple(note for operator in missing for note in self._object(operator, Reason.NO_ANSWER))
 
-    # ── Reconciliation ──
+    # ── Reconciliation ────────────────────────────────────────────────────────────────────────────────────
 
     def sweep(self, now: float, clock: float, series: ProposedSeries | None = None) -> Effects:
         """Return the effects that the current state calls for: certify, resend the request, or propose.
@@ -450,7 +450,7 @@ class Collection:
         return everybody or self.patience.is_over(Grace.ANYBODY, now)
 
     def _has_waited(self, digest: Digest, now: float, clock: float) -> bool:
-        """Return True if the grace period for late signatures is over, or they would not make the certificate cheaper."""
+        """Return True if the grace period for late signatures is over, or if waiting would save no gas."""
         table = self.terms.table
         if table.curve is not CurveType.BN254 or not self.terms.phase.consensus_threshold:
             # An ECDSA certificate costs gas per signer, not per non-signer. A phase without a threshold has already

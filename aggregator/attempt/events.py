@@ -24,7 +24,7 @@ from messages.types import (
     TickCertificate,
 )
 
-# ── Events ──
+# ── Events ────────────────────────────────────────────────────────────────────────────────────────────────
 
 
 @dataclass(frozen=True, slots=True)
@@ -150,7 +150,7 @@ Event = (
     | Woken
 )
 
-# ── Effects ──
+# ── Effects ───────────────────────────────────────────────────────────────────────────────────────────────
 
 
 @dataclass(frozen=True, slots=True)

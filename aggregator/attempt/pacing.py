@@ -111,7 +111,7 @@ class Patience:
         return is_time
 
     def heard(self, now: float) -> None:
-        """Record the latency of the first response to a request. Using later ones would let slow operators inflate it."""
+        """Record the latency of the first response to a request. Later ones would let slow operators inflate it."""
         if self._asked_at is not None:
             self._answer_s, self._asked_at = now - self._asked_at, None
 

@@ -10,8 +10,8 @@ The protocol for an attempt is:
 
 A CONTINUOUS phase runs steps 1 to 3 for every tick, then certifies and submits the whole series.
 
-    Opened ─▶ Collection ─▶ decision ─▶ Submit                                       single-result phases
-    a Collection per tick ─▶ TickCertificate… ─▶ series Collection ─▶ decision ─▶ Submit       CONTINUOUS
+    single result:  SessionOpened ─▶ ResponseCollector ─▶ decision ─▶ Submit
+    CONTINUOUS:     a collector per tick ─▶ TickCertificate… ─▶ the series' collector ─▶ decision ─▶ Submit
 
 Safety does not depend on the aggregator, because agents and the contract verify everything; a faulty aggregator affects
 only liveness. A `PhaseSession` holds only soft state. After a crash, a new session repeats the request and agents
@@ -66,6 +66,7 @@ from hourglass.workflow.tick_clock import TOLERANCE_S
 from messages.types import Attestation, Observation, Refusal, TickCertificate
 
 WHOLE = Tick(0)
+"""The tick number of the slot that represents the whole phase or series."""
 NEVER = float("inf")
 TIMER_S = 0.001
 """Margin added when waiting for a tick, because a timer can fire slightly early."""
@@ -134,14 +135,14 @@ class PhaseSession:
         return tuple(effects)
 
     def notes(self, chain_time: ChainTime) -> bool:
-        """Record the chain time and return True, unless a tick, round or deadline requires a full `ClockMoved` event."""
+        """Record the chain time and return True, unless a tick, round or deadline requires a full event."""
         terms = self.terms
         if terms.plan.ticks or terms.plan.observes or chain_time > terms.started.deadline:
             return False
         self._chain_time = max(self._chain_time, chain_time)
         return True
 
-    # ── Responses ──
+    # ── Responses ─────────────────────────────────────────────────────────────────────────────────────────
 
     def _on_answer(self, message: Observation | Attestation | Refusal, now: float) -> Effects:
         tick = tick_of(message.slot)
@@ -283,7 +284,7 @@ class PhaseSession:
         return (NoteProblem(None, reason, detail), *recovery)
 
     def _ask_absent(self, whole: Collection) -> Effects:
-        """Request signatures from the non-signers again. Each additional signature makes a BN254 certificate cheaper."""
+        """Request signatures from the non-signers again. Each extra signature makes a BN254 certificate cheaper."""
         table = self.terms.table
         if table.curve is not CurveType.BN254 or whole.is_certifying:
             return ()
@@ -302,7 +303,7 @@ class PhaseSession:
             after_s = pause_s(self._reverted + 1, self.pace.resubmit_s, DAY_S)
             self._submit_at = now + max(after_s, least_s)
 
-    # ── Reconciliation ──
+    # ── Reconciliation ────────────────────────────────────────────────────────────────────────────────────
 
     def _sweep(self, now: float, answered: Tick) -> Effects:
         """Return the effects that the current state calls for.
@@ -459,7 +460,7 @@ class PhaseSession:
         return None if self.ticking is None else self.ticking.answers.get(tick)
 
     def signers(self) -> frozenset[Address]:
-        """Return the operators that signed the decided result, including late ones. Before quorum, return all signers."""
+        """Return the signers of the decided result, including late ones. Before quorum, return all signers."""
         latest = self.latest
         if latest is None:
             return frozenset()

@@ -20,7 +20,7 @@ from messages.types import PhaseRequest
 
 @dataclass(frozen=True, slots=True)
 class AttemptTerms:
-    """The parameters of a phase attempt that are fixed when it opens: inputs, operator table, deadline and aggregators."""
+    """The fixed parameters of a phase attempt: its inputs, operator table, deadline and aggregators."""
 
     me: Address
     slot: ObservationSlot

@@ -143,7 +143,7 @@ def _tick(tick: Mapping[str, Any], responses: CountedAnswers) -> TickView:
     )
 
 
-# ── Differences between results ──
+# ── Differences between results ───────────────────────────────────────────────────────────────────────────
 
 
 def compared(value: Reading, reference: Reading) -> tuple[Piece, ...]:

@@ -184,7 +184,7 @@ def _terms(phase: PhaseDefinition) -> tuple[str, ...]:
     )
 
 
-# ── TaskMailbox tasks ──
+# ── TaskMailbox tasks ─────────────────────────────────────────────────────────────────────────────────────
 
 
 def task_state(is_decided: bool, deadline: ChainTime, now: ChainTime) -> ShownState:

@@ -44,7 +44,7 @@ MAX_DRAWN = 32
 """Number of graph layouts cached. The largest takes 0.2 MB and 30 ms to compute."""
 
 
-# ── Gantt chart ──
+# ── Gantt chart ───────────────────────────────────────────────────────────────────────────────────────────
 
 
 @dataclass(frozen=True, slots=True)
@@ -127,7 +127,7 @@ def _length(spans: Sequence[_Span]) -> float:
     return max(span.end for span in spans) - min(span.start for span in spans) if spans else 0.0
 
 
-# ── Dependency graph ──
+# ── Dependency graph ──────────────────────────────────────────────────────────────────────────────────────
 
 
 @dataclass(frozen=True, slots=True)

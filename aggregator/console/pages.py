@@ -104,7 +104,7 @@ class Pages:
         return None if values is None else await self._page(page.template, page.section, False, **values)
 
     async def execution(self, execution_id: ExecutionId, alone: bool = False) -> BytesIO | None:
-        """Render an execution or task, or return None if it is unknown. `standalone` makes a self-contained file."""
+        """Render an execution or task, or return None if it is unknown. `alone` makes a self-contained file."""
         status = self.data.node.execution_status(execution_id)
         notes = self.data.node.phase_notes(execution_id)
         status["approvals"] = self.data.approvals.given_for(execution_id)

@@ -39,7 +39,7 @@ class TaskSource:
         return "tasks"
 
     async def begin(self, first: BlockNumber) -> None:
-        """Reset the task history, but keep the tasks that the mailbox still has open so that their sessions continue."""
+        """Reset the task history, but keep the tasks that the mailbox still has open so their sessions continue."""
         before, self.book = self.book.unanswered, TaskBook(is_whole=False)
         for task in before:
             try:

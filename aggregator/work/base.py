@@ -65,7 +65,7 @@ class Work(ABC, Generic[D]):
     repeated: RepeatedLines = field(default_factory=RepeatedLines)
     """Suppresses repeated log lines for problems that affect the whole node."""
 
-    # ── Methods for subclasses to override ──
+    # ── Methods for subclasses to override ────────────────────────────────────────────────────────────────
 
     @abstractmethod
     def due(self) -> Iterable[D]:
@@ -102,7 +102,7 @@ class Work(ABC, Generic[D]):
         """Return background coroutines that poll for state that chain events do not provide."""
         return ()
 
-    # ── Chain event hooks ──
+    # ── Chain event hooks ─────────────────────────────────────────────────────────────────────────────────
 
     async def begin(self, first: BlockNumber) -> None:
         """Reset all state derived from events. See `Follower` for this method and the next four."""
@@ -120,7 +120,7 @@ class Work(ABC, Generic[D]):
         """Wake the scheduler after a new block."""
         self.news.set()
 
-    # ── Scheduler ──
+    # ── Scheduler ─────────────────────────────────────────────────────────────────────────────────────────
 
     @property
     def now(self) -> float:

@@ -111,7 +111,7 @@ class PhaseWork(Work[OpenAttempt]):
     left_to_others: LeftToOthers = field(default_factory=LeftToOthers)
     _remembered_by_set: Counter[OperatorSetId] = field(default_factory=Counter)
 
-    # ── Reconciliation with the chain ──
+    # ── Reconciliation with the chain ─────────────────────────────────────────────────────────────────────
 
     async def begin(self, first: BlockNumber) -> None:
         """Reset the source before events are replayed from block `first`."""
@@ -261,7 +261,7 @@ class PhaseWork(Work[OpenAttempt]):
             one.read_again += 1
         return bool(overruled)
 
-    # ── Running sessions ──
+    # ── Running sessions ──────────────────────────────────────────────────────────────────────────────────
 
     def due(self) -> Iterable[OpenAttempt]:
         """Return all open attempts."""
@@ -360,10 +360,10 @@ class PhaseWork(Work[OpenAttempt]):
         if driver is not None:
             self._remembered_by_set[driver.session.terms.operator_set] -= 1
 
-    # ── Routing responses to sessions ──
+    # ── Routing responses to sessions ─────────────────────────────────────────────────────────────────────
 
     def route(self, response: Answer, slot: ObservationSlot, traceparent: str | None = None) -> Reason | None:
-        """Pass a response to the session for the whole-phase `slot`. Return a rejection reason if the slot is unknown."""
+        """Pass a response to the session for the whole-phase `slot`. Return a rejection reason if it is unknown."""
         driver, closed_driver = self.drivers.get(slot), None
         if driver is None:
             closed_driver = self.remembered.get(slot)

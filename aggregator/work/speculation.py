@@ -196,7 +196,7 @@ class AheadOfChain:
             speculative.next.may_go.set()
             speculative.next = None
 
-    # ── Forecasting ──
+    # ── Forecasting ───────────────────────────────────────────────────────────────────────────────────────
 
     async def _look_ahead(self, call: SubmitPhaseResult, speculative: ExecutionAhead) -> None:
         """Simulate the pending certificates, and open a session for each phase that they will start."""

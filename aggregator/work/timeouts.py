@@ -21,7 +21,7 @@ class MissedDeadline:
 
     @property
     def started(self) -> PhaseStarted:
-        """The attempt's start."""
+        """The event that started the attempt."""
         return self.attempt.work.started
 
 

@@ -101,7 +101,7 @@ async def test_people_show_it_once(
 ) -> None:
     form = {"token": "wrong", "to": "/console/operators"}
     async with visitor.post(guarded + "/console/login", data=form) as answer:
-        assert (answer.status, "That is not the token" in await answer.text()) == (401, True)
+        assert (answer.status, "Incorrect token" in await answer.text()) == (401, True)
     form["token"] = TOKEN
     async with visitor.post(guarded + "/console/login", data=form, allow_redirects=False) as answer:
         assert (answer.status, answer.headers["Location"]) == (303, "/console/operators")

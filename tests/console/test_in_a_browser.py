@@ -42,7 +42,7 @@ async def test_an_execution_is_found_and_opened_with_the_keyboard_alone(shown: S
 
 async def test_the_list_grows_by_itself(shown: Scene, visit: Open) -> None:
     page = await visit(shown.url)
-    await expect(page.locator("main")).to_contain_text("No execution yet")
+    await expect(page.locator("main")).to_contain_text("No executions yet")
     await shown.completed(b"ETH/USD")
     await expect(page.locator(".executions tbody tr")).to_contain_text("Completed")
 
@@ -53,11 +53,11 @@ async def test_as_long_as_the_chain_is_being_read_pages_say_so(shown: Scene, vis
         await asyncio.sleep(0.01)
     node.feed.head = None
     page = await visit(shown.url)
-    await expect(page.locator("#head")).to_contain_text("still reads the chain")
-    await expect(page.locator("main")).not_to_contain_text("No execution yet")
+    await expect(page.locator("#head")).to_contain_text("Syncing with the chain")
+    await expect(page.locator("main")).not_to_contain_text("No executions yet")
     shown.network.ledger.mine()
-    await expect(page.locator("main")).to_contain_text("No execution yet")
-    await expect(page.locator("#head")).not_to_contain_text("still reads the chain")
+    await expect(page.locator("main")).to_contain_text("No executions yet")
+    await expect(page.locator("#head")).not_to_contain_text("Syncing with the chain")
 
 
 async def test_who_has_chosen_an_execution_opens_it_also_if_another_one_has_come_above(
@@ -259,7 +259,7 @@ async def test_a_name_that_turns_the_way_of_writing_passes_for_no_other(visit: O
         await expect(page.locator(".what a")).to_have_text("\N{REPLACEMENT CHARACTER}elcaro-ecirp")
         await page.goto(shown.page_of(execution))
         await expect(page.locator("h1")).to_contain_text("\N{REPLACEMENT CHARACTER}elcaro-ecirp")
-        results = page.get_by_role("link", name="Its results over time")
+        results = page.get_by_role("link", name="Results over time")
         await expect(results).to_have_attribute(
             "href", f"/console/workflows/0x{shown.network.workflow_id.hex()}"
         )
@@ -317,6 +317,6 @@ async def test_plain_tasks_have_a_page_of_their_own(visit: Open) -> None:
         await network.task_ended(network.create_task(b"how much?"))
         page = await visit(f"http://127.0.0.1:{network.aggregator_nodes[0].port}/console/tasks")
         await expect(page.locator(".executions tbody tr")).to_contain_text("how much?")
-        await page.get_by_role("link", name="Plain task").click()
+        await page.get_by_role("link", name="TaskMailbox task").click()
         await expect(page.locator(".result.decided")).to_contain_text("how much!")
         await page.close()

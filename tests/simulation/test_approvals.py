@@ -70,7 +70,7 @@ async def test_who_has_approved_and_who_has_not_is_seen(network: MemoryNetwork) 
 
     while await send(ALICE):
         await asyncio.sleep(0.01)  # until the aggregator has read of the execution
-    assert "no listed approver's" in await send(MALLORY)
+    assert "not from an allowlisted approver" in await send(MALLORY)
     told = await asyncio.to_thread(ask_approvals, url, execution, "")
     (state,) = approval_states(claims.compile().phases[0], given_in(told, 0))
     alice, bob = map(str, APPROVERS)
@@ -122,7 +122,7 @@ async def grant(ctx: Context) -> int:
 
 async def submit(network: MemoryNetwork, execution: ExecutionId, approval: bytes) -> str:
     url = f"http://127.0.0.1:{network.aggregator_nodes[0].port}"
-    while "waits for no" in (
+    while "is not waiting for an" in (
         error := await asyncio.to_thread(send_approval, url, execution, 0, approval, "")
     ):
         await asyncio.sleep(0.01)  # until the aggregator has read of the execution
@@ -134,7 +134,9 @@ async def test_aggregator_collects_wallet_and_contract_approvals_that_open_the_g
         execution = await waiting(network)
         key = approval(network, execution, ALICE)
         team, board = contract_approval(TEAM, b"yes"), contract_approval(BOARD, b"yes")
-        assert "no listed approver's" in await submit(network, execution, contract_approval(TEAM, b"no"))
+        assert "not from an allowlisted approver" in await submit(
+            network, execution, contract_approval(TEAM, b"no")
+        )
         padded = contract_approval(TEAM, b"yes" + bytes(2_000))
         for given in (key[:-1] + bytes([key[-1] - 27]), team, board, padded):
             assert await submit(network, execution, given) == ""

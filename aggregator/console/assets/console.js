@@ -1,11 +1,11 @@
-// Keeps the page as it is on the server, and does what HTML alone can't. Without it every page still works.
+// Adds live updates, search as you type, keyboard shortcuts and the theme switch. Every page also works without it.
 
 const SECOND_MS = 1000;
 const PATIENCE_MS = 30 * SECOND_MS;
 
-// ── Looking again ────────────────────────────────────────────────────────────────────────────────────
+// ── Page refresh ─────────────────────────────────────────────────────────────────────────────────────
 
-/** Make `old` what `fresh` is, and leave alone what is the same: focus, selection and open details stay. */
+/** Patch `old` to match `fresh`. Unchanged nodes are kept, which preserves focus, selection and open details. */
 function morph(old, fresh) {
   if (old.isEqualNode(fresh)) return;
   if (old.nodeName !== fresh.nodeName || old.id !== fresh.id) {
@@ -42,7 +42,7 @@ function morph(old, fresh) {
   while (next) drop();
 }
 
-/** What has an id stays itself where others come before it or go. */
+/** Elements with an ID keep their identity when siblings are inserted or removed. */
 function following(node, id) {
   while (node && node.id !== id) node = node.nextSibling;
   return node;
@@ -53,7 +53,7 @@ let isOld = false;
 let tookMs = 0;
 let planned = 0;
 
-/** Of something new. The aggregator has other work: a page may take it a fifth of its time. */
+/** Schedule a refresh after a change, throttled so that a page uses at most a fifth of the aggregator's time. */
 function lookSoon() {
   planned ||= setTimeout(() => {
     planned = 0;
@@ -61,7 +61,7 @@ function lookSoon() {
   }, 4 * tookMs);
 }
 
-/** One look after the other: over a slow line none would ever end if each change began a new one. */
+/** Run one refresh at a time. On a slow connection, restarting on every change would mean that none completes. */
 async function lookAgain() {
   isOld = true;
   if (isLooking) return;
@@ -79,11 +79,11 @@ async function look() {
   const asked = location.search;
   try {
     const answer = await fetch(location.href, { signal: AbortSignal.timeout(PATIENCE_MS) });
-    // The visitor's time is over: the form asks for the token, and leads back.
+    // The session has expired. The login form asks for the token and then redirects back here.
     if (answer.status === 401) location.reload();
     if (!answer.ok) return say(false);
     const fresh = new DOMParser().parseFromString(await answer.text(), "text/html");
-    // Meanwhile the visitor has searched for something else.
+    // The user changed the search while this request was in flight.
     if (asked !== location.search) return;
     for (const id of ["main", "head"]) {
       const [old, now] = [document.getElementById(id), fresh.getElementById(id)];
@@ -109,7 +109,7 @@ function say(isLive) {
 
 let events = null;
 
-/** Only while it is seen: a browser has six connections for all pages of a server, and each that is followed holds one. */
+/** Subscribe only while the page is visible. Browsers allow six connections per server, and each stream holds one. */
 function watch() {
   events?.close();
   if (document.hidden) return;
@@ -119,12 +119,12 @@ function watch() {
   events.addEventListener("change", lookSoon);
   events.addEventListener("error", () => {
     say(false);
-    // After an answer that is no stream, browsers give up; the aggregator may only be starting again.
+    // Browsers stop reconnecting after a non-stream response, but the aggregator may just be restarting.
     if (events.readyState === EventSource.CLOSED) setTimeout(watch, 5 * SECOND_MS);
   });
 }
 
-/** While somebody is waited for, time itself is news. */
+/** Refresh periodically while an attempt waits for responses, so that its time axis advances. */
 function keepTime() {
   setInterval(() => {
     if (live && !document.hidden && document.querySelector("[data-waiting]")) lookSoon();
@@ -165,7 +165,7 @@ function offerThemes(button) {
       if (next === "system") localStorage.removeItem("hourglass-theme");
       else localStorage.setItem("hourglass-theme", next);
     } catch {
-      // It holds until the page is left.
+      // Without storage, the theme applies only until the user leaves the page.
     }
     show();
   });

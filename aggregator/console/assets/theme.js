@@ -1,7 +1,7 @@
-// Before anything is painted: the visitor's own choice of light or dark, if there is one.
+// Apply the user's saved light or dark theme, if any, before the first paint.
 try {
   const theme = localStorage.getItem("hourglass-theme");
   if (theme) document.documentElement.dataset.theme = theme;
 } catch {
-  // No storage here: the system's choice it is.
+  // Storage is unavailable, so use the system theme.
 }

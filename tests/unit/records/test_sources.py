@@ -95,7 +95,7 @@ async def test_an_aggregator_that_has_forgotten_hides_none_that_remembers() -> N
 async def test_an_aggregator_that_is_behind_is_named_also_if_it_wants_a_token() -> None:
     async def answer(request: web.Request) -> web.Response:
         if request.headers.get("Authorization") != "Bearer let me in":
-            return web.json_response({"error": "It needs the console's token."}, status=401)
+            return web.json_response({"error": "This request requires the console's token."}, status=401)
         return web.json_response({"phases": [], "checks": {}, "chain_time": OPEN.as_of - MAX_BEHIND_S - 1})
 
     async with listening(web.get("/{any:.*}", answer)) as url:

@@ -185,7 +185,7 @@ def test_a_variable_that_is_wrong_is_named_and_not_its_value(
 def test_a_rule_about_several_settings_names_the_variables_that_have_a_part_in_it(tmp_path: Path) -> None:
     file = file_with(tmp_path, AGGREGATOR)
     changed = {"HOURGLASS_CHAIN__TASK_MAILBOX": "null", "HOURGLASS_API__PORT": "1"}
-    rule = "`tasks` needs `chain.task_mailbox`."
+    rule = "`tasks` requires `chain.task_mailbox`: set it to the TaskMailbox address."
     said = refusal(file, AggregatorConfig, **changed)
     assert said == f"{file} with HOURGLASS_CHAIN__TASK_MAILBOX, HOURGLASS_API__PORT: {rule}"
     alone = {variable_of(AggregatorConfig, (name,)): yaml.safe_dump(AGGREGATOR[name]) for name in AGGREGATOR}
