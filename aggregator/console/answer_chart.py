@@ -41,7 +41,7 @@ class AnswerMark:
     said: Said
     result: int | None
     """Zero-based index of the signed result, or None if the response signs none of the results shown."""
-    words: str
+    text: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,7 +77,7 @@ class Label:
     """A labelled point of the time axis."""
 
     x: float
-    words: str
+    text: str
 
 
 @dataclass(frozen=True, slots=True)

@@ -61,7 +61,7 @@ class TickView:
 class AttemptView:
     """The data that the template needs to render one phase attempt."""
 
-    told: Snapshot
+    status: Snapshot
     """The attempt's status API data, without the keys in `SHOWN_OTHERWISE`."""
     is_decided: bool
     results: tuple[ResultView, ...]
@@ -74,7 +74,7 @@ class AttemptView:
     @property
     def threshold(self) -> float:
         """The share of stake that must sign one result. 0 means that any stake suffices."""
-        share: int = self.told["threshold_bps"]
+        share: int = self.status["threshold_bps"]
         return share / FULL_BPS
 
     @property

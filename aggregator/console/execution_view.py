@@ -46,7 +46,7 @@ class PhaseSection:
     bars: tuple[Bar, ...] = ()
     deadline: ChainTime | None = None
     """The deadline, while the phase is waiting for a result."""
-    obstacle: Reason | None = None
+    start_failure: Reason | None = None
     """The reason why the phase could not start, if it failed to."""
     notes: tuple[str, ...] = ()
     """Sentences that extensions add."""
@@ -95,18 +95,18 @@ def execution_page(
     """
     started, ended = span_of(events, times)
     as_of = now if ended is None else ended
-    known = by_phase(attempt.told for attempt in remembered)
+    known = by_phase(attempt.status for attempt in remembered)
     states = tuple(
         _with_progress(state, known.get(index))
         for index, state in enumerate(states_of(execution, definition, as_of))
     )
     chart = bars_of(
-        events, times, as_of, [attempt.told for attempt in remembered], [state.icon for state in states]
+        events, times, as_of, [attempt.status for attempt in remembered], [state.icon for state in states]
     )
 
     def phase(index: PhaseIndex, shown: ShownState) -> PhaseSection:
         state = execution.phase(index)
-        phase_attempts = [attempt for attempt in remembered if attempt.told["phase"] == index]
+        phase_attempts = [attempt for attempt in remembered if attempt.status["phase"] == index]
         planned = definition.phases[index] if definition else None
         errors = [
             event.error
@@ -117,7 +117,7 @@ def execution_page(
             index=index,
             name=planned.name
             if planned
-            else phase_attempts[0].told["name"]
+            else phase_attempts[0].status["name"]
             if phase_attempts
             else f"phase {index}",
             state=shown,
@@ -126,7 +126,7 @@ def execution_page(
             result=None if state.completed is None else read(state.completed.result),
             bars=chart.bars.get(index, ()),
             deadline=state.started.deadline if state.started and shown in TAKES_RESULT else None,
-            obstacle=reason_not_started(errors[-1])
+            start_failure=reason_not_started(errors[-1])
             if state.status is PhaseStatus.FAILED and errors
             else None,
             notes=tuple(note for noted, note in notes if noted == index),
@@ -196,7 +196,7 @@ def task_state(is_decided: bool, deadline: ChainTime, now: ChainTime) -> ShownSt
 
 def task_page(task: ExecutionId, attempts: Sequence[AttemptView], now: ChainTime) -> ExecutionPage:
     """Build the page of a task, shown as a single phase. `attempts` must not be empty."""
-    latest = attempts[-1].told
+    latest = attempts[-1].status
     state = task_state(latest["decided"] is not None, latest["deadline"], now)
     phase = PhaseSection(
         index=0,

@@ -54,7 +54,7 @@ class Bar:
     x: float
     width: float
     icon: Icon
-    words: str
+    text: str
 
 
 @dataclass(frozen=True, slots=True)

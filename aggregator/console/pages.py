@@ -113,7 +113,7 @@ class Pages:
         execution = history.executions.get(execution_id)
         if execution is None:
             # On a busy network, a phase's session can outlive its execution's entry in the history.
-            if not attempts or attempts[0].told["kind"] != ContractKind.TASK.value:
+            if not attempts or attempts[0].status["kind"] != ContractKind.TASK.value:
                 return None
             view = task_page(execution_id, attempts, self.data.now)
             return await self._page("execution.html", "executions", alone, view=view)

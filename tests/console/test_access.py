@@ -161,7 +161,7 @@ async def test_an_execution_of_long_ago_is_not_said_never_to_have_been(
     await shown.completed(b"BTC/USD")
     async with visitor.get(shown.page_of(old)) as answer:
         assert answer.status == 404
-        assert "keeps the latest that have ended" in await answer.text()
+        assert "keeps all running executions and the most recent finished ones" in await answer.text()
 
 
 async def test_who_is_let_in_by_one_aggregator_stays_so_at_another_of_the_same_host(

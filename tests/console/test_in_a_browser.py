@@ -215,7 +215,7 @@ async def test_a_phase_that_could_not_start_says_why_and_sends_nobody_to_look_fo
     why = page.locator("#why")
     await expect(why).to_contain_text("publish could not start")
     await expect(why).to_contain_text(Reason.TABLE_STALE.summary)
-    await expect(page.locator("main")).not_to_contain_text("This aggregator remembers")
+    await expect(page.locator("main")).not_to_contain_text("This aggregator has no record")
 
 
 async def test_results_that_compete_stand_side_by_side(shown: Scene, visit: Open) -> None:

@@ -362,7 +362,7 @@ MUTANTS = (
         "a session of the console never ends",
         "a stolen cookie works until the token changes",
         ACCESS,
-        "        return genuine and int(ends) > time.time()",
+        "        return genuine and int(expires_at) > time.time()",
         "        return genuine",
     ),
     Mutant(

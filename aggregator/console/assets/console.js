@@ -1,7 +1,7 @@
 // Adds live updates, search as you type, keyboard shortcuts and the theme switch. Every page also works without it.
 
 const SECOND_MS = 1000;
-const PATIENCE_MS = 30 * SECOND_MS;
+const FETCH_TIMEOUT_MS = 30 * SECOND_MS;
 
 // ── Page refresh ─────────────────────────────────────────────────────────────────────────────────────
 
@@ -30,7 +30,7 @@ function morph(old, fresh) {
     gone.remove();
   };
   for (const child of fresh.childNodes) {
-    const own = child.id ? following(next, child.id) : next?.id ? null : next;
+    const own = child.id ? findSiblingById(next, child.id) : next?.id ? null : next;
     if (!own) {
       old.insertBefore(document.importNode(child, true), next);
       continue;
@@ -43,45 +43,45 @@ function morph(old, fresh) {
 }
 
 /** Elements with an ID keep their identity when siblings are inserted or removed. */
-function following(node, id) {
+function findSiblingById(node, id) {
   while (node && node.id !== id) node = node.nextSibling;
   return node;
 }
 
-let isLooking = false;
-let isOld = false;
-let tookMs = 0;
-let planned = 0;
+let isRefreshing = false;
+let isStale = false;
+let lastRefreshMs = 0;
+let refreshTimer = 0;
 
 /** Schedule a refresh after a change, throttled so that a page uses at most a fifth of the aggregator's time. */
-function lookSoon() {
-  planned ||= setTimeout(() => {
-    planned = 0;
-    lookAgain();
-  }, 4 * tookMs);
+function scheduleRefresh() {
+  refreshTimer ||= setTimeout(() => {
+    refreshTimer = 0;
+    refresh();
+  }, 4 * lastRefreshMs);
 }
 
 /** Run one refresh at a time. On a slow connection, restarting on every change would mean that none completes. */
-async function lookAgain() {
-  isOld = true;
-  if (isLooking) return;
-  isLooking = true;
-  while (isOld) {
-    isOld = false;
+async function refresh() {
+  isStale = true;
+  if (isRefreshing) return;
+  isRefreshing = true;
+  while (isStale) {
+    isStale = false;
     const began = performance.now();
-    await look();
-    tookMs = performance.now() - began;
+    await fetchAndPatch();
+    lastRefreshMs = performance.now() - began;
   }
-  isLooking = false;
+  isRefreshing = false;
 }
 
-async function look() {
+async function fetchAndPatch() {
   const asked = location.search;
   try {
-    const answer = await fetch(location.href, { signal: AbortSignal.timeout(PATIENCE_MS) });
+    const answer = await fetch(location.href, { signal: AbortSignal.timeout(FETCH_TIMEOUT_MS) });
     // The session has expired. The login form asks for the token and then redirects back here.
     if (answer.status === 401) location.reload();
-    if (!answer.ok) return say(false);
+    if (!answer.ok) return showLiveStatus(false);
     const fresh = new DOMParser().parseFromString(await answer.text(), "text/html");
     // The user changed the search while this request was in flight.
     if (asked !== location.search) return;
@@ -89,9 +89,9 @@ async function look() {
       const [old, now] = [document.getElementById(id), fresh.getElementById(id)];
       if (old && now) morph(old, now);
     }
-    say(events.readyState === EventSource.OPEN);
+    showLiveStatus(events.readyState === EventSource.OPEN);
   } catch {
-    say(false);
+    showLiveStatus(false);
   }
 }
 
@@ -99,7 +99,7 @@ async function look() {
 
 let live = false;
 
-function say(isLive) {
+function showLiveStatus(isLive) {
   live = isLive;
   const pulse = document.querySelector("[data-pulse]");
   if (!pulse) return;
@@ -115,19 +115,19 @@ function watch() {
   if (document.hidden) return;
   const execution = document.body.dataset.execution;
   events = new EventSource("/console/events" + (execution ? `?execution=${execution}` : ""));
-  events.addEventListener("open", () => say(true));
-  events.addEventListener("change", lookSoon);
+  events.addEventListener("open", () => showLiveStatus(true));
+  events.addEventListener("change", scheduleRefresh);
   events.addEventListener("error", () => {
-    say(false);
+    showLiveStatus(false);
     // Browsers stop reconnecting after a non-stream response, but the aggregator may just be restarting.
     if (events.readyState === EventSource.CLOSED) setTimeout(watch, 5 * SECOND_MS);
   });
 }
 
 /** Refresh periodically while an attempt waits for responses, so that its time axis advances. */
-function keepTime() {
+function refreshWhileWaiting() {
   setInterval(() => {
-    if (live && !document.hidden && document.querySelector("[data-waiting]")) lookSoon();
+    if (live && !document.hidden && document.querySelector("[data-waiting]")) scheduleRefresh();
   }, 2 * SECOND_MS);
 }
 
@@ -140,7 +140,7 @@ function searchWhileTyping(field) {
     waiting = setTimeout(() => {
       const wanted = new URLSearchParams(new FormData(field.form));
       history.replaceState(null, "", `${field.form.getAttribute("action")}?${wanted}`);
-      lookAgain();
+      refresh();
     }, 150);
   });
   document.addEventListener("keydown", (event) => {
@@ -152,7 +152,7 @@ function searchWhileTyping(field) {
   });
 }
 
-function offerThemes(button) {
+function setUpThemeButton(button) {
   const themes = ["system", "light", "dark"];
   const root = document.documentElement;
   const show = () => (button.textContent = `Theme: ${root.dataset.theme ?? "system"}`);
@@ -174,9 +174,9 @@ function offerThemes(button) {
 
 const field = document.querySelector("[data-search]");
 if (field) searchWhileTyping(field);
-offerThemes(document.querySelector("[data-theme-button]"));
+setUpThemeButton(document.querySelector("[data-theme-button]"));
 if (document.querySelector("[data-pulse]")) {
   watch();
   document.addEventListener("visibilitychange", watch);
-  keepTime();
+  refreshWhileWaiting();
 }

@@ -63,9 +63,9 @@ def test_stake_rises_with_each_signature_and_falls_never() -> None:
 
 def test_each_row_tells_what_its_operator_said() -> None:
     north, *_, last = _drawn(_phase({0: (b"a", 1.0)})).rows
-    assert (north.name, [one.words for one in north.answers]) == ("north", ["signed result A after 1 s"])
+    assert (north.name, [one.text for one in north.answers]) == ("north", ["signed result A after 1 s"])
     assert last.reason == "The handler raised an exception."
-    assert [one.words for one in last.answers] == ["refused after 0.5 s: handler_failed"]
+    assert [one.text for one in last.answers] == ["refused after 0.5 s: handler_failed"]
 
 
 @pytest.mark.parametrize(
