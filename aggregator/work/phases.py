@@ -257,8 +257,8 @@ class PhaseWork(Work[OpenAttempt]):
             # Back off: some endpoints always omit the same event, and a reread blocks new events for minutes.
             and self.now - driver.overruled_at > timeout_s + READ_AGAIN_S * (2**driver.read_again - 1)
         ]
-        for one in overruled:
-            one.read_again += 1
+        for stalled in overruled:
+            stalled.read_again += 1
         return bool(overruled)
 
     # ── Running sessions ──────────────────────────────────────────────────────────────────────────────────
