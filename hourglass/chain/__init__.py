@@ -1,5 +1,6 @@
-"""The EVM edge: reading contracts, watching their events, sending transactions.
+"""EVM access: reading contracts, watching their events and sending transactions.
 
-It holds the port that other packages use, the real client, an in-memory twin, the watcher and the transaction sender.
-It knows neither messages nor the bus, and no protocol rules: those are pure and in lower layers.
+This package contains the `Chain` interface that other packages use, the JSON-RPC client that implements it, the block
+watcher and the transaction sender. It does not depend on the message bus and contains no protocol rules, which live in
+lower layers.
 """

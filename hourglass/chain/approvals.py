@@ -1,4 +1,4 @@
-"""Verifies approvals for agents, aggregators and commands: keys' locally, contract accounts' on the chain."""
+"""Verifies trigger approvals: signatures of private keys locally, and signatures of contract accounts on chain."""
 
 from collections import Counter
 from collections.abc import Awaitable, Callable, Collection, Iterable
@@ -8,7 +8,7 @@ from hourglass.workflow.approval_encoding import decode_contract_approval, norma
 from hourglass.workflow.identifiers import Address, Digest
 
 MAX_CHECKS_PER_ACCOUNT = 4
-"""Bounds the RPC requests that one approver's entries in a list can cause."""
+"""Maximum number of RPC signature checks per contract account in one list of approvals."""
 
 CheckContract = Callable[[Digest, Address, bytes], Awaitable[bool]]
 """`Chain.accepts_approval`, bound to a block."""
@@ -17,9 +17,10 @@ CheckContract = Callable[[Digest, Address, bytes], Awaitable[bool]]
 async def verified_approvals(
     approvals: Iterable[bytes], digest: Digest, listed: Collection[Address], check: CheckContract
 ) -> dict[bytes, Address]:
-    """Return the valid approvals of listed accounts, normalized, with their signers. Raises ChainError.
+    """Return the valid approvals of the accounts in `listed`, normalized and mapped to their signers.
 
-    Each signer's shortest approval is kept, since a trigger's data is limited. Unlisted contracts are never called.
+    Only each signer's shortest approval is kept, because the size of trigger data is limited. Contracts that are not in
+    `listed` are never called. Raises ChainError if an RPC request fails.
     """
     valid: dict[Address, bytes] = {}
     checks = Counter[Address]()

@@ -1,7 +1,8 @@
-"""Decides whether a workflow's creator authorized an execution, directly or through a chain of causes.
+"""Decides whether a workflow's creator authorized an execution, directly or through upstream executions.
 
-Anybody can execute any workflow, and anybody can make a schedule start one for an event. Agents apply these rules
-before they sign. Aggregators apply the same rules so that they do not request, or pay for, what agents would reject.
+Starting an execution is permissionless, and so is making a schedule start one for an event. Agents apply these rules
+before they sign. Aggregators apply the same rules so that they do not request, or pay for, work that agents would
+reject.
 """
 
 from collections.abc import Iterable
@@ -16,8 +17,9 @@ from hourglass.workflow.identifiers import ADDRESS_BYTES, Address, ExecutionId
 from hourglass.workflow.starting_event import LOGGED_TOPICS, StartingEvent, event_in, is_result
 
 MAX_CAUSES = 8
-"""Upstream executions that are traced back. Workflows can start each other in a cycle, so the chain of causes may have
-no end. Operators applied the same check before they certified each older one."""
+"""Maximum number of upstream executions to trace. Workflows can start each other in a cycle, so the trace needs a
+limit. Operators applied the same check before they certified each older execution.
+"""
 
 
 class Accounts(Protocol):
@@ -28,24 +30,24 @@ class Accounts(Protocol):
         ...
 
     async def is_trusted(self, creator: Address, account: Address) -> bool:
-        """Return True if the creator has named the account with `Deliveries.setStarter`."""
+        """Return True if the creator has authorized the account with `Deliveries.setStarter`."""
         ...
 
     async def starter_of(self, schedule: Address, event: StartingEvent) -> Address | None:
-        """Return the caller of the schedule's latest start for this event; None if it is not an event schedule."""
+        """Return the account that last started the schedule for this event, or None if it is not an event schedule."""
         ...
 
 
 @dataclass(frozen=True, slots=True)
 class Authorization:
-    """The authorization rules, read from the latest block. Every method may raise ChainError."""
+    """Checks who may start executions for a creator, as of the latest block. Every method may raise ChainError."""
 
     chain: Chain
     accounts: Accounts | None = None
-    """None if the node knows no `Deliveries` or `Schedules` contract: only creators themselves are then authorized."""
+    """None if no `Deliveries` or `Schedules` contract is configured. In that case only the creator is authorized."""
 
     async def trusts(self, creator: Address, *accounts: Address) -> bool:
-        """Return True if the creator has named any of these accounts as a starter."""
+        """Return True if the creator has authorized any of these accounts to start executions."""
         for account in dict.fromkeys(accounts):
             if self.accounts is not None and await self.accounts.is_trusted(creator, account):
                 return True
@@ -69,7 +71,7 @@ class Authorization:
             return False
         if initiator == creator or event is None or self.accounts is None:
             return True
-        # The initiator itself is asked: a trusted schedule may come from a factory that this node does not know.
+        # Query the initiator directly: a trusted schedule may come from a factory that this node does not know.
         starter = await self.accounts.starter_of(initiator, event)
         if starter is None or starter in (creator, await self.accounts.owner_of(initiator)):
             return True

@@ -1,7 +1,8 @@
-"""Converts durations to blocks.
+"""Converts durations to block counts.
 
-A limit that means a duration is a `Span`, converted with the measured block time. That is an estimate, which differs
-from node to node. Whatever operators must agree on uses `first_block_since`, which depends on block timestamps alone.
+A limit that represents a duration is a `Span`, converted with the measured block time. The result is an estimate that
+differs from node to node. Values that operators must agree on use `first_block_since`, which depends only on block
+timestamps.
 """
 
 from collections.abc import Reversible
@@ -18,14 +19,14 @@ from hourglass.workflow.events import MAX_REWIND_BLOCKS
 from hourglass.workflow.identifiers import SETTLED_DEPTH, BlockNumber
 
 MIN_BLOCK_S = 0.1
-"""Lower bound for conversions: a development chain can mine thousands of blocks in one second."""
+"""Lower bound on the block time used in conversions. A development chain can mine thousands of blocks per second."""
 SAMPLE_BLOCKS = 1_000
-"""Distance between the two headers that `measure_block_s` compares."""
+"""Number of blocks between the two headers that `measure_block_s` compares."""
 MEDIAN_BLOCKS = 6
 MEAN_WINDOW_S, MIN_MEAN_WINDOW_S = 30, 4
 """Timestamps are whole seconds, so a block time below a second shows only as a mean over several seconds."""
 INTERPOLATIONS = 8
-"""Guesses by the mean block time, after which a search bisects."""
+"""Number of interpolation steps in a block search before the search falls back to bisection."""
 
 
 class Headers(Protocol):
@@ -38,22 +39,22 @@ class Headers(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class Span:
-    """A duration that covers at least `min_blocks`, however slow the chain is."""
+    """A duration that converts to at least `min_blocks` blocks, however slow the chain is."""
 
     seconds: float
     min_blocks: int
 
     def blocks(self, block_s: float) -> int:
-        """Convert to blocks. A `block_s` of 0 means unknown, and gives `min_blocks`."""
+        """Convert the duration to a number of blocks. Returns `min_blocks` if the block time `block_s` is 0 (unknown)."""
         if block_s <= 0:
             return self.min_blocks
         return max(self.min_blocks, ceil(self.seconds / max(block_s, MIN_BLOCK_S)))
 
 
 SETTLED = Span(128, SETTLED_DEPTH)
-"""The deepest reorg that is tolerated: two epochs of Ethereum, or the two minutes until Base posts a block there."""
+"""The deepest tolerated reorg: two Ethereum epochs, or the two minutes that Base takes to post a block to Ethereum."""
 REWIND = Span(512, MAX_REWIND_BLOCKS)
-"""How far followers can undo events. After a deeper reorg they read the chain again."""
+"""The deepest reorg for which a watcher can undo events. After a deeper reorg it resynchronizes from the chain."""
 
 
 def recent_block_s(blocks: Reversible[Block]) -> float:
@@ -61,7 +62,7 @@ def recent_block_s(blocks: Reversible[Block]) -> float:
     latest = list(islice(reversed(blocks), MEDIAN_BLOCKS))
     if len(latest) < 2:
         return 0.0
-    # The median ignores a halt of the chain.
+    # The median is not distorted by a temporary chain halt.
     typical_s = median(_mean_s(older, newer) for newer, older in pairwise(latest))
     if typical_s > 1:
         return typical_s
@@ -88,16 +89,17 @@ async def span_start(chain: Headers, head: Block, span: Span) -> BlockNumber:
 
 
 async def first_block_since(chain: Headers, last: Block, timestamp: int, floor: int = 0) -> BlockNumber:
-    """Return the first block from `floor` to `last` with at least this timestamp; `last` if there is none.
+    """Return the first block from `floor` to `last` whose timestamp is at least `timestamp`, or `last` if none is.
 
-    The result is exact, so every node gets the same. Raises ChainError if the endpoint lacks a header.
+    The result is exact, so all nodes agree on it. Raises ChainError if the endpoint lacks a header.
     """
     early, late, step = last, last, SAMPLE_BLOCKS
     while early.timestamp >= timestamp:
         if early.number <= floor:
             return early.number
         late, early = early, await require_block(chain, max(floor, early.number - step))
-        # At most eight times as deep: endpoints discard old headers, and blocks may have been slower in the past.
+        # Search at most eight times deeper per step: endpoints prune old headers, and earlier blocks may have been
+        # slower.
         needed = (early.timestamp - timestamp + 1) / max(MIN_BLOCK_S, _mean_s(early, last))
         step = min(8 * (last.number - early.number), max(1, ceil(needed)) + SAMPLE_BLOCKS // 10)
     guesses = 0

@@ -1,4 +1,4 @@
-"""Calls to the contracts, as the data and ether of a transaction. Pure."""
+"""Encodes contract calls as the calldata, value and recipient of a transaction. Performs no I/O."""
 
 from collections.abc import Sequence
 
@@ -25,7 +25,7 @@ from hourglass.workflow.identifiers import Address
 
 
 def calldata(machine: Contract, call: Call) -> bytes:
-    """Selector and arguments."""
+    """Return the ABI-encoded function selector and arguments of a call."""
     match call:
         case RegisterWorkflow(definition, triggers):
             return _registration(machine, definition, triggers)
@@ -56,7 +56,7 @@ def calldata(machine: Contract, call: Call) -> bytes:
 
 
 def batch_calldata(machine: Contract, calls: Sequence[bytes], gas_limits: Sequence[int]) -> bytes:
-    """One call that contains several."""
+    """Return the calldata of a `batch` call that wraps several encoded calls, each with its own gas limit."""
     return machine.call("batch", list(zip(gas_limits, calls, strict=True)))
 
 
@@ -70,7 +70,7 @@ def _registration(machine: Contract, definition: WorkflowDefinition, triggers: S
 
 
 def value_of(call: Call) -> int:
-    """The ether to send with the call, in wei."""
+    """Return the amount of ether to send with the call, in wei."""
     match call:
         case RegisterWorkflow() | ExecuteWorkflow() | CallContract():
             return call.value_wei
@@ -79,7 +79,7 @@ def value_of(call: Call) -> int:
 
 
 def receiver_of(call: Call, state_machine: Address) -> Address:
-    """The contract that receives the call."""
+    """Return the address of the contract that receives the call."""
     match call:
         case CallContract(to=to):
             return to

@@ -1,6 +1,6 @@
-"""What this project asks contracts to do, who pays for it, and what comes of it.
+"""Value types for sending transactions: contract calls, signing accounts, fee quotes and receipts.
 
-Apart from `port.py`, since programs that only read need none of it.
+These are separate from `port.py` because read-only programs do not need to import them.
 """
 
 from collections.abc import Hashable
@@ -38,46 +38,52 @@ class BaseCall:
     is_single_use: ClassVar[bool] = False
     """True if the contract rejects a second identical call. Concurrent senders of such a call share one nonce."""
     is_reimbursable: ClassVar[bool] = False
-    """True if a contract may reimburse the gas. Such a call is priced by `pricing.as_refunded`, and may use only part
-    of the daily budget."""
+    """True if a contract may reimburse the gas. Such a call is priced to match the reimbursement, and may use only part
+    of the daily budget.
+    """
 
     @property
     def is_reimbursed_in_full(self) -> bool:
-        """True if a successful transaction repays its own gas in ether. It then does not count against the spending
-        limit for third parties."""
+        """True if a successful transaction is fully reimbursed in ether, and so is exempt from the spending limit for
+        third-party executions.
+        """
         return False
 
     @property
     def min_gas(self) -> int:
-        """The lowest gas limit that the transaction may have, whatever the endpoint estimates."""
+        """The minimum gas limit for the transaction, regardless of the endpoint's estimate."""
         return 0
 
 
 @dataclass(frozen=True, slots=True)
 class RegisterWorkflow(BaseCall):
-    """`registerWorkflow`, or `registerWorkflowWithOptions` for a definition with options: store the workflow's next
-    version."""
+    """A call that registers the next version of a workflow.
+
+    Encoded as `registerWorkflow`, or as `registerWorkflowWithOptions` if the definition has options.
+    """
 
     definition: WorkflowDefinition
     authorized_triggers: tuple[Address, ...] = ()
-    """Accounts that may open the gates of its conditional phases."""
+    """Accounts that may trigger the workflow's conditional phases."""
     value_wei: int = 0
     """Ether for the fee vault, if it charges a fee."""
 
 
 @dataclass(frozen=True, slots=True)
 class StoreHashesOnly(BaseCall):
-    """`storeHashesOnly`: name the phases whose results beyond 32 bytes are stored as hashes only; for the workflow's
-    creator, before its first execution."""
+    """A `storeHashesOnly` call, which selects the phases whose results are stored as hashes if longer than 32 bytes.
+
+    Only the workflow's creator may make this call, and only before the first execution.
+    """
 
     workflow_id: WorkflowId
     phases: frozenset[PhaseIndex]
-    """They replace those named before."""
+    """The selected phases. They replace any earlier selection."""
 
 
 @dataclass(frozen=True, slots=True)
 class ExecuteWorkflow(BaseCall):
-    """`executeWorkflow`: start a run with this payload."""
+    """An `executeWorkflow` call, which starts an execution with the given payload."""
 
     workflow_id: WorkflowId
     payload: bytes
@@ -87,7 +93,7 @@ class ExecuteWorkflow(BaseCall):
 
 @dataclass(frozen=True)
 class SubmitPhaseResult(BaseCall):
-    """`submitPhaseResult`: complete a phase with a quorum's certificate."""
+    """A `submitPhaseResult` call, which completes a phase with a quorum certificate."""
 
     is_single_use = True
 
@@ -97,16 +103,17 @@ class SubmitPhaseResult(BaseCall):
     result: bytes
     certificate: "AnyCertificate"
     is_contested: bool = field(default=True, compare=False, repr=False)
-    """May another aggregator have sent it? Then it is simulated after what waits in the pool, all of which an endpoint
-    runs again for that."""
+    """True if another aggregator may have submitted the same result. The call is then simulated against the pending
+    block, which is more expensive because the endpoint re-executes the pending transactions.
+    """
     place: int = field(default=0, compare=False, repr=False)
-    """Results that start one another stand in this order where they share a transaction."""
+    """Sort key within a batch, so that a result comes after the results that start its phase."""
     like: Hashable = field(default=None, compare=False, repr=False)
-    """Results of which this and their length are equal take the same gas; None: nobody knows."""
+    """Key for reusing gas estimates: results with the same key and length use the same gas. None disables reuse."""
 
     @cached_property
     def calldata(self) -> bytes:
-        """Encoded once, since a simulation, a batch and a transaction each need it."""
+        """The encoded call. It is cached because simulation, batching and sending all need it."""
         machine = load_contract("WorkflowStateMachine")
         which = self.execution_id, self.phase_index, self.round
         return machine.call("submitPhaseResult", *which, self.result, self.certificate.encode())
@@ -114,7 +121,7 @@ class SubmitPhaseResult(BaseCall):
 
 @dataclass(frozen=True, slots=True)
 class SubmitTaskResult(BaseCall):
-    """`TaskMailbox.submitResult`: answer a task with a quorum's certificate. The mailbox receives the call."""
+    """A `TaskMailbox.submitResult` call, which completes a task with a quorum certificate."""
 
     is_single_use = True
 
@@ -126,7 +133,7 @@ class SubmitTaskResult(BaseCall):
 
 @dataclass(frozen=True, slots=True)
 class CheckPhaseTimeout(BaseCall):
-    """`checkPhaseTimeout`: end a phase attempt after its deadline; the definition decides what follows."""
+    """A `checkPhaseTimeout` call, which ends an attempt after its deadline and applies the phase's failure policy."""
 
     is_single_use = True
 
@@ -136,7 +143,7 @@ class CheckPhaseTimeout(BaseCall):
 
 @dataclass(frozen=True, slots=True)
 class Trigger(BaseCall):
-    """`trigger`: open the gate of a phase that waits for it."""
+    """A `trigger` call, which starts a conditional phase that is waiting for its trigger."""
 
     is_single_use = True
 
@@ -147,7 +154,7 @@ class Trigger(BaseCall):
 
 @dataclass(frozen=True, slots=True)
 class CancelExecution(BaseCall):
-    """`cancelExecution`: end a running execution; for its initiator."""
+    """A `cancelExecution` call, with which the initiator cancels a running execution."""
 
     is_single_use = True
 
@@ -156,7 +163,7 @@ class CancelExecution(BaseCall):
 
 @dataclass(frozen=True, slots=True)
 class SetPaused(BaseCall):
-    """`pause` or `unpause`; for pausers."""
+    """A `pause` or `unpause` call to the state machine. Requires the pauser role."""
 
     is_single_use = True
 
@@ -165,22 +172,22 @@ class SetPaused(BaseCall):
 
 @dataclass(frozen=True, slots=True)
 class SetMaxTableAge(BaseCall):
-    """`setMaxTableAge`: the age at which operator tables expire, 0 for never; for the admin."""
+    """A `setMaxTableAge` call, which sets the age at which operator tables expire (0 for never). Admin only."""
 
     age_s: int
 
 
 @dataclass(frozen=True, slots=True)
 class SetBn254End(BaseCall):
-    """`setBn254End`: the last time at which BN254 keys are accepted; for the admin."""
+    """A `setBn254End` call, which sets the last timestamp at which BN254 keys are accepted. Admin only."""
 
     last_second: ChainTime
-    """0: no end."""
+    """The last timestamp at which BN254 keys are accepted, or 0 for no cutoff."""
 
 
 @dataclass(frozen=True, slots=True)
 class CallContract(BaseCall):
-    """A call of another contract, such as a fee vault or a token, as calldata."""
+    """A call with raw calldata to any contract, such as a fee vault or a token."""
 
     to: Address
     data: bytes
@@ -189,7 +196,7 @@ class CallContract(BaseCall):
 
 @dataclass(frozen=True, slots=True)
 class Batch(BaseCall):
-    """`batch`: several results in one transaction, each accepted or refused by itself. `Chain.batch` creates it."""
+    """A `batch` call, which submits several results that succeed or revert independently. Built by `Chain.batch`."""
 
     is_single_use = True
 
@@ -197,7 +204,7 @@ class Batch(BaseCall):
     gas_limits: tuple[int, ...]
     """The gas limit of each call."""
     gas: int
-    """What the transaction needs, without a margin."""
+    """The gas that the whole transaction needs, without a safety margin."""
 
 
 Call = (
@@ -227,7 +234,7 @@ class FeeQuote:
 
 @dataclass(frozen=True, slots=True)
 class RevertedCall:
-    """A call of a batch that the contract refused."""
+    """A call that reverted inside a batch."""
 
     index: int
     reason: Reason
@@ -246,20 +253,20 @@ class Receipt:
     effective_gas_price_wei: int
     events: tuple[LoggedEvent, ...]
     data_fee_wei: int = 0
-    """A rollup's charges beside the gas: the OP Stack's `l1Fee` and operator fee."""
+    """Rollup fees charged in addition to gas: the OP Stack's `l1Fee` and operator fee."""
     credited_wei: int = 0
     """Ether that the fee vault credited to the sender in this transaction."""
     reverted: tuple[RevertedCall, ...] = ()
-    """Calls of a batch that the contract refused, while the others took effect."""
+    """The calls of a batch that reverted while the transaction as a whole succeeded."""
 
     @property
     def cost_wei(self) -> int:
-        """The sender's cost, without the ether that was transferred."""
+        """The sender's total fees in wei, excluding any transferred value."""
         return self.gas_used * self.effective_gas_price_wei + self.data_fee_wei
 
     @property
     def net_cost_wei(self) -> int:
-        """The cost minus the credited ether."""
+        """The sender's fees minus the fee vault's reimbursement, in wei. Never negative."""
         return max(0, self.cost_wei - self.credited_wei)
 
 
@@ -267,23 +274,23 @@ class SigningAccount(EcdsaSigner, Protocol):
     """A secp256k1 account that pays for transactions and signs digests, wherever its key is kept."""
 
     async def sign_transaction(self, transaction: "Transaction") -> bytes:
-        """The raw transaction, ready for eth_sendRawTransaction. Raises SignerError."""
+        """Return the signed raw transaction for `eth_sendRawTransaction`. Raises SignerError if signing fails."""
         ...
 
 
 @dataclass(frozen=True, slots=True)
 class Account:
-    """A `SigningAccount` whose secret is in this process. Neither repr nor logs show it."""
+    """A `SigningAccount` whose private key is held in memory. The key is omitted from `repr` and logs."""
 
     address: Address
     secret: bytes
 
     def sign(self, digest: Digest) -> bytes:
-        """65 bytes, without a request."""
+        """Sign a digest locally and return the 65-byte signature."""
         return sign_digest(self.secret, digest)
 
     async def sign_transaction(self, transaction: "Transaction") -> bytes:
-        """Signed without a request."""
+        """Sign a transaction locally and return the raw transaction."""
         from hourglass.chain.transactions.encoding import signed_transaction
 
         return signed_transaction(transaction, self.secret)

@@ -1,6 +1,6 @@
-"""The real chain: one JSON-RPC endpoint, or several (endpoints/pool.py).
+"""The JSON-RPC implementation of `Chain`, over one RPC endpoint or a pool of endpoints.
 
-Its answers become this project's own frozen values, and its errors ChainError or RevertedError.
+Responses are decoded into frozen dataclasses, and errors are converted to ChainError or RevertedError.
 """
 
 import time
@@ -33,22 +33,25 @@ if TYPE_CHECKING:
 
 @dataclass
 class EvmChain:
-    """One state machine, opened with `connect`. A `port.Chain`, and more for the contracts around it."""
+    """A client for one deployed state machine. Open it with `connect`.
+
+    Implements `port.Chain`, and adds methods for reading other contracts on the same chain.
+    """
 
     rpc: Requests
-    """Fixed: `dataclasses.replace` makes a chain with another one."""
+    """The RPC connection. Do not reassign it; use `dataclasses.replace` to get a client with another connection."""
     chain_id: ChainId
     state_machine: Address
     machine: Contract
     eigenlayer: "EigenLayerTables | None" = None
-    """The source of BN254 tables, if not a verifier that keeps their rows."""
+    """Rebuilds BN254 operator tables from EigenLayer's contracts. None if the verifier stores the full tables."""
     heads: Heads = field(default_factory=Heads, init=False)
-    """Wakes those who follow the chain."""
+    """Notifies watchers of new blocks."""
     max_lag: LagLimit = field(default_factory=LagLimit, init=False)
-    """How far the endpoint's newest block may be behind."""
+    """Maximum allowed lag of the endpoint's head block."""
 
     def __post_init__(self) -> None:
-        """Each part answers the methods that are listed with it."""
+        """Create the helper objects and expose their methods on this client."""
         calls = self._calls = ContractCalls(self.rpc, self.chain_id, self.state_machine, self.machine)
         self.view, self.call_at, self.schedule_since = calls.view, calls.call_at, calls.schedule_since
         self.balance, self.balance_at, self.check_id = calls.balance, calls.balance_at, calls.check_id
@@ -82,12 +85,17 @@ class EvmChain:
     async def connect(
         cls, config: ChainConfig, monotonic: bool = False, votes_on_head: bool = False
     ) -> AsyncIterator["EvmChain"]:
-        """Connect and check: the chain is the configured one, and the contract is there.
+        """Connect to the chain, and verify the chain ID and the state machine contract.
 
-        `monotonic`: for commands. Nodes name the block of what they read, and choose by themselves when to ask again.
-        `votes_on_head`: for agents, so that no single endpoint decides what time it is on the chain.
+        Args:
+            config: The chain's endpoints and contract addresses.
+            monotonic: Never read state older than a block already seen, and retry after rate limits. Commands use this;
+                nodes choose the block of each read and handle retries themselves.
+            votes_on_head: Require an endpoint quorum for the head block. Agents use this so that no single endpoint
+                determines the chain's time.
 
-        Raises ChainError(CHAIN_UNREACHABLE | WRONG_CHAIN | CONTRACT_MISSING).
+        Raises:
+            ChainError: With reason CHAIN_UNREACHABLE, WRONG_CHAIN or CONTRACT_MISSING.
         """
         address, machine = Address.parse(config.state_machine), load_contract("WorkflowStateMachine")
         async with AsyncExitStack() as stack:
@@ -106,7 +114,7 @@ class EvmChain:
             yield chain
 
     async def uses_eigenlayer(self) -> bool:
-        """Return True if the state machine's verifiers are EigenLayer's, by the settings or by detection."""
+        """Return True if the state machine uses EigenLayer's certificate verifiers, as configured or detected."""
         from hourglass.chain.tables.core_chain import uses_eigenlayer
 
         return self.eigenlayer is not None or await uses_eigenlayer(self._calls)
@@ -119,31 +127,34 @@ class EvmChain:
             await require_table_source(self._calls)
 
     def clock(self) -> float:
-        """This machine's clock."""
+        """Return the local system time as a Unix timestamp."""
         return time.time()
 
     async def check_lag(self, newest: Block, now: float) -> None:
-        """Raises ChainError(ENDPOINT_LAGS) if this block, its newest, should not be its newest any more."""
+        """Raise ChainError(ENDPOINT_LAGS) if the endpoint's head block `newest` is too old."""
         await check_lag(self.rpc, newest, now, self.max_lag, self._event_reader.late)
 
     async def receipt(self, tx_hash: TxHash) -> "Receipt | None":
-        """None while it is not mined. What was to succeed and did not has everything simulated again."""
+        """Return a transaction's receipt, or None if the transaction is not mined yet.
+
+        A revert clears the cached gas estimates, so that later calls are simulated again.
+        """
         found = await self._submission.receipt(tx_hash)
         if found is not None and (found.reverted or not found.succeeded):
             self._estimates.usual.forget()
         return found
 
     def beside(self, state_machine: Address) -> "EvmChain":
-        """Another state machine on the same chain, to read what it holds."""
+        """Return a client for reading another state machine on the same chain."""
         if state_machine == self.state_machine:
             return self
-        # Nothing that this one has said is taken for what the other says.
+        # The copy starts with empty caches, so data from the two contracts is never mixed.
         return replace(self, state_machine=state_machine)
 
     async def contract_beside(self, name: str, address: str) -> Address:
-        """The address of a contract that only serves this state machine: `Deliveries`, `Schedules`.
+        """Validate and return the address of a companion contract, such as `Deliveries` or `Schedules`.
 
-        Raises ChainError(CONTRACT_MISSING) if it is not there, or serves another state machine.
+        Raises ChainError(CONTRACT_MISSING) if the contract is missing or belongs to another state machine.
         """
         found = Address.parse(address)
         where = f"`chain.{name.lower()}`: {found} on chain {self.chain_id}"
@@ -152,19 +163,23 @@ class EvmChain:
         except RevertedError as error:
             raise ChainError(Reason.CONTRACT_MISSING, f"{where} is not a {name} contract.") from error
         if machine != self.state_machine:
-            raise ChainError(Reason.CONTRACT_MISSING, f"{where} serves the state machine {machine}.")
+            raise ChainError(Reason.CONTRACT_MISSING, f"{where} belongs to another state machine, {machine}.")
         return found
 
 
 async def _check_machine(calls: ContractCalls) -> None:
-    """At another contract, or at the one behind the proxy, a node would be up and never hear of a phase."""
+    """Raise ChainError(CONTRACT_MISSING) unless the configured address is an initialized state machine.
+
+    With the address of another contract, or of the implementation behind the proxy, a node would run but never receive
+    a phase event.
+    """
     if not await calls.has_code(calls.state_machine):
-        detail = f"Nothing is at {calls.state_machine} on chain {calls.chain_id}."
+        detail = f"No contract is deployed at {calls.state_machine} on chain {calls.chain_id}."
         raise ChainError(Reason.CONTRACT_MISSING, detail)
     begun = 0
     with suppress(RevertedError):
         (begun,) = await calls.read("startBlock")
     if not begun:
-        what = "is not a state machine, or was never set up: use the proxy's address"
+        what = "is not a state machine, or was never initialized: use the proxy's address"
         detail = f"{calls.state_machine} on chain {calls.chain_id} {what}."
         raise ChainError(Reason.CONTRACT_MISSING, detail)

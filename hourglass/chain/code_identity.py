@@ -1,4 +1,4 @@
-"""Recognises a deployed contract by its runtime code, whatever its constructor arguments were. Pure.
+"""Identifies a deployed contract by its runtime code, ignoring constructor arguments. Performs no I/O.
 
 The compiler appends no metadata and writes each immutable as the operand of a PUSH32. With those operands zeroed, all
 deployments of one build have the same code.
@@ -13,7 +13,7 @@ from hourglass.common.keccak import keccak
 PUSH1, PUSH32 = 0x60, 0x7F
 FINGERPRINT_BYTES = 16
 PREFIX_BYTES = 16
-"""A dispatcher's first instructions, which precede every immutable."""
+"""Length of the code prefix used for searching. The prefix is part of the function dispatcher and has no immutables."""
 
 
 def fingerprint(runtime_code: bytes) -> str:
@@ -29,7 +29,7 @@ def fingerprint(runtime_code: bytes) -> str:
 
 
 def bundled_name(runtime_code: bytes, names: Iterable[str]) -> str | None:
-    """Return the first of this release's contracts that has this code, or creates a contract with it."""
+    """Return the first bundled contract in `names` that has this runtime code or deploys it, or None if none does."""
     if len(runtime_code) < PREFIX_BYTES:
         return None
     # Runtime code follows its constructor's code, which ends with INVALID.

@@ -1,6 +1,6 @@
-"""A contract's ABI as functions on bytes: calls, answers, events, errors. Pure once its ABI is loaded.
+"""ABI encoding and decoding of a contract's calls, return values, events and errors.
 
-Everything is precomputed from the committed ABI, since agents encode and decode before every signature.
+Selectors and types are precomputed from the bundled ABI, because agents encode and decode before every signature.
 """
 
 import json
@@ -29,25 +29,25 @@ class _Function:
 class _Event:
     name: str
     fields: tuple[str, ...]
-    """The names, those of topics first."""
+    """The field names, with indexed fields first."""
     indexed: tuple[str, ...]
-    """The types of its topics."""
+    """The ABI types of the indexed fields."""
     plain: tuple[str, ...]
-    """The types in its data."""
+    """The ABI types of the non-indexed fields."""
 
 
 class Contract:
-    """One contract's ABI and bytecode. Names are the contract's."""
+    """A contract's ABI and bytecode. Functions, events and errors are looked up by their Solidity names."""
 
     def __init__(self, abi: list[dict[str, Any]], bytecode: bytes) -> None:
-        """From a compiler's ABI."""
+        """Index the functions, events and errors of a compiler-generated ABI."""
         self.bytecode = bytecode
         self._functions: dict[str, _Function] = {}
         self._events: dict[bytes, _Event] = {}
         self._named_events: dict[str, tuple[bytes, _Event]] = {}
         self._errors: dict[bytes, tuple[str, tuple[str, ...]]] = {}
         self.constructor: tuple[str, ...] = ()
-        """The types of its constructor's arguments."""
+        """The ABI types of the constructor's arguments."""
         for entry in abi:
             self._add(entry)
 
@@ -76,12 +76,12 @@ class Contract:
                 self.constructor = inputs
 
     def call(self, function: str, *arguments: Any) -> bytes:
-        """Calldata."""
+        """Return the calldata for calling `function` with the given arguments."""
         known = self._functions[function]
         return known.selector + encode(known.inputs, arguments)
 
     def arguments(self, function: str, data: bytes) -> tuple[Any, ...]:
-        """A call's arguments, the reverse of `call`. Raises ValueError if the data is not such a call."""
+        """Decode the arguments from calldata. Raises ValueError if `data` is not a valid call to `function`."""
         known = self._functions[function]
         if data[:SELECTOR_BYTES] != known.selector:
             raise ValueError(f"expected a call of {function}")
@@ -91,48 +91,50 @@ class Contract:
             raise ValueError(f"not a valid call of {function}: {len(data)} bytes") from error
 
     def called(self, data: bytes) -> tuple[str, tuple[Any, ...]]:
-        """The function that calldata is for, and its arguments. Raises ValueError for a function that this ABI
-        lacks."""
+        """Decode calldata into a function name and arguments. Raises ValueError if the selector is not in the ABI."""
         for name, known in self._functions.items():
             if data[:SELECTOR_BYTES] == known.selector:
                 return name, self.arguments(name, data)
         raise ValueError(f"no function has the selector 0x{data[:SELECTOR_BYTES].hex()}")
 
     def answer(self, function: str, data: bytes) -> tuple[Any, ...]:
-        """A call's return values. Raises ValueError for an invalid answer."""
+        """Decode a function's return values. Raises ValueError if the data is malformed."""
         try:
             return decode_loosely(self._functions[function].outputs, data)
         except ValueError as error:
-            raise ValueError(f"not a valid answer of {function}: {len(data)} bytes") from error
+            raise ValueError(f"invalid return data from {function}: {len(data)} bytes") from error
 
     def creation(self, *arguments: Any) -> bytes:
-        """Bytecode with constructor arguments."""
+        """Return the creation bytecode followed by the encoded constructor arguments."""
         return self.bytecode + encode(self.constructor, arguments)
 
     def event(self, topics: list[bytes], data: bytes) -> tuple[str, dict[str, Any]] | None:
-        """An event's name and fields; None for an event that this ABI lacks."""
+        """Decode a log into an event name and fields. Returns None if the event is not in the ABI."""
         known = self._events.get(topics[0]) if topics else None
         if known is None:
             return None
         words = b"".join(topics[1:])
         if len(words) != len(known.indexed) * WORD:
-            raise ValueError(f"{known.name} has {len(known.indexed)} indexed fields")
+            raise ValueError(f"expected {len(known.indexed)} indexed fields in a {known.name} log")
         values = decode_loosely(known.indexed, words) + _said(known.plain, data)
         return known.name, dict(zip(known.fields, values, strict=True))
 
     def log(self, name: str, fields: Mapping[str, Any]) -> tuple[tuple[bytes, ...], bytes]:
-        """An event's topics and data, the reverse of `event`. Raises KeyError if this ABI has no such event."""
+        """Encode an event as log topics and data. Raises KeyError if the event is not in the ABI."""
         first, known = self._named_events[name]
         values = [fields[name] for name in known.fields]
         topics = [encode([kind], [value]) for kind, value in zip(known.indexed, values, strict=False)]
         return (first, *topics), encode(known.plain, values[len(topics) :])
 
     def topic(self, event: str) -> bytes:
-        """An event's first topic. Raises KeyError if this ABI has no such event."""
+        """Return an event's signature hash (topic 0). Raises KeyError if the event is not in the ABI."""
         return self._named_events[event][0]
 
     def error(self, data: bytes) -> tuple[str, tuple[Any, ...]]:
-        """A revert's custom error and its fields; "Panic" and "Error" for Solidity's own, "" if unknown."""
+        """Decode revert data into an error name and fields.
+
+        The name is "Panic" or "Error" for Solidity's built-in errors, and empty for an unknown selector.
+        """
         selector, rest = data[:SELECTOR_BYTES], data[SELECTOR_BYTES:]
         name, kinds = self._errors.get(
             selector, {PANIC: ("Panic", ("uint256",)), ERROR: ("Error", ("string",))}.get(selector, ("", ()))
@@ -143,22 +145,22 @@ class Contract:
             return name, ()
 
     def revert(self, name: str, *fields: Any) -> bytes:
-        """The data that a call reverts with, the reverse of `error`. Raises KeyError if this ABI has no such error."""
+        """Encode a custom error as revert data. Raises KeyError if the error is not in the ABI."""
         selector = self.error_selector(name)
         return selector + encode(self._errors[selector][1], fields)
 
     def error_selector(self, name: str) -> bytes:
-        """The selector of a custom error. Raises KeyError if this ABI has no such error."""
+        """Return the selector of a custom error. Raises KeyError if the error is not in the ABI."""
         selectors = {known: selector for selector, (known, _) in self._errors.items()}
         return selectors[name]
 
     def error_name(self, selector: bytes) -> str:
-        """The custom error with this selector; the selector in hexadecimal if it is unknown."""
+        """Return the name of the custom error with this selector, or the selector in hexadecimal if it is unknown."""
         return self._errors[selector][0] if selector in self._errors else "0x" + selector.hex()
 
 
 def _said(kinds: Sequence[str], data: bytes) -> tuple[Any, ...]:
-    """Values of events and errors. Contracts may put any bytes into a string: invalid UTF-8 is shown escaped."""
+    """Decode the fields of an event or error. Invalid UTF-8 in a string becomes replacement characters."""
     if "string" not in kinds:
         return decode_loosely(kinds, data)
     values = decode_loosely(["bytes" if kind == "string" else kind for kind in kinds], data)
@@ -177,20 +179,20 @@ def _type(entry: dict[str, Any]) -> str:
 
 
 def read_contract(text: str) -> Contract:
-    """A contract from the text of a file in `abi`."""
+    """Parse a JSON file from the `abi` directory into a `Contract`."""
     compiled = json.loads(text)
     return Contract(compiled["abi"], bytes.fromhex(compiled["bytecode"].removeprefix("0x")))
 
 
 @cache
 def load_contract(name: str) -> Contract:
-    """A contract whose ABI and bytecode are part of the package."""
+    """Load a contract's ABI and bytecode from the package, by contract name."""
     return read_contract(
         resources.files("hourglass.chain").joinpath("abi", f"{name}.json").read_text("utf-8")
     )
 
 
 def error_among(contracts: Iterable[str], data: bytes) -> tuple[str, tuple[Any, ...]] | None:
-    """A revert's error and its fields, by the first of these packaged contracts that has it; None if none does."""
+    """Decode revert data with the first of the named contracts that defines the error. Returns None if none does."""
     errors = (load_contract(name).error(data) for name in contracts)
     return next((error for error in errors if error[0]), None)

@@ -1,4 +1,4 @@
-"""Settings of a chain connection. Source and destination chains share them."""
+"""Settings for a chain connection, shared by the source chain and destination chains."""
 
 from dataclasses import dataclass
 from itertools import zip_longest
@@ -16,20 +16,22 @@ class HeadersConfig(StrictModel):
     """HTTP headers that an endpoint requires, such as an API key."""
 
     file: FilePath | None = None
-    """One header per line, like `Authorization: Bearer …`."""
+    """Path of a file with one HTTP header per line, such as `Authorization: Bearer …`."""
     env: str | None = None
-    """An environment variable with the same lines, instead of a file. No child process inherits it."""
+    """Name of an environment variable that holds the headers, one per line, as an alternative to `file`. Child
+    processes do not inherit the variable.
+    """
 
     @model_validator(mode="after")
     def _is_in_one_place(self) -> "HeadersConfig":
         if (self.file is None) == (self.env is None):
-            raise ValueError("use either file or env")
+            raise ValueError("set exactly one of file and env")
         return self
 
 
 @dataclass(frozen=True, slots=True)
 class EndpointConfig:
-    """One endpoint, and the HTTP headers that it requires."""
+    """The URL of an RPC endpoint and the HTTP headers that it requires."""
 
     url: str
     headers: HeadersConfig | None = None
@@ -39,21 +41,23 @@ class EigenLayerConfig(StrictModel):
     """Access to EigenLayer's core contracts, from which nodes rebuild operator tables."""
 
     rpc_url: str | None = None
-    """An endpoint of the chain that holds the stake (Ethereum), with the state of the last days. Default:
-    `chain.rpc_url`."""
+    """RPC endpoint of the chain that holds the stake (Ethereum). It must serve historical state for the last few days.
+    Default: `chain.rpc_url`.
+    """
     rpc_headers: HeadersConfig | None = None
     """HTTP headers that this endpoint requires."""
     fallback_rpc_urls: tuple[str, ...] = ()
-    """Other archive endpoints of that chain, used when the current one fails, and for `quorum`."""
+    """Additional archive endpoints of the chain that holds the stake, used for failover and for `quorum`."""
     fallback_rpc_headers: tuple[HeadersConfig | None, ...] = ()
-    """Headers for the fallback endpoints, in the same order; null for an endpoint without any."""
+    """HTTP headers for each fallback endpoint, in the same order. Use null for an endpoint that needs none."""
     quorum: int = Field(default=1, ge=1)
-    """How many of these endpoints must agree. They name the operators in a stake table, which its root does not
-    cover, so use the same number as for `chain.quorum`."""
+    """Number of these endpoints that must return the same response. They supply the operator addresses of an operator
+    table, which the table's root does not commit to, so use the same value as for `chain.quorum`.
+    """
     key_registrar: WrittenAddress | None = None
-    """Needed only on chains other than Ethereum's main network and Sepolia."""
+    """Address of EigenLayer's `KeyRegistrar`. Required only on chains other than Ethereum mainnet and Sepolia."""
     cross_chain_registry: WrittenAddress | None = None
-    """Needed only on chains other than Ethereum's main network and Sepolia."""
+    """Address of EigenLayer's `CrossChainRegistry`. Required only on chains other than Ethereum mainnet and Sepolia."""
 
     @field_validator("rpc_url")
     @classmethod
@@ -64,7 +68,9 @@ class EigenLayerConfig(StrictModel):
     def _has_valid_endpoints(self) -> Self:
         _check_headers(self.rpc_url, self.rpc_headers)
         if self.rpc_url is None and (self.fallback_rpc_urls or self.fallback_rpc_headers or self.quorum > 1):
-            raise ValueError("set rpc_url here too, or leave out the fallback endpoints and the quorum")
+            raise ValueError(
+                "fallback endpoints and quorum require rpc_url in the same block: set it, or remove them"
+            )
         try:
             self.connection(chain_id=1, timeout_s=1.0)
         except ValidationError as error:
@@ -72,7 +78,7 @@ class EigenLayerConfig(StrictModel):
         return self
 
     def connection(self, chain_id: int, timeout_s: float) -> "ConnectionConfig | None":
-        """Return these endpoints as the settings of any other chain; None if the state machine's are used."""
+        """Return these endpoints as a `ConnectionConfig`, or None if the source chain's endpoints are to be used."""
         if self.rpc_url is None:
             return None
         shared = "rpc_url", "rpc_headers", "fallback_rpc_urls", "fallback_rpc_headers", "quorum"
@@ -81,29 +87,33 @@ class EigenLayerConfig(StrictModel):
 
 
 class ConnectionConfig(StrictModel):
-    """The endpoints of one chain."""
+    """RPC endpoint settings for one chain."""
 
     rpc_url: str
-    """An http, https, ws or wss URL, or the path of an IPC socket. Endpoints announce new blocks over WebSocket and
-    IPC, which require web3.py."""
+    """An http, https, ws or wss URL, or the path of an IPC socket. WebSocket and IPC endpoints push notifications of
+    new blocks, and require web3.py.
+    """
     rpc_headers: HeadersConfig | None = None
     """HTTP headers that the endpoint requires, such as an API key."""
     fallback_rpc_urls: tuple[str, ...] = ()
     """Other endpoints of the same chain, used when the current one fails, stalls or lags, and for `quorum`."""
     fallback_rpc_headers: tuple[HeadersConfig | None, ...] = ()
-    """Headers for the fallback endpoints, in the same order; null for an endpoint without any."""
+    """HTTP headers for each fallback endpoint, in the same order. Use null for an endpoint that needs none."""
     quorum: int = Field(default=1, ge=1)
-    """How many endpoints must give the same answer about one block before it counts. 1 trusts the endpoint in use;
-    above 1 it must be more than half of them, and one lying endpoint cannot make an agent sign."""
+    """Number of endpoints that must return the same response for a block before the response is accepted. With 1, the
+    active endpoint is trusted. A higher value must be a majority of the endpoints, and prevents a single malicious
+    endpoint from making an agent sign.
+    """
     max_lag_s: float | None = Field(default=None, gt=0)
-    """An endpoint is not used while its latest block is this many seconds older than the others', and more than one
-    block behind. Default: 10 s, but at least 5 blocks, which is 60 s on Ethereum."""
+    """An endpoint is not used while its head block is more than this many seconds, and more than one block, behind the
+    other endpoints. Default: 10 s, but at least 5 blocks, which is 60 s on Ethereum.
+    """
     max_lag_blocks: int | None = Field(default=None, ge=1)
-    """The same limit in blocks, instead of `max_lag_s`."""
+    """Maximum endpoint lag in blocks, as an alternative to `max_lag_s`."""
     chain_id: int = Field(gt=0)
-    """Compared with the endpoint's answer before anything is signed or sent."""
+    """The expected chain ID. It is checked against the endpoint before anything is signed or sent."""
     request_timeout_s: float = Field(default=10.0, gt=0)
-    """For one request to an endpoint."""
+    """Timeout for a single RPC request, in seconds."""
 
     @field_validator("rpc_url")
     @classmethod
@@ -117,7 +127,7 @@ class ConnectionConfig(StrictModel):
 
     @property
     def endpoints(self) -> tuple[EndpointConfig, ...]:
-        """All endpoints, the preferred one first."""
+        """All configured endpoints, with the primary endpoint first."""
         further = zip_longest(self.fallback_rpc_urls, self.fallback_rpc_headers)
         return (EndpointConfig(self.rpc_url, self.rpc_headers), *(EndpointConfig(*pair) for pair in further))
 
@@ -133,9 +143,11 @@ class ConnectionConfig(StrictModel):
     def _has_endpoints_for_the_quorum(self) -> Self:
         urls = (self.rpc_url, *self.fallback_rpc_urls)
         if len(set(urls)) < len(urls):
-            raise ValueError("the same endpoint appears twice")
+            raise ValueError("duplicate endpoint: the URLs in rpc_url and fallback_rpc_urls must be unique")
         if self.quorum > len(urls):
-            raise ValueError(f"a quorum of {self.quorum} needs as many endpoints; there are {len(urls)}")
+            raise ValueError(
+                f"a quorum of {self.quorum} needs at least that many endpoints; found {len(urls)}"
+            )
         if 1 < self.quorum <= len(urls) // 2:
             raise ValueError(
                 f"a quorum must be more than half of the endpoints; {self.quorum} of {len(urls)} is not"
@@ -150,17 +162,17 @@ class ConnectionConfig(StrictModel):
 
     @property
     def max_lag(self) -> LagLimit:
-        """How far an endpoint may be behind."""
+        """The maximum allowed endpoint lag, from `max_lag_blocks`, `max_lag_s` or the defaults."""
         if self.max_lag_blocks is not None:
             return LagLimit(self.max_lag_blocks, 0.0)
         return LagLimit() if self.max_lag_s is None else LagLimit(1, self.max_lag_s)
 
     def setting(self, name: str) -> str:
-        """Return a setting's name as messages show it."""
+        """Format a setting's name for use in an error message."""
         return f"`chain.{name}`"
 
     def advice_for(self, reason: Reason) -> str:
-        """Return the remedy for an error on this chain, which names this chain's settings."""
+        """Return the suggested remedy for an error, referring to this chain's settings."""
         if reason is Reason.WRONG_CHAIN:
             return f"Correct {self.setting('chain_id')}, or use another endpoint."
         return reason.advice
@@ -170,11 +182,11 @@ class TransactionsConfig(StrictModel):
     """Limits for transactions on one chain."""
 
     transaction_timeout_s: float = Field(default=120.0, gt=0)
-    """How long to wait until a transaction is mined."""
+    """Maximum time to wait for a transaction to be mined, in seconds."""
     transaction_patience_s: float = Field(default=30.0, gt=0)
-    """How long a transaction may be pending before its fee is raised by an eighth, with the same nonce."""
+    """Seconds that a transaction may stay pending before it is replaced with the same nonce and a 12.5% higher fee."""
     max_fee_gwei: float = Field(default=500.0, gt=0)
-    """The highest fee per gas that a transaction offers."""
+    """Upper limit on a transaction's maximum fee per gas, in gwei."""
 
 
 class ChainConfig(TransactionsConfig, ConnectionConfig):
@@ -183,30 +195,38 @@ class ChainConfig(TransactionsConfig, ConnectionConfig):
     state_machine: WrittenAddress
     """Address of the `WorkflowStateMachine` (its proxy)."""
     task_mailbox: WrittenAddress | None = None
-    """Address of EigenLayer's `TaskMailbox` on this chain, release 1.8.1 or later: nodes then serve plain tasks beside
-    workflows."""
+    """Address of EigenLayer's `TaskMailbox` (release 1.8.1 or later) on this chain. If set, nodes process TaskMailbox
+    tasks in addition to workflows.
+    """
     deliveries: WrittenAddress | None = None
     """Address of the state machine's `Deliveries`. Aggregators call consumer contracts through it; agents need it for
     phases that wait for a delivery."""
     schedules: WrittenAddress | None = None
-    """Address of the state machine's `Schedules`. Aggregators start the executions that are due."""
+    """Address of the state machine's `Schedules` contract. If set, aggregators start scheduled executions when due."""
     reports: WrittenAddress | None = None
-    """Address of the state machine's `Reports`. Operators sign what it says, so that results take effect on other
-    chains."""
+    """Address of the state machine's `Reports` contract. Operators sign the cross-chain reports that it defines, so
+    that results can be delivered on destination chains.
+    """
     eigenlayer: EigenLayerConfig | None = None
-    """EigenLayer's verifier stores only the roots of operator tables, so nodes rebuild the tables from its core
-    contracts. On Ethereum and Sepolia they detect that verifier. On other chains, such as Base, set `rpc_url` here."""
+    """Access to EigenLayer's core contracts. EigenLayer's verifier stores only the roots of operator tables, so nodes
+    rebuild the tables from the core contracts. On Ethereum and Sepolia, nodes detect that verifier automatically. On
+    other chains, such as Base, set `rpc_url` in this block.
+    """
     poll_interval_s: float = Field(default=1.0, gt=0)
-    """Between an aggregator's reads of the newest block, while the endpoint announces none. At 1 s or more, polls
-    between the slots of a steady chain are skipped. Below 1 s, nodes also refresh lists and tables more often."""
+    """Seconds between an aggregator's polls for the head block when the endpoint does not push new blocks. At 1 s or
+    more, polls between the expected block times of a regular chain are skipped. Below 1 s, nodes also refresh cached
+    lists and tables more often.
+    """
     confirmations: int = Field(default=0, ge=0)
-    """Blocks required on top of an event before a node acts on it. 0 costs an aggregator at most repeated work. An
-    agent cannot take a signature back if a reorg changes an attempt's inputs, or removes the event that a condition
-    waited for."""
+    """Number of confirmations that an event needs before a node acts on it. With 0, an aggregator risks only repeated
+    work. An agent, however, cannot revoke a signature if a reorg changes an attempt's inputs or removes the event that
+    satisfied a trigger condition.
+    """
     budget_ether_per_day: float | None = Field(default=None, gt=0)
-    """The most that this process's gas may cost in any 24 hours: a rollup's other charges included, refunds of the
-    fee vault in ether deducted. At the limit the node sends nothing new (`spend_capped`) until older costs are 24 hours
-    old. Default: no limit."""
+    """Maximum ether that this process may spend on gas in any 24 hours, including rollup fees and net of the fee
+    vault's reimbursements in ether. At the limit, the node sends no new transactions (`spend_capped`) until earlier
+    costs are 24 hours old. Default: no limit.
+    """
 
 
 def _checked(url: str) -> str:
@@ -214,7 +234,7 @@ def _checked(url: str) -> str:
         url = at_home(url)
     if not is_endpoint(url):
         raise ValueError(
-            "write a URL like https://rpc.example.org or wss://rpc.example.org, or an IPC socket's path"
+            "expected a URL like https://rpc.example.org or wss://rpc.example.org, or the path of an IPC socket"
         )
     return url
 

@@ -1,4 +1,4 @@
-"""Maps the contracts' custom errors to reason codes. Pure."""
+"""Maps the contracts' custom errors to reason codes."""
 
 from collections.abc import Sequence
 
@@ -6,7 +6,7 @@ from hourglass.reasons import Reason
 from hourglass.workflow.execution import ExecutionStatus, PhaseStatus
 
 REASONS = {
-    # Look-ups
+    # Lookups
     "UnknownWorkflow": Reason.UNKNOWN_NAME,
     "UnknownExecution": Reason.UNKNOWN_EXECUTION,
     "UnknownPhase": Reason.UNKNOWN_EXECUTION,
@@ -60,7 +60,7 @@ REASONS = {
     "TableStale": Reason.TABLE_STALE,
     "RequiredStakeNotMet": Reason.REQUIRED_STAKE_NOT_MET,
     "Bn254Ended": Reason.BN254_ENDED,
-    # Triggers, ends, fees
+    # Triggering, cancellation, pausing and fees
     "PhaseNotWaiting": Reason.NOT_WAITING,
     "NotATriggerSource": Reason.UNAUTHORIZED,
     "TriggerNotMet": Reason.CONDITION_UNMET,
@@ -73,7 +73,7 @@ REASONS = {
     "WorkflowHasRun": Reason.INVALID_DEFINITION,
     "EnforcedPause": Reason.PAUSED,
     "UnexpectedValue": Reason.FEE_NOT_MET,
-    # Judging evidence
+    # Equivocation evidence
     "NoSuchAttempt": Reason.EVIDENCE_VOID,
     "SameDigest": Reason.EVIDENCE_VOID,
     "SignatureNotTheKeys": Reason.EVIDENCE_VOID,
@@ -101,7 +101,7 @@ REASONS = {
     "NothingToRestart": Reason.NOT_DUE,
     "RestartWindowClosed": Reason.EVENT_TOO_OLD,
     "ReplacementNotAllowed": Reason.UNAUTHORIZED,
-    # Cover
+    # Insurance
     "NotTheUnderwriter": Reason.UNAUTHORIZED,
     "NoDeadline": Reason.INVALID_DEFINITION,
     "ConditionNotCovered": Reason.INVALID_DEFINITION,
@@ -149,13 +149,13 @@ REASONS = {
 }
 
 NOT_STARTED = {"TriggerNotMet": Reason.CONDITION_RULED_OUT}
-"""Errors with another reason when they prevent a phase from starting."""
+"""Errors that map to a different reason code when they prevent a phase from starting."""
 DECIDED = frozenset({Reason.ALREADY_DECIDED, Reason.EXECUTION_CANCELLED, Reason.TASK_EXPIRED})
-"""Final states: no transaction can undo them."""
+"""Reason codes for final states, which no later transaction can change."""
 
 
 def reason_of(error_name: str, fields: Sequence[object] = ()) -> Reason:
-    """The reason code for a custom error and its fields; CALL_REFUSED for errors without one of their own."""
+    """Return the reason code for a custom error and its fields, or CALL_REFUSED if the error has no specific code."""
     from hourglass.chain.tasks.values import TaskStatus
 
     match error_name, fields:
@@ -178,5 +178,5 @@ def reason_of(error_name: str, fields: Sequence[object] = ()) -> Reason:
 
 
 def reason_not_started(error_name: str) -> Reason:
-    """Why a phase could not start, by the error in its PhaseFailed event."""
+    """Return the reason code for a phase that could not start, given the error in its `PhaseFailed` event."""
     return NOT_STARTED.get(error_name) or reason_of(error_name)

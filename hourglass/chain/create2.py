@@ -1,6 +1,6 @@
-"""Deploys contracts to addresses that follow from their code and constructor arguments (EIP-1014).
+"""Deploys contracts with CREATE2 (EIP-1014), at addresses derived from their code and constructor arguments.
 
-A repeated deployment finds the existing contract, and a lost address can be computed again.
+Deployment is idempotent, and a lost address can be recomputed.
 """
 
 from hourglass.chain.calls import CallContract
@@ -12,15 +12,16 @@ from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import ADDRESS_BYTES, WORD_BYTES, Address
 
 FACTORY = Address.parse("0x4e59b44847b379578588920cA78FbF26c0B4956C")
-"""The deterministic deployment proxy: it creates the contract whose code follows a salt in the calldata. Ethereum,
-its test networks, OP Stack chains and anvil have it."""
+"""Address of the deterministic deployment proxy, whose calldata is a salt followed by creation code. It is available on
+Ethereum, its testnets, OP Stack chains and anvil.
+"""
 SALT = bytes(WORD_BYTES)
 
 
 def address_of_creation(code: bytes, salt: bytes = SALT) -> Address:
-    """The address at which the factory creates a contract from this creation code, constructor arguments included.
+    """Return the CREATE2 address for the given creation code, which includes the constructor arguments.
 
-    `salt`: 32 bytes, to tell identical contracts apart.
+    `salt` is 32 bytes, and distinguishes contracts with identical code.
     """
     digest = keccak(b"\xff" + bytes(FACTORY) + salt + keccak(code))
     return Address(digest[-ADDRESS_BYTES:])

@@ -1,4 +1,4 @@
-"""Converts an endpoint's answers to this project's own values. Pure."""
+"""Decodes JSON-RPC responses into this package's value types. Performs no I/O."""
 
 from collections.abc import Sequence
 from dataclasses import fields
@@ -39,19 +39,21 @@ Json = dict[str, Any]
 
 MAX_ERROR_CHARACTERS = 1_024
 NOT_UNDERSTOOD = (ArithmeticError, AttributeError, LookupError, TypeError, ValueError)
-"""Exceptions raised for an answer of unknown form: an endpoint may answer anything."""
+"""Exceptions that decoding a malformed RPC response can raise."""
 
 MAX_UINT64 = 2**64 - 1
 
 MOST_REMEMBERED = 512
-"""Decoded events. An aggregator gets each several times: in its block, in a receipt, and when blocks are read twice."""
+"""Size of the cache of decoded events. An aggregator sees each event several times: in its block, in a receipt, and
+when blocks are read again.
+"""
 
 
 def block(found: Json) -> Block:
-    """From eth_getBlockByNumber. Raises ValueError for an impossible number or time."""
+    """Decode an `eth_getBlockByNumber` result. Raises ValueError if the number or timestamp exceeds 64 bits."""
     number, timestamp = int(found["number"], 16), int(found["timestamp"], 16)
     if max(number, timestamp) > MAX_UINT64:
-        raise ValueError("a block's number and time have 64 bits")
+        raise ValueError("a block's number and timestamp must fit in 64 bits")
     return Block(
         BlockNumber(number),
         _bytes(found["hash"]),
@@ -62,7 +64,7 @@ def block(found: Json) -> Block:
 
 
 def event(machine: Contract, log: Json) -> LoggedEvent | None:
-    """From a log; None for an event that is not used (roles, upgrades)."""
+    """Decode a state machine log. Returns None for events that nodes ignore, such as role changes and upgrades."""
     where = log["blockNumber"], log["blockHash"], log["logIndex"], log["transactionHash"]
     return _event(machine, tuple(log["topics"]), log["data"], *where)
 
@@ -75,12 +77,12 @@ def _event(machine: Contract, topics: tuple[str, ...], data: str, *where: str) -
 
 
 def named(contract: Contract, log: Json) -> tuple[str, Json] | None:
-    """The name and fields of a log's event; None for an event that this contract lacks."""
+    """Decode a log into an event name and fields. Returns None if the event is not in the contract's ABI."""
     return contract.event([bytes.fromhex(topic[2:]) for topic in log["topics"]], _bytes(log["data"]))
 
 
 def standing(log: Json) -> tuple[BlockNumber, bytes, int, TxHash]:
-    """A log's position: block, block hash, index and transaction."""
+    """Return a log's block number, block hash, log index and transaction hash."""
     return _position(log["blockNumber"], log["blockHash"], log["logIndex"], log["transactionHash"])
 
 
@@ -91,12 +93,12 @@ def _position(
 
 
 def events(machine: Contract, logs: list[Json]) -> tuple[LoggedEvent, ...]:
-    """From eth_getLogs, in the chain's order."""
+    """Decode the state machine's events from an `eth_getLogs` result, preserving their order."""
     return tuple(one for log in logs if (one := event(machine, log)) is not None)
 
 
 def in_camel_case(name: str) -> str:
-    """The contract's name for a field of an event."""
+    """Convert a snake_case field name to the camelCase name that the contract uses."""
     first, *others = name.split("_")
     return first + "".join(map(str.capitalize, others))
 
@@ -105,11 +107,14 @@ EVENTS: dict[str, tuple[type[WorkflowEvent], list[str]]] = {
     kind.__name__: (kind, [in_camel_case(one.name) for one in fields(kind)])
     for kind in get_args(WorkflowEvent)
 }
-"""Each event's class and the contract's names for its fields, by the event's name."""
+"""Maps each event name to its dataclass and the Solidity names of its fields."""
 
 
 def _workflow_event(machine: Contract, name: str, values: Json) -> WorkflowEvent | None:
-    """Events and their fields have the contract's names, apart from those that are composed here."""
+    """Build the dataclass for a decoded event, or return None if the event is unused.
+
+    Names match the contract's, except for the events and fields that are derived here.
+    """
     if name in ("PhaseStarted", "ConditionalTriggerSet"):
         values["operatorSet"] = OperatorSetId(values["avs"], values["operatorSetId"])
         name, values["waiting"] = "PhaseStarted", name == "ConditionalTriggerSet"
@@ -122,7 +127,7 @@ def _workflow_event(machine: Contract, name: str, values: Json) -> WorkflowEvent
 
 
 def log(found: Json) -> ChainLog:
-    """From a log of any contract."""
+    """Decode a JSON-RPC log of any contract into a `ChainLog`."""
     return ChainLog(
         BlockNumber(int(found["blockNumber"], 16)),
         Address.parse(found["address"]),
@@ -134,14 +139,14 @@ def log(found: Json) -> ChainLog:
 
 
 def logs(found: list[Json]) -> tuple[ChainLog, ...]:
-    """From eth_getLogs, in the chain's order."""
+    """Decode an `eth_getLogs` result, preserving the order of the logs."""
     return tuple(map(log, found))
 
 
 def workflow(
     view: tuple[Any, ...], phases: tuple[tuple[Any, ...], ...], options: tuple[tuple[Any, ...], ...]
 ) -> RegisteredWorkflow:
-    """From `WorkflowView`, its phases and their options. Raises ValueError unless there are as many of each."""
+    """Decode a `WorkflowView` with its phases and their options. Raises ValueError if the two lists differ in length."""
     (found_id, creator, version, _created, hash_, avs, execution_timeout, name, triggers) = view
     definition = WorkflowDefinition(
         name,
@@ -177,10 +182,10 @@ def _phase_definition(defined: tuple[Any, ...], options: tuple[Any, ...]) -> Pha
 
 
 def execution(view: tuple[Any, ...]) -> ExecutionView:
-    """From the contract's `ExecutionView`."""
+    """Decode the contract's `ExecutionView` struct."""
     (as_of, which, workflow_id, initiator, status, started_at, deadline, phases, resolved, payload) = view
     if phases > MAX_PHASES:
-        raise ValueError(f"no workflow has {phases} phases")
+        raise ValueError(f"invalid execution: {phases} phases exceeds the maximum")
     return ExecutionView(
         ChainTime(as_of),
         ExecutionId(which),
@@ -196,12 +201,12 @@ def execution(view: tuple[Any, ...]) -> ExecutionView:
 
 
 def phases_in(bits: int, count: int) -> frozenset[PhaseIndex]:
-    """A set of phases, phase i being bit i."""
+    """Convert a bitmask to a set of phase indices, where bit i represents phase i."""
     return frozenset(PhaseIndex(index) for index in range(count) if bits >> index & 1)
 
 
 def phase(view: tuple[Any, ...]) -> PhaseView:
-    """From the contract's `PhaseView`, whose fields have the same order."""
+    """Decode the contract's `PhaseView` struct, whose fields are in the same order as the Python class's."""
     as_of, execution_status, workflow_id, hash_, kind, status, attempt, avs, number, *others, _curve = view
     return PhaseView(
         as_of,
@@ -217,7 +222,7 @@ def phase(view: tuple[Any, ...]) -> PhaseView:
 
 
 def in_words(error: str, fields: Sequence[object]) -> str:
-    """A contract's error in readable form, cut short: any contract can revert with megabytes of text."""
+    """Format a contract error for display. The text is truncated, because revert data can be megabytes long."""
     shown = ", ".join("0x" + one.hex() if isinstance(one, bytes) else str(one) for one in fields)
     text = f"{error}({shown})"
     return text if len(text) <= MAX_ERROR_CHARACTERS else f"{text[:MAX_ERROR_CHARACTERS]}…"

@@ -1,4 +1,4 @@
-"""A contract at an address: the base of the classes that read the contracts around the state machine."""
+"""Base classes for reading contracts other than the state machine, and for following their events."""
 
 from abc import ABC, abstractmethod
 from dataclasses import dataclass
@@ -16,23 +16,23 @@ Logged = TypeVar("Logged")
 
 @dataclass(slots=True)
 class DeployedContract:
-    """One contract, through one endpoint. Every read may raise ChainError."""
+    """A contract bound to an address and a chain client. Every read may raise ChainError."""
 
     chain: EvmChain
     address: Address
     contract: Contract
 
     async def read(self, function: str, *arguments: Any) -> tuple[Any, ...]:
-        """The return values of a view function."""
+        """Call a view function and return all its return values."""
         return await self.chain.view(self.contract, self.address, function, *arguments)
 
     async def read_one(self, function: str, *arguments: Any) -> Any:
-        """The only return value of a view function."""
+        """Call a view function that has a single return value, and return that value."""
         (value,) = await self.read(function, *arguments)
         return value
 
     def call(self, function: str, *arguments: object, value_wei: int = 0) -> CallContract:
-        """One of its functions, ready to be sent."""
+        """Encode a call to one of the contract's functions, ready to be sent as a transaction."""
         return CallContract(self.address, self.contract.call(function, *arguments), value_wei)
 
 
@@ -41,14 +41,14 @@ class FollowedContract(DeployedContract, ABC, Generic[Logged]):
 
     @abstractmethod
     def logged(self, log: decoding.Json, name: str, f: decoding.Json) -> Logged | None:
-        """The event with this name and these fields, with the log's position; None if the event is not used."""
+        """Build a typed event from a log, its event name and its decoded fields. Returns None for unused events."""
 
     async def events(self, first: BlockNumber, last: BlockNumber) -> tuple[Logged, ...]:
-        """Its events in these blocks."""
+        """Return the contract's events from block `first` to block `last`, inclusive."""
         return await self.chain.other_events(self.address, first, last, self._events)
 
     async def events_of(self, block: Block) -> tuple[Logged, ...]:
-        """Its events in exactly this block (EIP-234)."""
+        """Return the contract's events in the block with this exact hash (EIP-234)."""
         return await self.chain.other_events_of(self.address, block, self._events)
 
     def _events(self, logs: list[Any]) -> tuple[Logged, ...]:

@@ -11,15 +11,15 @@ from hourglass.reasons import Reason
 from hourglass.settings.types import WrittenAddress
 
 DESTINATION_ADVICE = {
-    Reason.CHAIN_UNREACHABLE: "Check `rpc_url` {entry}, and that the endpoint is up. Deliveries there wait until then.",
+    Reason.CHAIN_UNREACHABLE: "Check `rpc_url` {entry}, and that the endpoint is up. Deliveries to that chain wait until it is.",
     Reason.WRONG_CHAIN: "Correct `chain_id` or `rpc_url` {entry}.",
     Reason.CONTRACT_MISSING: "Check the address. For `RemoteDeliveries` it is `deliveries` {entry}.",
 }
-"""Remedies that differ from the source chain's by more than a setting's name."""
+"""Remedies for destination chain errors that cannot be derived from the default remedy by renaming a setting."""
 
 
 def destination_advice(chain_id: int, reason: Reason) -> str:
-    """Return the remedy for an error on a destination chain, which names its entry in `chains`."""
+    """Return the remedy for an error on a destination chain, referring to that chain's entry in `chains`."""
     entry = f"of chain {chain_id} in `chains`"
     if reason in DESTINATION_ADVICE:
         return DESTINATION_ADVICE[reason].format(entry=entry)
@@ -28,14 +28,14 @@ def destination_advice(chain_id: int, reason: Reason) -> str:
 
 
 class DestinationSettings(ChainConfig):
-    """A destination chain in the form of a source chain: `state_machine` is the address of `RemoteDeliveries`."""
+    """A destination chain's settings as a `ChainConfig`, with `state_machine` set to the `RemoteDeliveries` address."""
 
     def setting(self, name: str) -> str:
-        """Return a setting's name as messages show it."""
+        """Format a setting's name for use in an error message."""
         return f"`{name}` of chain {self.chain_id} in `chains`"
 
     def advice_for(self, reason: Reason) -> str:
-        """Return the remedy, which names the chain's entry in `chains`."""
+        """Return the remedy for an error, referring to this chain's entry in `chains`."""
         return destination_advice(self.chain_id, reason)
 
 
@@ -43,10 +43,10 @@ class WatchedChainConfig(ConnectionConfig):
     """A destination chain that a node reads."""
 
     deliveries: WrittenAddress
-    """Address of `RemoteDeliveries` on that chain."""
+    """Address of the `RemoteDeliveries` contract on the destination chain."""
 
     def settings(self) -> DestinationSettings:
-        """Return these settings in the form that connections and senders take."""
+        """Convert these settings to the `ChainConfig` form that chain clients and transaction senders accept."""
         shared = {name: value for name, value in self if name not in ("deliveries", "key")}
         return DestinationSettings(state_machine=self.deliveries, **shared)
 
@@ -55,20 +55,22 @@ class OtherChainConfig(TransactionsConfig, WatchedChainConfig):
     """A destination chain on which a node or a command also sends transactions."""
 
     key: KeyConfig | None = None
-    """The account that pays there. Default: the same as on the state machine's chain."""
+    """Key of the account that pays for gas on the destination chain. Default: the key used on the source chain."""
     budget_ether_per_day: float = Field(default=0.1, gt=0)
-    """The most that gas there may cost in any 24 hours, a rollup's charges included. It is not reimbursed."""
+    """Maximum ether to spend on gas on the destination chain in any 24 hours, including rollup fees. This gas is not
+    reimbursed.
+    """
 
 
 def check_chains(home: ChainConfig, chains: Sequence[OtherChainConfig]) -> None:
-    """Raises ValueError for settings with which nothing could take effect there."""
+    """Raise ValueError if the settings do not allow results to be delivered to the destination chains."""
     if chains and home.reports is None:
         raise ValueError("`chains` needs `chain.reports`")
     check_watched(home, chains)
 
 
 def check_watched(home: ChainConfig, chains: Sequence[WatchedChainConfig]) -> None:
-    """Raises ValueError for settings with which nobody could tell what has taken effect there."""
+    """Raise ValueError if destination chains are configured without `chain.deliveries`, or if a chain ID is repeated."""
     if chains and home.deliveries is None:
         raise ValueError("`chains` needs `chain.deliveries`")
     ids = [home.chain_id, *(chain.chain_id for chain in chains)]

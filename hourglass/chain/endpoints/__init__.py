@@ -1,1 +1,1 @@
-"""JSON-RPC endpoints: connections, several endpoints that answer as one, and the differences between clients."""
+"""JSON-RPC endpoints: transports, failover and endpoint quorums, and handling of client-specific behavior."""

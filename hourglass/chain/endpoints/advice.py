@@ -1,4 +1,4 @@
-"""Makes errors name the settings of the chain on which they occurred. By default they name those in `chain`."""
+"""Adapts the remedy in a ChainError to the chain on which it occurred. Default remedies refer to the source chain."""
 
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -10,12 +10,12 @@ from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 
 Advise = Callable[[Reason], str]
-"""Returns the remedy for a reason on one chain."""
+"""A function that returns the remedy for a reason code on a specific chain."""
 
 
 @contextmanager
 def advised(advise: Advise) -> Iterator[None]:
-    """Replace the default remedy of a ChainError that the block raises."""
+    """Replace the default remedy of any ChainError raised inside the `with` block."""
     try:
         yield
     except ChainError as error:
@@ -26,7 +26,7 @@ def advised(advise: Advise) -> Iterator[None]:
 
 @dataclass(frozen=True, slots=True)
 class AdvisedRequests:
-    """`Requests` whose errors have the remedies of `advise`."""
+    """Wraps an RPC connection so that its errors carry the remedies returned by `advise`."""
 
     rpc: Requests
     advise: Advise
@@ -37,6 +37,6 @@ class AdvisedRequests:
         return self.rpc.url
 
     async def request(self, method: str, *parameters: Any) -> Any:
-        """Return the result. Raises as `Requests.request`."""
+        """Send a JSON-RPC request and return its result. Raises the same errors as `Requests.request`."""
         with advised(self.advise):
             return await self.rpc.request(method, *parameters)

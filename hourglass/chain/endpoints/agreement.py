@@ -1,4 +1,4 @@
-"""Compares the answers of several endpoints to one request. Pure."""
+"""Compares the responses of several RPC endpoints to the same request. Performs no I/O."""
 
 import json
 from collections.abc import Callable, Sequence
@@ -12,14 +12,14 @@ from hourglass.reasons import Reason
 
 MALFORMED = "malformed"
 MAX_HEAD_AGE_S = 60
-"""An endpoint does not support a block as the latest if its own head is more than this newer."""
+"""An endpoint does not vote for a block as the head if its own head is more than this many seconds newer."""
 
 V = TypeVar("V")
 
 
 @dataclass(frozen=True, slots=True)
 class Vote(Generic[V]):
-    """One endpoint's answer. Votes with equal ballots agree."""
+    """One endpoint's response. Two votes agree if their `ballot` strings are equal."""
 
     voter: V
     name: str
@@ -27,15 +27,15 @@ class Vote(Generic[V]):
     ballot: str
     answer: Any
     refusal: RpcRefusedError | None = None
-    """The contract's refusal, which also counts as an answer."""
+    """The error if the contract call reverted. A revert counts as a vote like any other response."""
 
 
 def decided(
     votes: Sequence[Vote[V]], quorum: int, question: str
 ) -> tuple[tuple[Vote[V], ...], tuple[Vote[V], ...]]:
-    """The votes that agree, at least as many as the quorum, and those that differ.
+    """Split the votes into those that form the quorum and those that dissent.
 
-    Raises ChainError(ENDPOINTS_DISAGREE), naming every side, if no answer has a quorum or two have.
+    Raises ChainError(ENDPOINTS_DISAGREE), listing the endpoints on each side, unless exactly one response has a quorum.
     """
     sides: dict[str, list[Vote[V]]] = {}
     for vote in votes:
@@ -49,10 +49,10 @@ def decided(
 
 
 def ballot_for(answer: Any, voted: Callable[[Any], Any]) -> tuple[str, Any]:
-    """Return the ballot for an answer, and the answer to use if that ballot wins.
+    """Return a response's canonical form for comparison (its ballot), and the response to use if that ballot wins.
 
-    `voted` extracts the fields that all clients agree on. They replace the endpoint's own spelling, so the first
-    endpoint of a quorum decides nothing that the others did not confirm. A malformed answer matches no valid one.
+    `voted` extracts the fields that all clients agree on. These normalized fields replace the endpoint's own, so that
+    the caller acts on values that the whole quorum confirmed. A malformed response never matches a valid response.
     """
     try:
         fields = None if answer is None else voted(answer)
@@ -64,22 +64,22 @@ def ballot_for(answer: Any, voted: Callable[[Any], Any]) -> tuple[str, Any]:
 
 
 def voted_logs(logs: Any) -> list[dict[str, Any]]:
-    """Return every field of the logs that nodes read."""
+    """Return the log fields that endpoints must agree on, which are all the fields that nodes read."""
     if not isinstance(logs, list):
-        raise TypeError("logs come as a list")
+        raise TypeError("expected a list of logs")
     names = "address", "data", "blockHash", "blockNumber", "transactionHash", "logIndex"
     return [_lower(log, names) | {"topics": [topic.lower() for topic in log["topics"]]} for log in logs]
 
 
 def voted_receipt(receipt: Any) -> dict[str, Any]:
-    """Return a receipt's position, sender, status, gas and logs. Clients differ in the fields for a rollup's fees."""
-    rollup_fee(receipt)  # malformed fields make the whole answer malformed
+    """Return the receipt fields that endpoints must agree on. Rollup fees are excluded because clients differ on them."""
+    rollup_fee(receipt)  # Raises if the fee fields are malformed, which invalidates the response.
     names = "transactionHash", "blockHash", "blockNumber", "from", "status", "gasUsed", "effectiveGasPrice"
     return _lower({"effectiveGasPrice": "0x0"} | receipt, names) | {"logs": voted_logs(receipt["logs"])}
 
 
 def with_median_fees(receipt: Any, votes: Sequence[Vote[V]]) -> Any:
-    """Return the agreeing receipt with the median rollup fee, or the lower of two."""
+    """Among the receipts that agree with `receipt`, return the one with the (lower) median rollup fee."""
     ballot, _ = ballot_for(receipt, voted_receipt)
     if ballot.startswith(MALFORMED):
         return receipt
@@ -95,7 +95,7 @@ def voted_header(block: Any) -> dict[str, Any]:
 def voted_simulation(blocks: Any) -> tuple[list[str | None], ...]:
     """Return each simulated call's return data, or None if it failed. Clients differ in revert data and gas.
 
-    The result is a tuple because it is only compared: callers get the whole answer.
+    Returning a tuple signals to `ballot_for` that the value is only for comparison, so callers get the full response.
     """
     return tuple(
         [call["returnData"].lower() if int(call["status"], 16) else None for call in block["calls"]]

@@ -29,7 +29,9 @@ class ServerDisconnectedError(ConnectionError):
 
 
 class LibraryError(ConnectionError):
-    """The name of the underlying exception, without its text, which contains the whole URL and possibly a key."""
+    """An HTTP client error that carries only the exception's name. The original text contains the URL, and possibly an
+    API key.
+    """
 
 
 @dataclass(slots=True)
@@ -37,7 +39,7 @@ class HttpSession:
     """A connection pool. It follows no redirects, ignores proxy variables, and leaves timeouts to the caller."""
 
     headers: Mapping[str, str] = field(repr=False)
-    """Sent with every request. They may contain secrets."""
+    """HTTP headers sent with every request. They may contain secrets."""
     max_response_bytes: int
     _session: aiohttp.ClientSession | None = field(default=None, init=False, repr=False)
     _in_flight: int = field(default=0, init=False)
@@ -76,7 +78,7 @@ def _plain_errors() -> Iterator[None]:
     try:
         yield
     except aiohttp.ClientConnectorError as error:
-        # The operating system's error says more: ConnectionRefusedError, SSLCertVerificationError.
+        # The underlying error is more specific, such as ConnectionRefusedError or SSLCertVerificationError.
         raise LibraryError(type(error.__cause__ or error).__name__) from None
     except (
         aiohttp.ServerDisconnectedError,
@@ -90,7 +92,7 @@ def _plain_errors() -> Iterator[None]:
 
 
 async def body_of(response: aiohttp.ClientResponse, most: int) -> bytes | None:
-    """The whole body; None if it is longer than `most` bytes, without reading the rest."""
+    """Read the response body. Stops reading and returns None if the body exceeds the size limit in bytes."""
     body = bytearray()
     async for part in response.content.iter_any():
         body += part

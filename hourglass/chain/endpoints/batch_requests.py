@@ -1,7 +1,7 @@
-"""Sends requests that are made at the same moment as one HTTP request, a JSON-RPC batch.
+"""Combines concurrent requests into one JSON-RPC batch.
 
-An HTTP request costs both sides more than most reads. Only for endpoints without TLS, which are nodes of one's own:
-providers limit batches, each in its own way.
+For most reads, HTTP overhead costs more than the read itself. Batching is used only for endpoints without TLS, which
+are assumed to be self-hosted nodes, because hosted providers impose varying limits on batches.
 """
 
 import asyncio
@@ -14,9 +14,9 @@ from hourglass.chain.endpoints.aiohttp_session import HttpAnswer
 from hourglass.chain.loop_time import loop_time
 
 MOST = 32
-"""Requests in one batch."""
+"""Maximum number of requests in one batch."""
 PAUSE_S = 60.0
-"""How long an endpoint gets no batch after it has failed to answer one."""
+"""Seconds for which batching is disabled after an endpoint fails to respond to a batch."""
 QUICK = frozenset(
     {
         "eth_chainId",
@@ -32,7 +32,9 @@ Requested = tuple[Mapping[str, Any], "asyncio.Future[Any]"]
 
 
 def is_quick(method: str, parameters: Sequence[Any]) -> bool:
-    """May others wait for its answer? Not for a simulation's, nor for the events of many blocks."""
+    """Return True if the request is cheap enough to batch. Simulations and multi-block log queries would delay the
+    batch.
+    """
     match method, parameters:
         case "eth_call", (_, "latest"):
             return True
@@ -44,7 +46,7 @@ def is_quick(method: str, parameters: Sequence[Any]) -> bool:
 
 @dataclass(slots=True)
 class JointRequests:
-    """The requests to one endpoint that wait for the event loop's next turn."""
+    """Collects the requests made to one endpoint during an event loop iteration, and sends them as a batch."""
 
     post: Callable[[bytes], Awaitable[HttpAnswer]]
     timeout_s: float
@@ -53,8 +55,11 @@ class JointRequests:
     _again_at: float = 0.0
 
     async def ask(self, request: Mapping[str, Any]) -> Any:
-        """The JSON-RPC answer, which has a result. None: send it alone, since there is no other request, the endpoint
-        refuses this one, or it failed to answer the batch. Raises TimeoutError."""
+        """Queue a request for the next batch and return its successful JSON-RPC response.
+
+        Returns None if the caller must send the request individually: there was nothing to batch it with, the endpoint
+        rejected it, or batching failed. Raises TimeoutError if the batch times out.
+        """
         loop = asyncio.get_running_loop()
         if loop.time() < self._again_at:
             return None
@@ -65,7 +70,7 @@ class JointRequests:
         return await answer
 
     def close(self) -> None:
-        """Give up what is under way."""
+        """Cancel all batches in flight."""
         for task in self._sending:
             task.cancel()
 
@@ -89,7 +94,7 @@ class JointRequests:
                 told = await self.post(json.dumps(asked).encode("ascii"))
             answers = {one["id"]: one for one in json.loads(told.body or b"") if "result" in one}
             if not answers:
-                raise ValueError("no result in the answer to a batch")
+                raise ValueError("the batch response contains no results")
         except (OSError, ValueError, LookupError, TypeError, RecursionError) as error:
             self._again_at = loop_time() + PAUSE_S
             late = error if isinstance(error, TimeoutError) else None

@@ -1,4 +1,4 @@
-"""Reads events of many blocks, in as few requests as the endpoint allows."""
+"""Splits a log query over many blocks into ranges, using as few requests as the endpoint allows."""
 
 from collections.abc import AsyncIterator, Awaitable, Callable, Sized
 from dataclasses import dataclass
@@ -10,34 +10,38 @@ from hourglass.workflow.identifiers import BlockNumber
 
 FIRST_RANGE = 1_000
 MAX_RANGE = 10_000
-"""The usual limit without a paid plan. Some providers allow 10."""
+"""The usual block range limit of providers' free plans. Some providers allow only 10 blocks."""
 WIDEST_RANGE = 1_000_000
-"""The largest range for few events among many blocks: endpoints without a limit search these in seconds."""
+"""The largest block range for sparse events. Endpoints without a range limit search this many blocks in seconds."""
 MANY = 1_000
-"""After this many events in one answer, ranges do not grow beyond MAX_RANGE."""
+"""If a response has at least this many events, the next range does not exceed MAX_RANGE."""
 TRY_AGAIN = 64
-"""Answers after which a larger range is tried again, doubled each time: a refusal may have been due to many events."""
+"""Number of successful requests after which a larger range is retried; doubled each time. An earlier rejection may have
+been caused by the number of events and not by the range.
+"""
 
 
 @dataclass(slots=True)
 class RangeSize:
-    """Finds the endpoint's limit by bisection."""
+    """An adaptive block range size that finds the endpoint's limit by bisection."""
 
     blocks: int = FIRST_RANGE
-    """The size of the next range."""
+    """Number of blocks in the next range."""
     most: int = MAX_RANGE
-    """The largest size to try."""
+    """The largest range size to try."""
     _given: int = 0
-    """The size that was last answered."""
+    """The size of the last range that succeeded."""
     _refused: int = MAX_RANGE + 1
-    """The smallest size that was refused."""
+    """The smallest range size that the endpoint rejected."""
     _limit: int = 0
-    """The limit that was found before a larger range was tried again."""
+    """The range limit that was found before the last retry of a larger range."""
     _answers: int = 0
     _try_again: int = TRY_AGAIN
 
     def answered(self, events: int = 0) -> None:
-        """Enlarge the next range, unless that size was refused, or had many events."""
+        """Record a successful request and grow the range, unless that size was rejected or the response had many
+        events.
+        """
         self._given = self.blocks
         if self.blocks >= MAX_RANGE and self.most > MAX_RANGE:
             self.blocks = min(2 * self.blocks, self.most) if events < MANY else MAX_RANGE
@@ -50,7 +54,7 @@ class RangeSize:
         self.blocks = min(2 * self.blocks, between)
 
     def refused(self) -> None:
-        """The endpoint refused the range for good."""
+        """Record that the endpoint rejected the range, and shrink the range."""
         if self.blocks > MAX_RANGE:
             self._grow_no_more()
             return
@@ -62,26 +66,28 @@ class RangeSize:
             self._refused = self._limit + 1
 
     def failed(self) -> None:
-        """The endpoint gave no answer, perhaps for lack of time."""
+        """Record that the endpoint did not respond, possibly because of a timeout, and shrink the range."""
         if self.blocks > MAX_RANGE:
             self._grow_no_more()
             return
         self.blocks = max(1, self.blocks // 4)
 
     def _grow_no_more(self) -> None:
-        """The usual limit is far below: one refusal is enough to keep away from the endpoint's own."""
+        """Cap the range after one failure above MAX_RANGE. The range is already large, so the exact limit is not worth
+        finding.
+        """
         smaller = self._given if self._given < self.blocks else self.blocks // 4
         self.blocks = self.most = max(MAX_RANGE, smaller)
 
 
 def wide_ranges() -> RangeSize:
-    """The sizes for few events among many blocks."""
+    """Return a `RangeSize` suited to searching many blocks for sparse events."""
     return RangeSize(MAX_RANGE, WIDEST_RANGE)
 
 
 T = TypeVar("T")
 Read = Callable[[BlockNumber, BlockNumber], Awaitable[T]]
-"""Reads a range, given its first and last block."""
+"""A function that reads a block range, given its first and last block."""
 
 
 async def in_ranges(
@@ -92,9 +98,9 @@ async def in_ranges(
     newest_first: bool = False,
     size: RangeSize | None = None,
 ) -> AsyncIterator[tuple[BlockNumber, T]]:
-    """The result of each range, with the range's first block. Raises ChainError if even one block is refused.
+    """Yield the first block and the result of each range. Raises ChainError if even a single-block range is rejected.
 
-    `size` is the size of the first range, for a caller who expects a match nearby; it adapts to the endpoint's limit.
+    `size` sets the initial range size, for callers that expect a match nearby. It adapts to the endpoint's limit.
     """
     size = RangeSize(MAX_RANGE) if size is None else size
     while first <= last:
@@ -105,10 +111,10 @@ async def in_ranges(
             found = await read(start, end)
         except ChainError as error:
             if error.reason is Reason.ENDPOINT_REFUSED and size.blocks > 1:
-                # Endpoints state their limits in many different ways, so any refusal counts.
+                # Endpoints word their range limits in many ways, so treat any rejection as a range limit.
                 size.refused()
             elif error.reason in UNANSWERED and size.blocks > FIRST_RANGE:
-                # A large range may exceed the time limit. If the endpoint is down, smaller ranges soon show it.
+                # A large range may time out. If the endpoint is down instead, the smaller ranges will fail too.
                 size.failed()
             else:
                 raise

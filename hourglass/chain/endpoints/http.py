@@ -1,4 +1,4 @@
-"""JSON-RPC over HTTP, through one session that keeps its connections."""
+"""JSON-RPC over HTTP, using one session with persistent connections."""
 
 import asyncio
 import json
@@ -24,27 +24,30 @@ from hourglass.reasons import Reason
 from hourglass.secrets.redaction import truncate
 
 REQUEST_ID = 1
-"""Each request has a connection of its own while it lasts, so one id suffices."""
+"""A constant JSON-RPC request ID is enough, because each in-flight request has its own connection."""
 MAX_ANSWER_BYTES = 64 * 1024 * 1024
-"""No block or table comes near this size. Events of many blocks may, and are then requested in smaller ranges."""
+"""Maximum response size. Only log queries over many blocks can reach it, and those are retried with smaller ranges."""
 FIRST_REDIRECT, FIRST_OF_SERVERS = 300, 500
 REDIRECTS = frozenset({301, 302, 307, 308})
-"""Redirects that repeat the request elsewhere. HTTP clients turn a POST into a GET after 301 and 302, which no
-endpoint answers."""
+"""Redirect statuses that are followed by repeating the POST. HTTP clients normally switch to GET after 301 and 302,
+which RPC endpoints do not accept.
+"""
 MAX_REDIRECTS = 5
 WHO_ASKS = frozenset({401, 402, 403, TOO_MANY_REQUESTS})
-"""HTTP statuses for a rejected or overused key. Other statuses below 500 concern the request: providers refuse an
-eth_getLogs of too many blocks with 400 or 413, and a JSON-RPC error."""
+"""HTTP statuses for a rejected or rate-limited API key. Other statuses below 500 concern the request itself: providers
+reject an `eth_getLogs` range that is too large with 400 or 413 and a JSON-RPC error.
+"""
 MAX_WORDS = 300
-"""Characters of a provider's explanation that are shown."""
+"""Maximum number of characters shown from a provider's error message."""
 ABOUT_THE_QUESTION = frozenset({-32601, -32602})
-"""JSON-RPC's codes for an unknown method and for refused parameters. With status 403 they mean that the plan
-excludes this method, or this many blocks; other requests still work."""
+"""JSON-RPC error codes for an unknown method and for invalid parameters. With HTTP 403, they mean that the provider's
+plan excludes this method or block range, while other requests still work.
+"""
 
 
 @dataclass(slots=True)
 class Rpc:
-    """Requests to one endpoint, each with a time limit."""
+    """A JSON-RPC client for one HTTP endpoint, with a timeout per request."""
 
     url: str
     timeout_s: float
@@ -58,7 +61,10 @@ class Rpc:
             self._joint = JointRequests(partial(self.session.post, self.url), self.timeout_s)
 
     async def request(self, method: str, *parameters: Any) -> Any:
-        """The result. Raises ChainError for a reason in UNANSWERED, or RpcRefusedError with what the endpoint said."""
+        """Send a JSON-RPC request and return its result.
+
+        Raises ChainError if the endpoint is unreachable or rate-limited, and RpcRefusedError for a JSON-RPC error.
+        """
         asked = {"jsonrpc": "2.0", "id": REQUEST_ID, "method": method, "params": parameters}
         try:
             if self._joint is not None and is_quick(method, parameters):
@@ -68,13 +74,13 @@ class Rpc:
             async with asyncio.timeout(self.timeout_s):
                 told = await self._post(method, json.dumps(asked).encode("ascii"))
             if told.body is None:
-                raise RpcRefusedError({"message": f"the answer is longer than {MAX_ANSWER_BYTES} bytes"})
+                raise RpcRefusedError({"message": f"the response is longer than {MAX_ANSWER_BYTES} bytes"})
             is_error = told.status >= FIRST_REDIRECT
             answer = _refusal_in(told.status, told.body) if is_error else json.loads(told.body)
         except ChainError:
             raise
         except (OSError, TimeoutError, ValueError, RecursionError) as error:
-            # Not `from error`: the HTTP client's errors contain the whole URL, and possibly a key.
+            # The error is not chained, because the HTTP client's errors contain the full URL and possibly an API key.
             name = str(error) if isinstance(error, LibraryError) else type(error).__name__
             detail = f"{masked(self.url)}: {name} on {method}."
             raise ChainError(Reason.CHAIN_UNREACHABLE, detail) from None
@@ -90,7 +96,7 @@ class Rpc:
                     raise RateLimitedError(detail, seconds_in(told.retry_after))
                 raise ChainError(Reason.CHAIN_UNREACHABLE, detail)
             case _:
-                detail = f"{masked(self.url)} did not answer {method} with valid JSON-RPC."
+                detail = f"{masked(self.url)} did not return valid JSON-RPC for {method}."
                 raise ChainError(Reason.CHAIN_UNREACHABLE, detail)
 
     async def close(self) -> None:
@@ -103,8 +109,8 @@ class Rpc:
         try:
             return await self._post_once(data)
         except ServerDisconnectedError:
-            # The endpoint was just closing a kept connection. All our requests can be repeated, also the submission of
-            # a signed transaction; only a test chain's own methods can't.
+            # The endpoint closed an idle connection just as it was reused. Our `eth_` requests are idempotent,
+            # including sending a signed transaction. Methods specific to development chains are not.
             if not method.startswith("eth_"):
                 raise
             return await self._post_once(data)
@@ -124,7 +130,7 @@ class Rpc:
 
 
 def _refusal_in(status: int, body: bytes) -> dict[str, Any] | None:
-    """The JSON-RPC error in an HTTP error; None if the body does not answer the request."""
+    """Extract the JSON-RPC error from an HTTP error body. Returns None unless the error concerns the request itself."""
     about_us = status in WHO_ASKS or status >= FIRST_OF_SERVERS
     try:
         answer = json.loads(body)
@@ -138,7 +144,7 @@ def _refusal_in(status: int, body: bytes) -> dict[str, Any] | None:
 
 
 def _words_in(body: bytes) -> str:
-    """What the provider says in an HTTP error; empty for a page or nothing."""
+    """Extract the provider's message from an HTTP error body. Returns an empty string for HTML or if there is none."""
     try:
         answer = json.loads(body)
     except (ValueError, RecursionError):
@@ -157,7 +163,7 @@ def _words_in(body: bytes) -> str:
 async def open_rpc(
     url: str, timeout_s: float = 10.0, headers: Mapping[str, str] | None = None
 ) -> AsyncIterator[Rpc]:
-    """A session with an endpoint, closed on leaving."""
+    """Open a JSON-RPC client for an HTTP endpoint, and close it on exit."""
     rpc = Rpc(url, timeout_s, HttpSession(headers or {}, MAX_ANSWER_BYTES))
     try:
         yield rpc

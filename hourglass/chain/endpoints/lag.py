@@ -1,8 +1,8 @@
-"""Judges by its newest block whether an endpoint lags.
+"""Detects a lagging RPC endpoint from its head block.
 
-Ethereum and its rollups make blocks at a steady pace, so an old newest block is enough. A development chain may mine on
-request only, and its clock may be behind, as that of a forked chain is. There an endpoint lags if it shows a new block
-long after that was made.
+Ethereum and its rollups produce blocks at a steady rate, so an old head block indicates lag. A development chain may
+mine only on demand, and its clock may be behind, as on a fork. On such a chain, an endpoint lags if it reports a new
+block long after the block was mined.
 """
 
 from dataclasses import dataclass
@@ -16,46 +16,47 @@ from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 
 LEAST_LAG_S = 30.0
-"""Less is no lag on any chain: clocks differ by some seconds, and rollups pause for some."""
+"""A head block up to this age never indicates lag, because clocks drift and rollups pause for a few seconds."""
 PACE_BLOCKS = 1_000
-"""Blocks by which a chain's pace is judged."""
+"""Number of blocks over which the average block time is measured."""
 LATE_COUNTS_S = 60.0
-"""How long a late block counts if no other follows: on a quiet chain it may have been the last one missing."""
+"""Seconds for which a late block counts as lag if no block follows. On an idle chain, the endpoint may have caught up.
+"""
 DEVELOPMENT = ("anvil", "hardhat")
-"""How development clients begin their names, also where they fork a real chain."""
+"""Prefixes of the `web3_clientVersion` of development nodes, including nodes that fork a real chain."""
 
 
 @dataclass(slots=True)
 class LateBlocks:
-    """How late one endpoint shows new blocks. Pure; times are in seconds since 1970."""
+    """Measures how late one endpoint reports new blocks. Times are Unix timestamps."""
 
     _newest: Block | None = None
     _seen_at: float = 0.0
     _usual_s: float = float("inf")
-    """The least so far: by this much the chain's clock is behind."""
+    """The smallest delay observed so far, taken as the offset of the chain's clock."""
     _late_s: float = 0.0
     _late_at: float = float("-inf")
 
     def note(self, newest: Block, now: float) -> None:
-        """The endpoint has just shown this block as its newest."""
+        """Record that the endpoint has just reported this block as its head."""
         if self._newest is not None and newest.hash != self._newest.hash:
-            # It was made by then, and the endpoint still showed another one.
+            # The delay is how long the block had existed when the endpoint last reported the previous head.
             missing_s = max(0.0, self._seen_at - newest.timestamp)
             self._usual_s = min(self._usual_s, missing_s)
             self._late_s, self._late_at = missing_s - self._usual_s, now
         self._newest, self._seen_at = newest, now
 
     def late_s(self, now: float) -> float:
-        """How late the latest new block was, at least."""
+        """Return a lower bound on how late the most recent block was reported, or 0 if that measurement has expired."""
         return self._late_s if now - self._late_at < LATE_COUNTS_S else 0.0
 
 
 async def check_lag(
     rpc: Requests, newest: Block, now: float, max_lag: LagLimit, late: LateBlocks | None = None
 ) -> None:
-    """Raises ChainError(ENDPOINT_LAGS) if the endpoint's newest block should not be its newest any more.
+    """Raise ChainError(ENDPOINT_LAGS) if the endpoint's head block is too old.
 
-    `late`: what was noted of a development chain, which tells nothing at first sight.
+    `late` holds earlier observations of the endpoint. Without it, lag cannot be detected on a development chain.
     """
     age_s = now - newest.timestamp
     if age_s <= LEAST_LAG_S:
@@ -65,12 +66,12 @@ async def check_lag(
     else:
         lags = age_s > max_lag.in_seconds(await _pace_s(rpc, newest))
     if lags:
-        detail = f"{masked(rpc.url)}: its newest block, {newest.number}, is {age_s:.0f} s old."
+        detail = f"{masked(rpc.url)}: the head block, {newest.number}, is {age_s:.0f} s old."
         raise ChainError(Reason.ENDPOINT_LAGS, detail)
 
 
 async def is_for_development(rpc: Requests) -> bool:
-    """Is it a local chain, whose ether is worth nothing? Raises ChainError."""
+    """Return True if the endpoint is a development node (anvil or Hardhat). Raises ChainError if it is unreachable."""
     try:
         client = await rpc.request("web3_clientVersion")
     except RpcRefusedError:
@@ -79,7 +80,7 @@ async def is_for_development(rpc: Requests) -> bool:
 
 
 async def _pace_s(rpc: Requests, newest: Block) -> float:
-    """Seconds from one block to the next; 0 if the endpoint does not have earlier ones."""
+    """Return the average block time in seconds, or 0 if the endpoint does not have earlier blocks."""
     blocks = min(PACE_BLOCKS, newest.number)
     try:
         earlier = decoding.block(

@@ -1,7 +1,8 @@
-"""Reads for commands and programs: never older than what was seen before, and repeated where an endpoint limits them.
+"""Monotonic reads with retries, for commands and client programs.
 
-One address may stand for many nodes, some of which lag behind. So what follows a transaction, or a block that was seen,
-is read as of the newest block that any of them has named. A node without that block is asked again.
+One URL may be load-balanced over many nodes, some of which lag. Reads are therefore pinned to the highest block seen so
+far, so that they never return state from before a mined transaction or an earlier read. A request is retried if the
+node lacks that block or applies a rate limit.
 """
 
 import asyncio
@@ -21,26 +22,30 @@ from hourglass.reasons import Reason
 LATEST, PENDING, RECEIPT = "latest", "pending", "eth_getTransactionReceipt"
 BY_HASH = frozenset({"eth_call", "eth_getBalance"})
 BY_NUMBER = frozenset({"eth_getCode", "eth_estimateGas", "eth_createAccessList"})
-"""Not every endpoint takes a hash here (EIP-1898)."""
+"""Methods that are pinned by block number, because not every endpoint accepts a block hash for them (EIP-1898)."""
 SHARED_S = 0.3
-"""How long a newest block serves reads that belong together, at most."""
+"""Maximum time for which the head block is cached and shared between related reads."""
 SHARED_LOOKS = 2
-"""The same in round trips to the endpoint: what another program sends meanwhile takes more, and is never missed."""
+"""Maximum cache time of the head block, in RPC round trips. Another program needs more round trips than this to send a
+transaction, so the cache does not hide that transaction.
+"""
 FIRST_PAUSE_S, LONGEST_PAUSE_S = 0.1, 5.0
 FIRST_LOOKS = 3
 TRIES = 3
-"""How often one block is asked about before a newer one is looked for."""
+"""Number of attempts at one block before the head block is fetched again."""
 LAG_S = 15.0
-"""How long nodes may lag behind each other. After that the chain itself has gone back."""
+"""Maximum expected lag between the nodes behind one URL. If the head stays lower for longer, the chain is assumed to
+have rolled back.
+"""
 PATIENCE_S = 60.0
-"""How long a request is repeated."""
+"""Maximum time for which a request is retried."""
 
 log = Logger()
 
 
 @dataclass(frozen=True, slots=True)
 class SeenBlock:
-    """A block, as endpoints write it."""
+    """A block's number and its hash in hexadecimal."""
 
     number: int
     hash: str
@@ -48,17 +53,19 @@ class SeenBlock:
 
 @dataclass(slots=True)
 class MonotonicReads:
-    """`Requests` to the same endpoint."""
+    """Wraps an RPC connection so that reads never go back to an older block, and rate-limited requests are retried."""
 
     rpc: Requests
     bridges_outages: bool = False
-    """Once a transaction was sent, are requests also repeated while the endpoint is down? For commands, which end."""
+    """If True, requests are also retried during an outage once a transaction has been sent. Meant for short-lived
+    commands.
+    """
     _newest: SeenBlock | None = field(default=None, init=False)
     _older_since: float | None = field(default=None, init=False)
-    """Since when all nodes have named older blocks."""
+    """The time since which every response has reported an older head than the highest block seen."""
     _looking: RecentRead[SeenBlock] = field(init=False)
     _mined: set[str] = field(default_factory=set, init=False)
-    """Transactions whose receipts were read."""
+    """Hashes of the transactions for which a receipt has been returned."""
     _rests_until: float = field(default=0.0, init=False)
     _has_sent: bool = field(default=False, init=False)
 
@@ -67,11 +74,11 @@ class MonotonicReads:
 
     @property
     def url(self) -> str:
-        """The endpoint's own."""
+        """The wrapped endpoint's URL."""
         return self.rpc.url
 
     async def request(self, method: str, *parameters: Any) -> Any:
-        """The result. Raises as `Requests.request`."""
+        """Send a JSON-RPC request and return its result. Raises the same errors as `Requests.request`."""
         match parameters:
             case () if method == "eth_blockNumber":
                 return hex((await self._looking.read()).number)
@@ -94,12 +101,13 @@ class MonotonicReads:
                 return await self._patiently(method, *parameters)
 
     async def _as_of_newest(self, question: Callable[[SeenBlock], tuple[Any, ...]]) -> Any:
-        """Asks until a node answers that has the block. Raises as `Requests.request`."""
+        """Retry a request until a node that has the head block responds. Raises the same errors as `Requests.request`."""
         give_up, pause = loop_time() + 2 * LAG_S, FIRST_PAUSE_S
         tries = 0
         while True:
             if tries % TRIES == 0:
-                # It may have gone in a reorg. Not each time: where two nodes take turns, one would get all looks.
+                # Refresh the head in case of a reorg, but not on every attempt: with two nodes in round-robin, one node
+                # would get all the head requests and the other all the reads.
                 newest = await self._looking.read()
             try:
                 answer = await self._patiently(*question(newest))
@@ -112,7 +120,7 @@ class MonotonicReads:
             pause, tries = min(2 * pause, LONGEST_PAUSE_S), tries + 1
 
     async def _look(self) -> SeenBlock:
-        # Earlier commands may have sent something that the first node does not know yet.
+        # Poll several times at first, because one node may not have seen an earlier command's transaction yet.
         for _ in range(1 if self._newest is not None else FIRST_LOOKS):
             began = loop_time()
             self._see(await self._patiently("eth_getBlockByNumber", LATEST, False), "number", "hash")
@@ -121,11 +129,13 @@ class MonotonicReads:
         return self._newest
 
     def _see(self, answer: Any, number: str, block_hash: str) -> bool:
-        """Is the block in these fields the newest by now? Raises ChainError if there is none."""
+        """Record the block in a response, and return True if it is the new head. Raises ChainError if there is no
+        block.
+        """
         try:
             found = SeenBlock(int(answer[number], 16), answer[block_hash])
         except (TypeError, ValueError, LookupError) as error:
-            detail = f"{masked(self.url)} answers without a block."
+            detail = f"{masked(self.url)} returned a response without a block."
             raise ChainError(Reason.CHAIN_UNREACHABLE, detail) from error
         if self._newest is not None and found.number < self._newest.number:
             self._older_since = self._older_since or loop_time()
@@ -135,7 +145,9 @@ class MonotonicReads:
         return True
 
     async def _patiently(self, method: str, *parameters: Any) -> Any:
-        """Repeats what all endpoints let one repeat, a signed transaction included."""
+        """Send a request, retrying with backoff after rate limits and, if enabled, outages. All requests are
+        idempotent.
+        """
         self._has_sent = self._has_sent or method == "eth_sendRawTransaction"
         give_up, pause = loop_time() + PATIENCE_S, FIRST_PAUSE_S
         while True:

@@ -1,7 +1,7 @@
-"""Wakes the chain's followers at each new block, if an endpoint announces them.
+"""Wakes chain watchers on each new block, if an endpoint supports `newHeads` subscriptions.
 
-An announcement is only a wake-up: the chain is read from the endpoint in use. So a missed, repeated or false
-announcement costs only time or a request.
+A notification only wakes the watcher, which then reads the chain from the active endpoint. A missed, repeated or false
+notification therefore costs only time or a request.
 """
 
 import asyncio
@@ -16,30 +16,30 @@ from hourglass.errors import ChainError
 from hourglass.workflow.identifiers import BlockNumber
 
 SELDOM_S = 30.0
-"""Polling interval while blocks are announced, in case an announcement is missing."""
+"""Polling interval while a subscription is active, as a fallback for missed notifications."""
 SOON_S = 0.05
-"""Delay before the next read if the endpoint in use does not have the announced block yet."""
+"""Minimum delay before the next read if the active endpoint does not have the announced block yet."""
 DEAF_S = 10.0
-"""A subscription that lags this long is renewed."""
+"""A subscription is renewed after it has lagged behind the chain for this many seconds."""
 FIRST_REST_S, LONGEST_REST_S = 1.0, 30.0
-"""Delay before a subscription is renewed; doubled after each failure."""
+"""Initial and maximum backoff before resubscribing. The backoff doubles after each failure."""
 
 log = Logger()
 
 Subscription = Callable[[], AsyncGenerator[BlockNumber, None]]
-"""Gives the number of each new block, and raises ChainError once it breaks."""
+"""A function that yields the number of each new block, and raises ChainError when the subscription breaks."""
 
 
 @dataclass(slots=True)
 class Heads:
-    """Announcements of new blocks, from the first subscription that works. Without one, followers poll.
+    """New-block notifications from the first working subscription. Without a subscription, watchers poll.
 
-    Subscribes at the first `wait`; `close` unsubscribes.
+    The first call to `wait` subscribes, and `close` unsubscribes.
     """
 
     subscriptions: Sequence[Subscription] = ()
     count: int = 0
-    """Number of announcements so far."""
+    """Number of notifications received so far."""
     newest: BlockNumber | None = None
     """The last announced block; None without a subscription."""
     _told_at: float = 0.0
@@ -51,9 +51,10 @@ class Heads:
     async def wait(
         self, count: int, seen: BlockNumber, poll_interval_s: float, poll_at: float | None = None
     ) -> None:
-        """Return when a block newer than `seen` is likely.
+        """Wait until a block newer than `seen` is likely to exist.
 
-        `count` is its value before `seen` was read. Without announcements, `poll_at` replaces the next regular poll.
+        `count` is the value of `self.count` from before `seen` was read. Without a subscription, `poll_at` overrides
+        the time of the next regular poll.
         """
         if self.subscriptions and self._listening is None:
             self._listening = asyncio.create_task(self._listen())
@@ -62,7 +63,7 @@ class Heads:
         if self.count != count:
             return
         if self.newest is None or self.newest < seen:
-            # Align polls to the same moments, so that followers share one request.
+            # Align poll times, so that watchers share one request.
             until = poll_at or (now // poll_interval_s + 1) * poll_interval_s
         elif self.newest == seen:
             until = now + max(SELDOM_S, poll_interval_s)
@@ -77,13 +78,13 @@ class Heads:
                 await news.wait()
 
     async def close(self) -> None:
-        """Unsubscribe."""
+        """Cancel the subscription to new blocks."""
         if self._listening is not None:
             self._listening.cancel()
             await asyncio.gather(self._listening, return_exceptions=True)
 
     def _notice_deafness(self, seen: BlockNumber, now: float) -> None:
-        """Some endpoints keep the connection open but drop the subscription."""
+        """Renew the subscription if it has stalled. Some endpoints keep the connection open but drop the subscription."""
         if self.newest is None or seen <= self.newest:
             self._behind_since = None
         elif self._behind_since is None:
@@ -103,7 +104,7 @@ class Heads:
                         rest, is_known = FIRST_REST_S, False
                         self._tell(number)
             except TimeoutError:
-                detail = "The subscription is silent although there are new blocks."
+                detail = "The subscription sends no notifications although there are new blocks."
             except Exception as error:
                 # Log any failure: polling continues in the meantime.
                 detail = error.detail if isinstance(error, ChainError) else repr(error)
@@ -123,7 +124,7 @@ class Heads:
 
 
 async def _until(time: float) -> None:
-    """Sleep until this time of the loop. After `asyncio.sleep` followers would not wake at the same moment."""
+    """Sleep until the given event loop time. Unlike `asyncio.sleep`, this wakes all watchers at the same moment."""
     loop = asyncio.get_running_loop()
     woken = asyncio.Event()
     timer = loop.call_at(time, woken.set)

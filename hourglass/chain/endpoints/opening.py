@@ -17,8 +17,11 @@ from hourglass.workflow.identifiers import ChainId
 
 @asynccontextmanager
 async def open_endpoint(endpoint: EndpointConfig, timeout_s: float) -> AsyncIterator[Requests]:
-    """One endpoint, closed on leaving. Raises ConfigError(INVALID_CONFIG) if it needs web3.py and that is missing,
-    and ConfigError(KEY_UNUSABLE) for unreadable headers."""
+    """Open one RPC endpoint, and close it on exit.
+
+    Raises ConfigError(INVALID_CONFIG) if the endpoint needs web3.py and it is not installed, and
+    ConfigError(KEY_UNUSABLE) if the headers cannot be read.
+    """
     headers = _headers(endpoint)
     if is_http(endpoint.url):
         from hourglass.chain.endpoints.http import open_rpc
@@ -45,14 +48,14 @@ async def open_endpoints(
 
     Args:
         config: The chain's endpoints.
-        stack: Closes them.
-        monotonic: For commands: read nothing older than what was seen before, and retry after rate limits.
-        lazy: Send no request yet, because the chain may be down. Each endpoint of several is checked on first use.
-        votes_on_head: For agents: with a quorum, the latest block is voted on, too.
+        stack: The exit stack that closes the endpoints.
+        monotonic: Never read state older than a block already seen, and retry after rate limits. Used by commands.
+        lazy: Defer all requests, because the chain may be down. Each endpoint in a pool is checked on first use.
+        votes_on_head: Also require the endpoint quorum for the head block. Used by agents.
 
     Raises:
-        ChainError: Too few endpoints respond, or one serves another chain.
-        ConfigError: As `open_endpoint`.
+        ChainError: Too few endpoints respond, or an endpoint serves another chain.
+        ConfigError: See `open_endpoint`.
     """
     opened = [
         await stack.enter_async_context(open_endpoint(endpoint, config.request_timeout_s))
@@ -80,14 +83,14 @@ async def chain_id_of(rpc: Requests) -> ChainId:
 
 
 def heads_of(config: ConnectionConfig) -> Heads:
-    """Announcements of new blocks, from the endpoints that support them. Sends no request yet."""
+    """Create a notifier for new blocks from the WebSocket and IPC endpoints. Does not connect yet."""
     return Heads(
         [_subscription(one, config.request_timeout_s) for one in config.endpoints if not is_http(one.url)]
     )
 
 
 def require_web3(what: str) -> None:
-    """Raises ConfigError(INVALID_CONFIG) with the command to install it."""
+    """Raise ConfigError(INVALID_CONFIG), with installation instructions, if web3.py is not installed."""
     try:
         import hourglass.chain.endpoints.web3_provider  # noqa: F401
     except ImportError as error:

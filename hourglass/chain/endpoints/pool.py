@@ -1,16 +1,16 @@
-"""Several endpoints of one chain that answer as one.
+"""A pool of RPC endpoints for one chain, with failover and optional quorum reads.
 
-    transactions       go to all healthy endpoints; it suffices that one accepts
-    state reads        with a quorum: all get the same request about the same block, and a quorum must answer alike
-    simulations        the same
-    logs, receipts     with a quorum: a quorum of those that have the block must answer alike
-    blocks by number   the same
-    finality           with a quorum: all are asked, and the highest block that a quorum has finalized counts
-    gas prices         with a quorum: all are asked, and the median counts
-    all else           goes to one endpoint while it is healthy, so that a watcher sees one history; then to the next
+Requests are routed as follows:
 
-An endpoint that fails, stalls, lags or contradicts the others is set aside for a growing time, and then tried again.
-Nothing runs in the background: all checks are part of a request.
+- Transactions are broadcast to all healthy endpoints, and succeed if any endpoint accepts them.
+- With a quorum, state reads and simulations go to all endpoints for the same block, and a quorum must agree.
+- With a quorum, logs, receipts and blocks by number need a quorum of the endpoints that have the block.
+- With a quorum, the finalized block is the highest block that a quorum reports as finalized.
+- With a quorum, the gas price is the median of the endpoints' prices.
+- All other requests go to one endpoint for as long as it is healthy, so that a watcher sees a consistent history.
+
+An endpoint that fails, stalls, lags or contradicts the others is marked unhealthy, and retried with exponential
+backoff. There are no background tasks: all health checks run as part of a request.
 """
 
 import asyncio
@@ -42,45 +42,45 @@ from hourglass.reasons import UNANSWERED, Reason
 
 FIRST_REST_S = 1.0
 LONGEST_REST_S = 60.0
-"""How long an endpoint is set aside, doubled each time that it fails again."""
+"""Maximum time for which an endpoint is marked unhealthy. The time doubles with each consecutive failure."""
 STRAGGLE_S = 1.0
-"""How long the rest are waited for once enough have answered."""
+"""Seconds to wait for the remaining endpoints once enough endpoints have responded."""
 COMPARE_S = 15.0
-"""Between two looks at how far every endpoint is."""
+"""Seconds between comparisons of the endpoints' head blocks."""
 STATE_READS = {"eth_call": 2, "eth_getBalance": 2, "eth_getCode": 2, "eth_getStorageAt": 3}
-"""Methods that read state, with their number of parameters. The last one names the block."""
+"""Methods that read state, mapped to their parameter counts. The last parameter identifies the block."""
 HASH_DIGITS = len("0x") + 64
 
 T = TypeVar("T")
 Voted = Callable[[Any], Any]
-"""Extracts what honest endpoints' answers have in common."""
+"""A function that extracts the fields of a response on which honest endpoints must agree."""
 
 log = Logger()
 
 
 @dataclass(slots=True)
 class Endpoint:
-    """One endpoint and its health."""
+    """An RPC endpoint in the pool, with its health state."""
 
     rpc: Requests
     rests_until: float = 0.0
     failures: int = 0
-    """Failures in a row; of requests that were under way at once, the first that fails."""
+    """Number of consecutive failures. Concurrent requests that fail count as one failure."""
     set_aside_at: float = float("-inf")
     reason: Reason | None = None
-    """Why it was set aside; None while it is well."""
+    """The reason why the endpoint was marked unhealthy, or None if it is healthy."""
     is_checked: bool = False
-    """Has it said that it is of the configured chain?"""
+    """True once the endpoint has returned the configured chain ID."""
 
     @property
     def name(self) -> str:
-        """Its URL without secrets."""
+        """The endpoint's URL with secrets removed."""
         return masked(self.rpc.url)
 
 
 @dataclass(frozen=True, slots=True)
 class Head:
-    """The newest block that an endpoint knows."""
+    """The head block that an endpoint reports."""
 
     endpoint: Endpoint
     number: int
@@ -89,32 +89,34 @@ class Head:
 
     @property
     def block(self) -> tuple[int, str, int]:
-        """The endpoint's claim about the block."""
+        """The block's number, hash and timestamp, for comparison between endpoints."""
         return self.number, self.hash, self.timestamp
 
 
 @dataclass(slots=True)
 class Endpoints:
-    """`Requests` over several endpoints. `quorum` of them must agree on a contract's answer; 1 trusts any."""
+    """A pool of RPC endpoints that implements `Requests`. State reads require `quorum` endpoints to agree."""
 
     members: tuple[Endpoint, ...]
     chain_id: int
     quorum: int = 1
     max_lag: LagLimit = field(default_factory=LagLimit)
     votes_on_head: bool = False
-    """True for agents, whose journal relies on the latest block's time. A watcher follows one endpoint's history."""
+    """If True, the head block also needs a quorum. Agents set this, because their journal relies on the head's
+    timestamp. Watchers do not, because they follow one endpoint's history.
+    """
     _current: Endpoint | None = None
     _compare_at: float = 0.0
 
     @property
     def url(self) -> str:
-        """The URL of the one that is asked at present."""
+        """The URL of the active endpoint."""
         return (self._current or self.members[0]).rpc.url
 
     async def check(self) -> None:
-        """See at the start that every endpoint that answers is of the configured chain, and enough do.
+        """Verify at startup that enough endpoints respond, and that all of those serve the configured chain.
 
-        Raises ChainError(WRONG_CHAIN | CHAIN_UNREACHABLE).
+        Raises ChainError with reason WRONG_CHAIN or CHAIN_UNREACHABLE.
         """
         outcomes = await asyncio.gather(*map(self._checked, self.members), return_exceptions=True)
         failed = [one for one in outcomes if isinstance(one, BaseException)]
@@ -125,7 +127,10 @@ class Endpoints:
             raise failed[0]
 
     async def request(self, method: str, *parameters: Any) -> Any:
-        """The result. Raises as `Requests.request`, and ChainError(ENDPOINTS_DISAGREE)."""
+        """Route a JSON-RPC request and return its result.
+
+        Raises the same errors as `Requests.request`, and ChainError(ENDPOINTS_DISAGREE) if no response has a quorum.
+        """
         match method, parameters:
             case "eth_sendRawTransaction", _:
                 return await self._to_all(method, parameters)
@@ -158,7 +163,7 @@ class Endpoints:
             case _:
                 return await self._in_turn(method, parameters)
 
-    # ── One after another ─────────────────────────────────────────────────────────────────────────────
+    # ── Sequential failover ───────────────────────────────────────────────────────────────────────────
 
     async def _in_turn(self, method: str, parameters: Sequence[Any], must_have: str | None = None) -> Any:
         refused: RpcRefusedError | None = None
@@ -170,7 +175,7 @@ class Endpoints:
                     await self._require_block(endpoint, must_have)
                 answer = await self._ask(endpoint, method, *parameters)
                 if answer is None and method == "eth_getBlockByNumber":
-                    # Some endpoints discard old blocks, or lack the newest.
+                    # Some endpoints prune old blocks, or do not have the latest block yet.
                     is_missing = True
                     continue
                 if self._current is not None and not self._is_well(self._current):
@@ -182,7 +187,7 @@ class Endpoints:
                 refused = refused or error
             except ChainError as error:
                 if method == "eth_chainId" and error.reason is Reason.WRONG_CHAIN:
-                    # The next may be right, but this one has just answered other questions.
+                    # Do not fail over: this endpoint is on the wrong chain, and may have served the preceding requests.
                     raise
                 failed = failed or error
         if is_missing:
@@ -193,7 +198,9 @@ class Endpoints:
         raise failed
 
     def _order(self) -> list[Endpoint]:
-        """The one in use first, then the others that are well; if none is, the one that has rested longest."""
+        """Return the healthy endpoints, active endpoint first. If none is healthy, return the one whose backoff ends
+        first.
+        """
         well = [one for one in self.members if self._is_well(one)]
         if not well:
             return [min(self.members, key=lambda one: one.rests_until)]
@@ -206,13 +213,13 @@ class Endpoints:
         log.info("chain endpoint in use", endpoint=endpoint.name)
 
     async def _require_block(self, endpoint: Endpoint, block: str) -> None:
-        """Raises ChainError if it lacks the block with this number or hash."""
+        """Raise ChainError(ENDPOINT_LAGS) if the endpoint does not have the block with this number or hash."""
         by, shown = ("Hash", block) if len(block) == HASH_DIGITS else ("Number", str(int(block, 16)))
         if await self._ask(endpoint, f"eth_getBlockBy{by}", block, False) is None:
             raise ChainError(Reason.ENDPOINT_LAGS, f"{endpoint.name} does not have block {shown} yet.")
 
     async def _ask(self, endpoint: Endpoint, method: str, *parameters: Any) -> Any:
-        """Raises as `Requests.request`; an endpoint that does not answer is set aside."""
+        """Send a request to one endpoint and update its health. Verifies the endpoint's chain ID on first use."""
         if not endpoint.is_checked or method == "eth_chainId":
             await self._checked(endpoint)
         if method == "eth_chainId":
@@ -227,7 +234,7 @@ class Endpoints:
         return answer
 
     async def _request(self, endpoint: Endpoint, method: str, *parameters: Any) -> Any:
-        """Requests that were under way together set an endpoint aside only once."""
+        """Send a request, and mark the endpoint unhealthy if it fails. Concurrent failures count only once."""
         asked_at = loop_time()
         try:
             return await endpoint.rpc.request(method, *parameters)
@@ -240,7 +247,7 @@ class Endpoints:
         try:
             found = int(str(await self._request(endpoint, "eth_chainId")), 16)
         except (RpcRefusedError, ValueError) as error:
-            detail = f"{endpoint.name} does not tell its chain: {error}"
+            detail = f"{endpoint.name} did not return its chain ID: {error}"
             self._set_aside(endpoint, Reason.CHAIN_UNREACHABLE, detail)
             raise ChainError(Reason.CHAIN_UNREACHABLE, detail) from error
         endpoint.is_checked = found == self.chain_id
@@ -249,12 +256,13 @@ class Endpoints:
             self._set_aside(endpoint, Reason.WRONG_CHAIN, detail)
             raise ChainError(Reason.WRONG_CHAIN, detail)
 
-    # ── All at once ───────────────────────────────────────────────────────────────────────────────────
+    # ── Parallel requests ─────────────────────────────────────────────────────────────────────────────
 
     async def _to_all(self, method: str, parameters: Sequence[Any]) -> Any:
-        """The first good answer, once all have been asked: a transaction that one drops, another keeps.
+        """Broadcast a request to all healthy endpoints and return the first successful response.
 
-        It counts as refused only if no endpoint can have accepted it: one that did not answer may have.
+        Broadcasting protects against an endpoint that drops the transaction. A rejection is raised only if no endpoint
+        can have accepted the transaction; an endpoint that did not respond may have accepted it.
         """
         refusals: list[RpcRefusedError] = []
         failures: list[ChainError] = []
@@ -277,9 +285,11 @@ class Endpoints:
         raise (unheard or refusals or failures)[0]
 
     async def _agreed_at_head(self, request_at: Callable[[Head], tuple[Any, ...]], voted: Voted) -> Any:
-        """A quorum's answer as of the newest block that a quorum has, also where there are two forks."""
+        """Return the quorum's response at the highest block that a quorum shares, even if the endpoints are on two
+        forks.
+        """
         heads = sorted(await self._heads(self._jury()), key=lambda head: -head.number)
-        # Others may have the block by now, so all are asked. An endpoint that lacks it has no vote.
+        # Query all endpoints, because others may have received the block since. An endpoint without it does not vote.
         voters = [head.endpoint for head in heads]
         count, refusals = len(heads), list[RpcRefusedError]()
         for head in {head.block: head for head in heads[self.quorum - 1 :]}.values():
@@ -291,13 +301,13 @@ class Endpoints:
             if len(votes) >= self.quorum:
                 return self._counted(votes, f"{asked[0]} at block {head.number}")
             if asked[0] == "eth_simulateV1" and len(votes) + len(refused) >= self.quorum:
-                # Callers do without simulations if the endpoints do not offer them.
+                # Callers have a fallback for endpoints that do not support simulation.
                 raise refused[0]
             count, refusals = len(votes), refusals + refused
         raise self._too_few(count, refusals)
 
     async def _agreed_head(self, options: Sequence[Any]) -> Any:
-        """The newest block that a quorum has."""
+        """Return the highest block that a quorum of endpoints shares."""
         heads = sorted(await self._heads(self._jury()), key=lambda head: -head.number)
         for head in heads[self.quorum - 1 :]:
             if await self._count_agreeing(head, heads) >= self.quorum:
@@ -307,9 +317,9 @@ class Endpoints:
         raise self._too_few(min(len(heads), self.quorum - 1))
 
     async def _count_agreeing(self, head: Head, heads: Sequence[Head]) -> int:
-        """Count the endpoints that agree on the block's number and timestamp, and for which it is recent.
+        """Count the endpoints that agree on the block and whose own head is not much newer.
 
-        A single endpoint could name an old block as its head, and so choose the state that all others read.
+        Without the recency check, one endpoint could report an old head and so choose the state that all others read.
         """
         heads = [other for other in heads if other.timestamp <= head.timestamp + MAX_HEAD_AGE_S]
         agreeing = sum(other.block == head.block for other in heads)
@@ -324,9 +334,10 @@ class Endpoints:
         return agreeing + len(await self._some(others, agrees, self.quorum - agreeing))
 
     async def _agreed_if_known(self, asked: tuple[Any, ...], voted: Voted) -> Any:
-        """A quorum's receipt or block, or None until a quorum has one.
+        """Return the receipt or block that a quorum agrees on, or None if fewer than a quorum have it.
 
-        Agents take starting events from receipts, and read state at the hash that a block's number gives.
+        These need a quorum because agents take starting events from receipts, and read state at the block hash returned
+        for a block number.
         """
         votes = await self._at_least(self.quorum, partial(self._vote, asked, voted=voted))
         known = [vote for vote in votes if vote.answer is not None]
@@ -336,7 +347,7 @@ class Endpoints:
         return with_median_fees(agreed, known) if voted is voted_receipt else agreed
 
     async def _agreed_state(self, method: str, parameters: Sequence[Any]) -> Any:
-        """A quorum's answer as of the block that the request names. An endpoint that lacks it has no vote."""
+        """Return the quorum's response at the requested block. An endpoint without that block does not vote."""
         votes = await self._at_least(self.quorum, partial(self._vote, (method, *parameters)))
         return self._counted(votes, f"{method} at block {parameters[-1]}")
 
@@ -350,7 +361,7 @@ class Endpoints:
         return self._counted(votes, f"eth_getLogs up to block {int(last, 16)}")
 
     async def _agreed_finalized(self, parameters: Sequence[Any]) -> Any:
-        """Return the highest block up to which a quorum reports finality. Only its number is voted on."""
+        """Return the highest block that a quorum reports as finalized. Only the block numbers are compared."""
 
         async def ask(endpoint: Endpoint) -> tuple[int, Any] | None:
             block = await self._ask(endpoint, "eth_getBlockByNumber", *parameters)
@@ -360,7 +371,7 @@ class Endpoints:
         return sorted(answers, key=lambda answer: answer[0])[-self.quorum][1]
 
     async def _middle(self, method: str) -> str:
-        """The median, or the lower of two. Prices need not agree, but a single endpoint could make us pay anything."""
+        """Return the lower median of the endpoints' gas prices, so that a single endpoint cannot inflate the fee."""
 
         async def ask(endpoint: Endpoint) -> int:
             return int(str(await self._ask(endpoint, method)), 16)
@@ -369,14 +380,18 @@ class Endpoints:
         return hex(sorted(advised)[(len(advised) - 1) // 2])
 
     async def _at_least(self, count: int, ask: Callable[[Endpoint], Awaitable[T]]) -> list[T]:
-        """The voters' answers. If they are too few, a refusal is raised first: the caller may ask for fewer blocks."""
+        """Collect at least `count` responses from the voting endpoints.
+
+        If there are too few, an endpoint's JSON-RPC error is raised in preference, so the caller can try a smaller
+        range.
+        """
         answers, refusals = await self._votes(self._jury(), ask)
         if len(answers) < count:
             raise refusals[0] if refusals else self._too_few(len(answers))
         return answers
 
     def _jury(self) -> list[Endpoint]:
-        """The endpoints that vote. If too few are healthy, those that only failed to answer are asked again."""
+        """Return the endpoints that vote. If too few are healthy, include those that were only unresponsive."""
         well = [one for one in self.members if self._is_well(one)]
         if len(well) >= self.quorum:
             return well
@@ -385,8 +400,10 @@ class Endpoints:
     async def _vote(
         self, question: tuple[Any, ...], endpoint: Endpoint, voted: Voted = str
     ) -> Vote[Endpoint]:
-        """The answer, or the contract's refusal. Raises RpcRefusedError if the endpoint refuses, as when it lacks the
-        block."""
+        """Return an endpoint's vote, which is either its response or a revert.
+
+        Raises RpcRefusedError if the endpoint rejects the request, for example because it lacks the block.
+        """
         try:
             answer = await self._ask(endpoint, *question)
         except RpcRefusedError as error:
@@ -400,7 +417,7 @@ class Endpoints:
     async def _votes(
         self, endpoints: Sequence[Endpoint], ask: Callable[[Endpoint], Awaitable[T]]
     ) -> tuple[list[T], list[RpcRefusedError]]:
-        """What a quorum answers, or more, and what others refuse."""
+        """Query the endpoints until a quorum responds. Returns the responses and the JSON-RPC errors."""
         refusals: list[RpcRefusedError] = []
 
         async def vote(endpoint: Endpoint) -> T | None:
@@ -416,7 +433,10 @@ class Endpoints:
     async def _some(
         self, endpoints: Sequence[Endpoint], ask: Callable[[Endpoint], Awaitable[T | None]], enough: int
     ) -> list[T]:
-        """Their answers, in their order. Once enough have answered, the rest get STRAGGLE_S or are set aside."""
+        """Query the endpoints in parallel, and return the responses in endpoint order.
+
+        Once `enough` have responded, the others are marked unhealthy unless they respond within a short grace period.
+        """
         asked = {asyncio.ensure_future(ask(one)): one for one in endpoints}
         waiting = set(asked)
         try:
@@ -435,7 +455,9 @@ class Endpoints:
         return [answer for answer in answers if answer is not None]
 
     def _counted(self, votes: Sequence[Vote[Endpoint]], question: str) -> Any:
-        """The quorum's answer. Endpoints with another one are set aside. Raises ChainError(ENDPOINTS_DISAGREE)."""
+        """Return the quorum's response and mark dissenting endpoints unhealthy. May raise
+        ChainError(ENDPOINTS_DISAGREE).
+        """
         agreed, dissenting = decided(votes, self.quorum, question)
         against = " and ".join(one.name for one in agreed)
         for vote in dissenting:
@@ -446,11 +468,14 @@ class Endpoints:
         return agreed[0].answer
 
     def _too_few(self, count: int, refusals: Sequence[RpcRefusedError] = ()) -> ChainError:
-        detail = f"Only {count} of {len(self.members)} endpoints answer for one block, and {self.quorum} must agree."
-        said = f" One refuses: {refusals[-1]}" if refusals else ""
+        detail = (
+            f"Only {count} of {len(self.members)} endpoints responded for the same block, but {self.quorum} "
+            "must agree."
+        )
+        said = f" One endpoint returned an error: {refusals[-1]}" if refusals else ""
         return ChainError(Reason.CHAIN_UNREACHABLE, detail + said)
 
-    # ── How they fare ─────────────────────────────────────────────────────────────────────────────────
+    # ── Health checks ─────────────────────────────────────────────────────────────────────────────────
 
     async def _heads(self, endpoints: Sequence[Endpoint]) -> list[Head]:
         return await self._some(endpoints, self._head, min(self.quorum, len(endpoints)))
@@ -464,7 +489,9 @@ class Endpoints:
         except (ChainError, RpcRefusedError):
             return None
         except (LookupError, TypeError, ValueError):
-            self._set_aside(endpoint, Reason.CHAIN_UNREACHABLE, f"{endpoint.name} has no head.")
+            self._set_aside(
+                endpoint, Reason.CHAIN_UNREACHABLE, f"{endpoint.name} returned no valid head block."
+            )
             return None
 
     async def _checked_head(self, endpoint: Endpoint) -> Head | None:
@@ -475,16 +502,18 @@ class Endpoints:
         return await self._head(endpoint)
 
     async def _compare(self) -> None:
-        """Set aside endpoints that are far behind, or serve another chain by now.
+        """Mark endpoints unhealthy if they lag too far or have switched to another chain.
 
-        Of three or more, the reference is the highest block that a quorum has reached, and at least two.
+        With three or more endpoints, lag is measured against the highest block that a quorum, and at least two
+        endpoints, have reached.
         """
         if loop_time() < self._compare_at:
             return
         self._compare_at = loop_time() + COMPARE_S
         well = [one for one in self.members if self._is_well(one)]
         heads = await self._some(well, self._checked_head, min(self.quorum, len(well)))
-        # Setting one of two aside on the other's word would cost the quorum, and a liar could repeat that for ever.
+        # If only two endpoints respond, excluding one based on the other's head would break the quorum. A malicious
+        # endpoint could repeat that indefinitely.
         if len(heads) < (3 if self.quorum > 1 and len(self.members) > 2 else 2):
             return
         witnesses = 1 if len(heads) == 2 else min(max(self.quorum, 2), len(heads))
@@ -504,7 +533,9 @@ class Endpoints:
         log.warning("chain endpoint set aside", reason=reason.code, detail=detail, seconds=rest)
 
     def _is_back(self, endpoint: Endpoint) -> None:
-        """It answers. That alone does not clear one that lies or lags before its rest is over."""
+        """Mark an endpoint healthy after a response. An endpoint that dissented or lagged must first finish its
+        backoff.
+        """
         if endpoint.reason is None or not (endpoint.reason in UNANSWERED or self._is_well(endpoint)):
             return
         if endpoint.reason in UNANSWERED:
@@ -514,13 +545,13 @@ class Endpoints:
 
 
 def _read_at(method: str, parameters: Sequence[Any], head: Head) -> tuple[Any, ...]:
-    """Name the block by its hash where all endpoints accept one (EIP-1898)."""
+    """Build a state read pinned to `head`, by block hash for methods where all endpoints accept a hash (EIP-1898)."""
     by_hash = method in ("eth_call", "eth_getBalance")
     return method, *parameters, {"blockHash": head.hash} if by_hash else hex(head.number)
 
 
 def _simulation_at(question: Any, head: Head) -> tuple[Any, ...]:
-    """Fix the simulated blocks' timestamps: clients choose them differently, and contracts return them."""
+    """Build a simulation request with explicit timestamps. Clients choose different defaults, which changes results."""
     blocks = [
         {**block, "blockOverrides": {"time": hex(head.timestamp + number)}}
         for number, block in enumerate(question["blockStateCalls"], start=1)

@@ -1,4 +1,4 @@
-"""Probes one endpoint, to find the faulty one."""
+"""Probes a single RPC endpoint for diagnostics: chain ID, head block, latency and lag."""
 
 import asyncio
 from dataclasses import dataclass
@@ -15,27 +15,30 @@ from hourglass.errors import ChainError
 from hourglass.reasons import Reason
 
 TRIES = 3
-"""The fastest counts, so that a busy machine does not pass for a slow endpoint."""
+"""Number of latency samples. The fastest is used, so that local load is not mistaken for a slow endpoint."""
 
 
 @dataclass(frozen=True, slots=True)
 class EndpointSeen:
-    """An endpoint's state at one moment."""
+    """The result of probing an RPC endpoint."""
 
     chain_id: int
     head: Block
     latency_s: float
-    """Time to return its newest block."""
+    """Seconds that the endpoint took to return its head block."""
     announces: bool | None = None
-    """Does it announce new blocks? None over HTTP, which has no announcements."""
+    """True if the endpoint accepts `newHeads` subscriptions. None for HTTP, which has no subscriptions."""
     lag: ChainError | None = None
-    """Set if its newest block is too old."""
+    """The lag error if the endpoint's head block is too old, otherwise None."""
 
 
 async def look_at_endpoint(
     endpoint: EndpointConfig, timeout_s: float, max_lag: LagLimit, now: float
 ) -> EndpointSeen:
-    """Raises ChainError(CHAIN_UNREACHABLE | ENDPOINT_REFUSED), and ConfigError as `open_endpoint`."""
+    """Probe an endpoint and return its chain ID, head block, latency and lag.
+
+    Raises ChainError with reason CHAIN_UNREACHABLE or ENDPOINT_REFUSED, or the ConfigError of `open_endpoint`.
+    """
     clock, url = asyncio.get_running_loop().time, endpoint.url
     async with open_endpoint(endpoint, timeout_s) as rpc:
         try:
@@ -55,7 +58,7 @@ async def look_at_endpoint(
         except RpcRefusedError as error:
             raise ChainError(Reason.ENDPOINT_REFUSED, f"{masked(url)}: {error}") from error
         except decoding.NOT_UNDERSTOOD as error:
-            detail = f"{masked(url)} gave an invalid answer: {type(error).__name__}."
+            detail = f"{masked(url)} returned an invalid response: {type(error).__name__}."
             raise ChainError(Reason.CHAIN_UNREACHABLE, detail) from error
 
 

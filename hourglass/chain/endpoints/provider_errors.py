@@ -1,7 +1,7 @@
-"""The codes and error texts of clients and providers, and their meaning. Pure.
+"""Classifies the error codes and messages of Ethereum clients and RPC providers.
 
-JSON-RPC defines few codes, and every client words a refusal differently: geth and Erigon, reth and anvil, Nethermind,
-Besu. A provider's odd error text belongs here, and nowhere else.
+JSON-RPC defines few codes, and the clients (geth, Erigon, reth, anvil, Nethermind, Besu) word their errors differently.
+Keep all provider-specific error texts in this module.
 """
 
 import re
@@ -9,21 +9,21 @@ import re
 from hourglass.reasons import Reason
 
 REVERT_CODES = (3, -32015)
-"""Codes of a reverted execution: geth, reth and anvil; Nethermind."""
+"""JSON-RPC error codes for a revert: 3 in geth, reth and anvil, and -32015 in Nethermind."""
 REVERT_DATA = re.compile(r"(?:Reverted |err: )?0x((?:[0-9a-fA-F]{2})*)(?: \(supplied gas \d+\))?")
-"""The revert data, with the text that many releases of Nethermind put around it."""
+"""Matches revert data, including the text that many Nethermind releases put around it."""
 SIMULATION_CODES = (-32000, -32003)
 """Codes for a failed simulation, such as a call that ran out of gas."""
 BLOCK_MISSING = ("header not found", "block not found", "unknown block", "missing trie node")
-"""Words that come with one of `SIMULATION_CODES` when the endpoint lacks the block to simulate on."""
+"""Message fragments that accompany one of `SIMULATION_CODES` when the endpoint lacks the block or its state."""
 NO_SUCH_BLOCK = re.compile(
     r"unknown block|not currently canonical|block ?(?:out ?of ?range|height)|(?:header|block)\b.*\bnot (?:be )?found"
 )
-"""The block itself is missing, as on a node that lags behind, and not only its state."""
+"""Matches errors which mean that the block itself is missing, as on a lagging node, and not only its state."""
 ABOUT_STATE = frozenset({"eth_call", "eth_getBalance", "eth_getCode", "eth_getLogs"})
-"""Methods without a null among their answers. Besu gives null where it lacks the block."""
+"""Methods for which null is never a valid result. Besu returns null for them when it lacks the block."""
 OUT_OF_GAS = ("out of gas", "outofgas")
-"""The called code had too little gas, which may be the endpoint's own limit."""
+"""Message fragments for a call that ran out of gas, possibly because of the endpoint's own gas cap."""
 REFUSED_BY_CODE = (
     "execution reverted",
     "invalid opcode",
@@ -40,10 +40,11 @@ REFUSED_BY_CODE = (
     "write protection",
     "return data out of bounds",
 )
-"""The called code refused without data, or halted: contracts by earlier compilers halt where newer ones revert. For
-both geth and its forks send neither the code of a revert nor data."""
+"""Message fragments for a call that reverted without data or halted. Contracts from older compilers halt where newer
+ones revert. In both cases, geth and its forks return neither a revert code nor revert data.
+"""
 TOO_MANY_REQUESTS = 429
-"""HTTP's status, which some providers repeat as the error's code: over WebSocket there is no other."""
+"""The HTTP status for rate limiting. Some providers also use it as a JSON-RPC error code, notably over WebSocket."""
 ASKED_TOO_OFTEN = (
     "rate limit",
     "rps limit",
@@ -51,9 +52,10 @@ ASKED_TOO_OFTEN = (
     "request rate exceeded",
     "too many requests",
 )
-"""Texts that arrive with HTTP status 200. Their codes also stand for too many blocks.
+"""Message fragments for rate limits that arrive with HTTP status 200. The error codes are ambiguous, because providers
+also use them for block range limits.
 
-Chainstack says "RPS limit" for its rate limit, and "Block range limit" for eth_getLogs.
+Chainstack, for example, uses "RPS limit" for its rate limit and "Block range limit" for `eth_getLogs`.
 """
 ALREADY_KNOWN = (
     "already known",
@@ -104,24 +106,26 @@ WORDS: tuple[tuple[Reason, tuple[str, ...]], ...] = (
         ),
     ),
 )
-"""The order matters: "replacement transaction underpriced" also matches "underpriced"."""
+"""Maps mempool error messages to reason codes. Order matters: "replacement transaction underpriced" also matches
+"underpriced".
+"""
 LEAST_TIP = re.compile(r"gas tip cap \d+, minimum needed (\d{1,30})\b")
-"""The text of geth and its many forks."""
+"""Matches the minimum priority fee in the error message of geth and its forks."""
 
 
 def holds_it_already(message: str) -> bool:
-    """Does the node say that its pool already has this transaction? Then it counts as accepted."""
+    """Return True if the error says that the transaction is already in the mempool, which counts as accepted."""
     told = message.lower()
     return any(words in told for words in ALREADY_KNOWN)
 
 
 def lacks_block(message: str) -> bool:
-    """Does the endpoint say that it does not have the block that it was asked about?"""
+    """Return True if the error says that the endpoint does not have the requested block."""
     return NO_SUCH_BLOCK.search(message.lower()) is not None
 
 
 def pool_refusal(message: str) -> Reason:
-    """Why the node refuses the transaction; TRANSACTION_FAILED for unknown texts."""
+    """Return the reason code for a mempool rejection, or TRANSACTION_FAILED if the message is not recognized."""
     told = message.lower()
     return next(
         (reason for reason, known in WORDS if any(words in told for words in known)),
@@ -130,6 +134,6 @@ def pool_refusal(message: str) -> Reason:
 
 
 def least_tip_wei(message: str) -> int:
-    """The pool's smallest priority fee, if the refusal names it; else 0."""
+    """Return the mempool's minimum priority fee if the error message states it, otherwise 0."""
     found = LEAST_TIP.search(message)
     return 0 if found is None else int(found[1])

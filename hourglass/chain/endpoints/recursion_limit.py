@@ -11,7 +11,7 @@ from contextlib import contextmanager
 
 @contextmanager
 def recursion_limit_kept() -> Iterator[None]:
-    """Restore the limit after the imports inside."""
+    """Restore the interpreter's recursion limit when the `with` block exits."""
     limit = sys.getrecursionlimit()
     try:
         yield

@@ -1,4 +1,4 @@
-"""The interface of JSON-RPC endpoints: requests, refusals and rate limits."""
+"""The interface of JSON-RPC endpoints, and the exceptions for JSON-RPC errors and rate limits."""
 
 import time
 from collections.abc import Iterable, Mapping
@@ -20,20 +20,23 @@ from hourglass.reasons import Reason
 
 
 class Requests(Protocol):
-    """One endpoint, or several that answer as one."""
+    """A JSON-RPC connection to a single endpoint or a pool of endpoints."""
 
     @property
     def url(self) -> str:
-        """The name for error messages, without secrets."""
+        """The endpoint's URL. It may contain an API key, so pass it through `masked` before displaying it."""
         ...
 
     async def request(self, method: str, *parameters: Any) -> Any:
-        """The result. Raises ChainError(CHAIN_UNREACHABLE), or RpcRefusedError with what the endpoint said."""
+        """Send a JSON-RPC request and return its result.
+
+        Raises ChainError if the endpoint is unreachable or rate-limited, and RpcRefusedError for a JSON-RPC error.
+        """
         ...
 
 
 class RpcRefusedError(Exception):
-    """An endpoint's JSON-RPC error. Only `hourglass.chain` sees it."""
+    """A JSON-RPC error returned by an endpoint. This exception is internal to `hourglass.chain`."""
 
     def __init__(self, error: dict[str, Any]) -> None:
         super().__init__(str(error.get("message", "")))
@@ -43,12 +46,12 @@ class RpcRefusedError(Exception):
 
     @property
     def is_revert(self) -> bool:
-        """Did the contract refuse? Then another endpoint would answer the same."""
+        """True if the contract call reverted, in which case another endpoint would return the same error."""
         return bool(self.data) or self.code in REVERT_CODES or _tells(self, REFUSED_BY_CODE)
 
 
 class RateLimitedError(ChainError):
-    """An endpoint that was asked too often. Later it answers."""
+    """The endpoint rate-limited the request, which can be retried later."""
 
     def __init__(self, detail: str, retry_after_s: float = 0.0) -> None:
         super().__init__(Reason.RATE_LIMITED, detail)
@@ -58,9 +61,9 @@ class RateLimitedError(ChainError):
 def refusal_of(
     url: str, method: str, error: Mapping[str, Any], headers: Mapping[str, str] | None = None
 ) -> "RpcRefusedError | ChainError":
-    """The exception for a JSON-RPC error. A rate limit is no answer to the request.
+    """Convert a JSON-RPC error to an exception: RateLimitedError for a rate limit, otherwise RpcRefusedError.
 
-    `headers`: the secrets that the request contained.
+    The values of `headers` are secrets, and are redacted from the message.
     """
     words = said_by(url, error.get("message", ""), (headers or {}).values())
     refused = RpcRefusedError({**error, "message": words})
@@ -70,7 +73,7 @@ def refusal_of(
 
 
 def seconds_in(retry_after: str) -> float:
-    """How long an HTTP header `Retry-After` asks to wait, in seconds or until a date; 0 for anything else."""
+    """Parse a `Retry-After` header (seconds or a date) into seconds to wait. Returns 0 if the header is invalid."""
     with suppress(ValueError):
         return max(0.0, int(retry_after))
     with suppress(ValueError, OverflowError):
@@ -79,9 +82,9 @@ def seconds_in(retry_after: str) -> float:
 
 
 def answered(method: str, found: Any) -> Any:
-    """An endpoint's result. Raises RpcRefusedError for a null that stands for a missing block."""
+    """Return an RPC result unchanged. Raises RpcRefusedError if the result is a null that indicates a missing block."""
     if found is None and method in ABOUT_STATE:
-        raise RpcRefusedError({"message": "header not found: it answered null"})
+        raise RpcRefusedError({"message": "header not found: the endpoint returned null"})
     return found
 
 
@@ -91,6 +94,6 @@ def _tells(refusal: RpcRefusedError, words: Iterable[str]) -> bool:
 
 
 def _bytes(data: object) -> bytes:
-    """None if it is not hexadecimal: some endpoints put an error text here."""
+    """Parse revert data. Returns empty bytes if it is not hexadecimal, because some endpoints put error text there."""
     found = REVERT_DATA.fullmatch(data) if isinstance(data, str) else None
     return b"" if found is None else bytes.fromhex(found[1])

@@ -1,7 +1,8 @@
-"""Shares one read among concurrent callers, or among all callers within some seconds.
+"""Request coalescing and short-lived caching for chain reads.
 
-When an operator set gets a new table, every starting phase and task needs it at once. Reading it from EigenLayer's
-contracts takes a request per operator: separate reads would exceed the endpoint's rate limit, and all would fail.
+When an operator set gets a new operator table, every starting phase and task needs the table at once. Reading it from
+EigenLayer's contracts takes one request per operator, so separate reads would exceed the endpoint's rate limit and all
+fail.
 """
 
 import asyncio
@@ -32,17 +33,18 @@ class _Reading(Generic[T]):
 
 @dataclass(slots=True)
 class JointReads(Generic[K, T]):
-    """Reads in progress, by key. Nothing is cached: a later caller starts a new read."""
+    """Coalesces concurrent reads with the same key. Nothing is cached, so a later caller starts a new read."""
 
     is_current: bool = False
-    """Whether an answer must be as new as the question: then only those who ask at the same moment share a read, and
-    nobody joins one that has begun. For what changes by the caller's own doing, such as the newest block."""
+    """If True, callers share a read only if it has not started yet, so a result is never older than the call. Use this
+    for values that the caller's own actions change, such as the head block.
+    """
     _under_way: dict[K, _Reading[T]] = field(default_factory=dict)
 
     async def read(self, which: K, read: Callable[[], Awaitable[T]]) -> T:
-        """Join the read in progress, or start one. If it fails, every caller gets the exception.
+        """Join the in-flight read for this key, or start one. If the read fails, every caller gets the exception.
 
-        The read is cancelled when its last caller is, not its first.
+        The read is cancelled only when all its callers have been cancelled.
         """
         reading = self._under_way.get(which)
         if reading is None or (self.is_current and reading.has_begun):
@@ -60,23 +62,23 @@ class JointReads(Generic[K, T]):
 
 @dataclass(slots=True)
 class RecentRead(Generic[T]):
-    """Reads again only when the last answer is older than `lasts_s`."""
+    """Caches the result of a read for `lasts_s` seconds."""
 
     ask: Callable[[], Awaitable[T]]
     lasts_s: float
     _known: tuple[T, float] | None = None
-    """The last answer, and the loop's time until which it counts."""
+    """The cached result and the event loop time at which it expires."""
     _turn: asyncio.Lock = field(default_factory=asyncio.Lock)
 
     @property
     def known(self) -> T | None:
-        """The last answer, unless it is too old."""
+        """The cached result, or None if there is none or it has expired."""
         if self._known is None or loop_time() >= self._known[1]:
             return None
         return self._known[0]
 
     async def read(self) -> T:
-        """Raises what `ask` raises; then the next caller asks again."""
+        """Return the cached result, or fetch a new one. Exceptions propagate and are not cached."""
         async with self._turn:
             if (known := self.known) is not None:
                 return known
@@ -85,13 +87,15 @@ class RecentRead(Generic[T]):
             return answer
 
     def forget(self) -> None:
-        """Ask anew the next time."""
+        """Clear the cached result, so that the next read fetches a new one."""
         self._known = None
 
 
 async def all_of(reads: Iterable[Awaitable[T]]) -> list[T]:
-    """All results. The first exception cancels the other reads: with `gather` they would continue, and slow down a
-    retry."""
+    """Run the reads concurrently and return all results.
+
+    Unlike with `asyncio.gather`, the first exception cancels the other reads, which would otherwise slow down a retry.
+    """
     reads = list(reads)
     if len(reads) == 1:
         return [await reads[0]]

@@ -1,4 +1,4 @@
-"""Endpoints' URLs: which are valid, and what logs and errors may show of them, since they contain keys."""
+"""Validates RPC endpoint URLs, and redacts the API keys in them from logs and errors."""
 
 import re
 from collections.abc import Iterable
@@ -6,12 +6,12 @@ from pathlib import Path
 from urllib.parse import unquote, urlsplit
 
 LEAST_SECRET = 8
-"""Shorter parts of an endpoint's URL are versions and network names, not keys."""
+"""Minimum length of a URL segment that is treated as a secret. Shorter segments are versions and network names."""
 IPC_SCHEME, IPC_SUFFIX = "ipc://", ".ipc"
 
 
 def masked(url: str) -> str:
-    """Scheme and host only: paths and user info of endpoints contain keys. A socket's path is not secret."""
+    """Return only a URL's scheme, host and port, because the rest may contain API keys. IPC paths are shown in full."""
     if (socket := socket_path(url)) is not None:
         return f"{IPC_SCHEME}{socket}"
     parts = urlsplit(url)
@@ -20,27 +20,27 @@ def masked(url: str) -> str:
 
 
 def socket_path(endpoint: str) -> Path | None:
-    """The path of a local endpoint that is named by its IPC socket: `/run/geth.ipc`, `ipc:///run/geth.ipc`."""
+    """Return the socket path of an IPC endpoint, such as `/run/geth.ipc` or `ipc:///run/geth.ipc`, or else None."""
     path = endpoint.removeprefix(IPC_SCHEME)
-    # Two leading slashes are a URL without its scheme, which may contain a key.
+    # Two leading slashes indicate a URL without a scheme, which may contain an API key.
     is_path = path.startswith(("/", "~")) or path.endswith(IPC_SUFFIX)
     return Path(path) if is_path and not path.startswith("//") and "://" not in path else None
 
 
 def is_endpoint(url: str) -> bool:
-    """Is the URL of a supported kind? Returns no explanation: the part after the host may be a key."""
+    """Return True if `url` is a valid HTTP or WebSocket URL, or an IPC socket path."""
     return is_http(url) or _has_host(url, ("ws", "wss")) or socket_path(url) is not None
 
 
 def is_http(url: str) -> bool:
-    """Is it a valid http or https URL?"""
+    """Return True if `url` is a valid http or https URL."""
     return _has_host(url, ("http", "https"))
 
 
 def _has_host(url: str, schemes: tuple[str, ...]) -> bool:
     try:
         parts = urlsplit(url)
-        # The name as it is looked up: a part may be empty, or too long.
+        # IDNA encoding, which DNS lookups also apply, fails if a label is empty or too long.
         host = (parts.hostname or "").encode("idna")
         return parts.scheme in schemes and bool(host) and parts.port != 0
     except ValueError:
@@ -48,8 +48,10 @@ def _has_host(url: str, schemes: tuple[str, ...]) -> bool:
 
 
 def said_by(url: str, words: object, headers: Iterable[str] = ()) -> str:
-    """An endpoint's error text without secrets: some endpoints repeat the request, and with it the key in the URL or
-    in the values of `headers`."""
+    """Redact secrets from an endpoint's error message.
+
+    Some endpoints echo the request, including the API key in the URL or in the values of `headers`.
+    """
     parts, text = urlsplit(url), str(words)
     keys = re.split(r"[/?&=]", f"{parts.path}?{parts.query}")
     for value in headers:
