@@ -100,10 +100,10 @@ class Authorization:
                 return None
             if not await self._acts_for_any(creators, upstream.initiator):
                 return upstream
-            named = event_in(upstream.payload)
-            if named is None:
+            starting_event = event_in(upstream.payload)
+            if starting_event is None:
                 return None
-            found = await found_on(self.chain, named)
+            found = await found_on(self.chain, starting_event)
             if found is None:
                 return upstream
             event, _block = found

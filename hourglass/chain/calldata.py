@@ -52,7 +52,9 @@ def calldata(machine: Contract, call: Call) -> bytes:
         case CallContract(data=data):
             return data
         case Batch(calls, gas_limits):
-            return batch_calldata(machine, [calldata(machine, one) for one in calls], gas_limits)
+            return batch_calldata(
+                machine, [calldata(machine, inner_call) for inner_call in calls], gas_limits
+            )
 
 
 def batch_calldata(machine: Contract, calls: Sequence[bytes], gas_limits: Sequence[int]) -> bytes:

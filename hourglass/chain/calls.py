@@ -115,8 +115,8 @@ class SubmitPhaseResult(BaseCall):
     def calldata(self) -> bytes:
         """The encoded call. It is cached because simulation, batching and sending all need it."""
         machine = load_contract("WorkflowStateMachine")
-        which = self.execution_id, self.phase_index, self.round
-        return machine.call("submitPhaseResult", *which, self.result, self.certificate.encode())
+        identifiers = self.execution_id, self.phase_index, self.round
+        return machine.call("submitPhaseResult", *identifiers, self.result, self.certificate.encode())
 
 
 @dataclass(frozen=True, slots=True)

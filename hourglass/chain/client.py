@@ -180,6 +180,6 @@ async def _check_machine(calls: ContractCalls) -> None:
     with suppress(RevertedError):
         (begun,) = await calls.read("startBlock")
     if not begun:
-        what = "is not a state machine, or was never initialized: use the proxy's address"
-        detail = f"{calls.state_machine} on chain {calls.chain_id} {what}."
+        problem = "is not a state machine, or was never initialized: use the proxy's address"
+        detail = f"{calls.state_machine} on chain {calls.chain_id} {problem}."
         raise ChainError(Reason.CONTRACT_MISSING, detail)

@@ -52,19 +52,19 @@ class Contract:
             self._add(entry)
 
     def _add(self, entry: dict[str, Any]) -> None:
-        inputs = tuple(_type(one) for one in entry.get("inputs", ()))
+        inputs = tuple(_type(parameter) for parameter in entry.get("inputs", ()))
         signature = f"{entry.get('name')}({','.join(inputs)})".encode()
         match entry["type"]:
             case "function":
-                outputs = tuple(_type(one) for one in entry["outputs"])
+                outputs = tuple(_type(parameter) for parameter in entry["outputs"])
                 selector = keccak(signature)[:SELECTOR_BYTES]
                 self._functions[entry["name"]] = _Function(selector, inputs, outputs)
             case "event":
-                indexed = [one for one in entry["inputs"] if one["indexed"]]
-                plain = [one for one in entry["inputs"] if not one["indexed"]]
+                indexed = [parameter for parameter in entry["inputs"] if parameter["indexed"]]
+                plain = [parameter for parameter in entry["inputs"] if not parameter["indexed"]]
                 event = _Event(
                     entry["name"],
-                    tuple(one["name"] for one in indexed + plain),
+                    tuple(parameter["name"] for parameter in indexed + plain),
                     tuple(map(_type, indexed)),
                     tuple(map(_type, plain)),
                 )
@@ -77,23 +77,23 @@ class Contract:
 
     def call(self, function: str, *arguments: Any) -> bytes:
         """Return the calldata for calling `function` with the given arguments."""
-        known = self._functions[function]
-        return known.selector + encode(known.inputs, arguments)
+        function_abi = self._functions[function]
+        return function_abi.selector + encode(function_abi.inputs, arguments)
 
     def arguments(self, function: str, data: bytes) -> tuple[Any, ...]:
         """Decode the arguments from calldata. Raises ValueError if `data` is not a valid call to `function`."""
-        known = self._functions[function]
-        if data[:SELECTOR_BYTES] != known.selector:
+        function_abi = self._functions[function]
+        if data[:SELECTOR_BYTES] != function_abi.selector:
             raise ValueError(f"expected a call of {function}")
         try:
-            return decode_loosely(known.inputs, data[SELECTOR_BYTES:])
+            return decode_loosely(function_abi.inputs, data[SELECTOR_BYTES:])
         except ValueError as error:
             raise ValueError(f"not a valid call of {function}: {len(data)} bytes") from error
 
     def called(self, data: bytes) -> tuple[str, tuple[Any, ...]]:
         """Decode calldata into a function name and arguments. Raises ValueError if the selector is not in the ABI."""
-        for name, known in self._functions.items():
-            if data[:SELECTOR_BYTES] == known.selector:
+        for name, function_abi in self._functions.items():
+            if data[:SELECTOR_BYTES] == function_abi.selector:
                 return name, self.arguments(name, data)
         raise ValueError(f"no function has the selector 0x{data[:SELECTOR_BYTES].hex()}")
 
@@ -110,21 +110,21 @@ class Contract:
 
     def event(self, topics: list[bytes], data: bytes) -> tuple[str, dict[str, Any]] | None:
         """Decode a log into an event name and fields. Returns None if the event is not in the ABI."""
-        known = self._events.get(topics[0]) if topics else None
-        if known is None:
+        event_abi = self._events.get(topics[0]) if topics else None
+        if event_abi is None:
             return None
         words = b"".join(topics[1:])
-        if len(words) != len(known.indexed) * WORD:
-            raise ValueError(f"expected {len(known.indexed)} indexed fields in a {known.name} log")
-        values = decode_loosely(known.indexed, words) + _said(known.plain, data)
-        return known.name, dict(zip(known.fields, values, strict=True))
+        if len(words) != len(event_abi.indexed) * WORD:
+            raise ValueError(f"expected {len(event_abi.indexed)} indexed fields in a {event_abi.name} log")
+        values = decode_loosely(event_abi.indexed, words) + _said(event_abi.plain, data)
+        return event_abi.name, dict(zip(event_abi.fields, values, strict=True))
 
     def log(self, name: str, fields: Mapping[str, Any]) -> tuple[tuple[bytes, ...], bytes]:
         """Encode an event as log topics and data. Raises KeyError if the event is not in the ABI."""
-        first, known = self._named_events[name]
-        values = [fields[name] for name in known.fields]
-        topics = [encode([kind], [value]) for kind, value in zip(known.indexed, values, strict=False)]
-        return (first, *topics), encode(known.plain, values[len(topics) :])
+        signature_topic, event_abi = self._named_events[name]
+        values = [fields[name] for name in event_abi.fields]
+        topics = [encode([kind], [value]) for kind, value in zip(event_abi.indexed, values, strict=False)]
+        return (signature_topic, *topics), encode(event_abi.plain, values[len(topics) :])
 
     def topic(self, event: str) -> bytes:
         """Return an event's signature hash (topic 0). Raises KeyError if the event is not in the ABI."""

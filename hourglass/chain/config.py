@@ -128,8 +128,11 @@ class ConnectionConfig(StrictModel):
     @property
     def endpoints(self) -> tuple[EndpointConfig, ...]:
         """All configured endpoints, with the primary endpoint first."""
-        further = zip_longest(self.fallback_rpc_urls, self.fallback_rpc_headers)
-        return (EndpointConfig(self.rpc_url, self.rpc_headers), *(EndpointConfig(*pair) for pair in further))
+        fallbacks = zip_longest(self.fallback_rpc_urls, self.fallback_rpc_headers)
+        return (
+            EndpointConfig(self.rpc_url, self.rpc_headers),
+            *(EndpointConfig(*pair) for pair in fallbacks),
+        )
 
     @model_validator(mode="after")
     def _has_an_endpoint_for_all_headers(self) -> Self:

@@ -65,15 +65,15 @@ def block(found: Json) -> Block:
 
 def event(machine: Contract, log: Json) -> LoggedEvent | None:
     """Decode a state machine log. Returns None for events that nodes ignore, such as role changes and upgrades."""
-    where = log["blockNumber"], log["blockHash"], log["logIndex"], log["transactionHash"]
-    return _event(machine, tuple(log["topics"]), log["data"], *where)
+    position = log["blockNumber"], log["blockHash"], log["logIndex"], log["transactionHash"]
+    return _event(machine, tuple(log["topics"]), log["data"], *position)
 
 
 @lru_cache(MOST_REMEMBERED)
-def _event(machine: Contract, topics: tuple[str, ...], data: str, *where: str) -> LoggedEvent | None:
+def _event(machine: Contract, topics: tuple[str, ...], data: str, *position: str) -> LoggedEvent | None:
     known = named(machine, {"topics": topics, "data": data})
     found = None if known is None else _workflow_event(machine, *known)
-    return None if found is None else LoggedEvent(*_position(*where), found)
+    return None if found is None else LoggedEvent(*_position(*position), found)
 
 
 def named(contract: Contract, log: Json) -> tuple[str, Json] | None:
@@ -94,7 +94,7 @@ def _position(
 
 def events(machine: Contract, logs: list[Json]) -> tuple[LoggedEvent, ...]:
     """Decode the state machine's events from an `eth_getLogs` result, preserving their order."""
-    return tuple(one for log in logs if (one := event(machine, log)) is not None)
+    return tuple(decoded for log in logs if (decoded := event(machine, log)) is not None)
 
 
 def in_camel_case(name: str) -> str:
@@ -104,7 +104,7 @@ def in_camel_case(name: str) -> str:
 
 
 EVENTS: dict[str, tuple[type[WorkflowEvent], list[str]]] = {
-    kind.__name__: (kind, [in_camel_case(one.name) for one in fields(kind)])
+    kind.__name__: (kind, [in_camel_case(event_field.name) for event_field in fields(kind)])
     for kind in get_args(WorkflowEvent)
 }
 """Maps each event name to its dataclass and the Solidity names of its fields."""
@@ -123,7 +123,7 @@ def _workflow_event(machine: Contract, name: str, values: Json) -> WorkflowEvent
     if name not in EVENTS:
         return None
     kind, names = EVENTS[name]
-    return kind(*[values[one] for one in names])
+    return kind(*[values[field_name] for field_name in names])
 
 
 def log(found: Json) -> ChainLog:
@@ -183,12 +183,14 @@ def _phase_definition(defined: tuple[Any, ...], options: tuple[Any, ...]) -> Pha
 
 def execution(view: tuple[Any, ...]) -> ExecutionView:
     """Decode the contract's `ExecutionView` struct."""
-    (as_of, which, workflow_id, initiator, status, started_at, deadline, phases, resolved, payload) = view
+    (as_of, execution_id, workflow_id, initiator, status, started_at, deadline, phases, resolved, payload) = (
+        view
+    )
     if phases > MAX_PHASES:
         raise ValueError(f"invalid execution: {phases} phases exceeds the maximum")
     return ExecutionView(
         ChainTime(as_of),
-        ExecutionId(which),
+        ExecutionId(execution_id),
         WorkflowId(workflow_id),
         initiator,
         ExecutionStatus(status),
@@ -223,7 +225,7 @@ def phase(view: tuple[Any, ...]) -> PhaseView:
 
 def in_words(error: str, fields: Sequence[object]) -> str:
     """Format a contract error for display. The text is truncated, because revert data can be megabytes long."""
-    shown = ", ".join("0x" + one.hex() if isinstance(one, bytes) else str(one) for one in fields)
+    shown = ", ".join("0x" + value.hex() if isinstance(value, bytes) else str(value) for value in fields)
     text = f"{error}({shown})"
     return text if len(text) <= MAX_ERROR_CHARACTERS else f"{text[:MAX_ERROR_CHARACTERS]}…"
 

@@ -53,4 +53,4 @@ class FollowedContract(DeployedContract, ABC, Generic[Logged]):
 
     def _events(self, logs: list[Any]) -> tuple[Logged, ...]:
         found = (self.logged(log, *named) for log in logs if (named := decoding.named(self.contract, log)))
-        return tuple(one for one in found if one is not None)
+        return tuple(event for event in found if event is not None)

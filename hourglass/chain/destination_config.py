@@ -62,18 +62,18 @@ class OtherChainConfig(TransactionsConfig, WatchedChainConfig):
     """
 
 
-def check_chains(home: ChainConfig, chains: Sequence[OtherChainConfig]) -> None:
+def check_chains(source: ChainConfig, chains: Sequence[OtherChainConfig]) -> None:
     """Raise ValueError if the settings do not allow results to be delivered to the destination chains."""
-    if chains and home.reports is None:
+    if chains and source.reports is None:
         raise ValueError("`chains` needs `chain.reports`")
-    check_watched(home, chains)
+    check_watched(source, chains)
 
 
-def check_watched(home: ChainConfig, chains: Sequence[WatchedChainConfig]) -> None:
+def check_watched(source: ChainConfig, chains: Sequence[WatchedChainConfig]) -> None:
     """Raise ValueError if destination chains are configured without `chain.deliveries`, or if a chain ID is repeated."""
-    if chains and home.deliveries is None:
+    if chains and source.deliveries is None:
         raise ValueError("`chains` needs `chain.deliveries`")
-    ids = [home.chain_id, *(chain.chain_id for chain in chains)]
+    ids = [source.chain_id, *(chain.chain_id for chain in chains)]
     for chain_id in ids:
         if ids.count(chain_id) > 1:
             raise ValueError(f"duplicate chain ID {chain_id}: IDs in `chain` and `chains` must be unique")

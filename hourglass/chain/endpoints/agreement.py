@@ -42,8 +42,8 @@ def decided(
         sides.setdefault(vote.ballot, []).append(vote)
     agreed = [side for side in sides.values() if len(side) >= quorum]
     if len(agreed) != 1:
-        told = " against ".join(" and ".join(vote.name for vote in side) for side in sides.values())
-        raise ChainError(Reason.ENDPOINTS_DISAGREE, f"{told}, on {question}.")
+        summary = " against ".join(" and ".join(vote.name for vote in side) for side in sides.values())
+        raise ChainError(Reason.ENDPOINTS_DISAGREE, f"{summary}, on {question}.")
     (winners,) = agreed
     return tuple(winners), tuple(vote for vote in votes if vote.ballot != winners[0].ballot)
 

@@ -75,7 +75,7 @@ class JointRequests:
             task.cancel()
 
     def _send_all(self) -> None:
-        requested, self._next = [one for one in self._next if not one[1].done()], []
+        requested, self._next = [entry for entry in self._next if not entry[1].done()], []
         for start in range(0, len(requested), MOST):
             batch = requested[start : start + MOST]
             if len(batch) == 1:
@@ -86,14 +86,14 @@ class JointRequests:
             task.add_done_callback(self._sending.discard)
 
     async def _send(self, batch: Sequence[Requested]) -> None:
-        answers: dict[Any, Any] = {}
+        responses: dict[Any, Any] = {}
         late: TimeoutError | None = None
         try:
             async with asyncio.timeout(self.timeout_s):
                 asked = [{**request, "id": number} for number, (request, _) in enumerate(batch)]
                 told = await self.post(json.dumps(asked).encode("ascii"))
-            answers = {one["id"]: one for one in json.loads(told.body or b"") if "result" in one}
-            if not answers:
+            responses = {one["id"]: one for one in json.loads(told.body or b"") if "result" in one}
+            if not responses:
                 raise ValueError("the batch response contains no results")
         except (OSError, ValueError, LookupError, TypeError, RecursionError) as error:
             self._again_at = loop_time() + PAUSE_S
@@ -103,6 +103,6 @@ class JointRequests:
                 if answer.done():
                     continue
                 if late is None:
-                    answer.set_result(answers.get(number))
+                    answer.set_result(responses.get(number))
                 else:
                     answer.set_exception(late)

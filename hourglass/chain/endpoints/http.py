@@ -65,14 +65,14 @@ class Rpc:
 
         Raises ChainError if the endpoint is unreachable or rate-limited, and RpcRefusedError for a JSON-RPC error.
         """
-        asked = {"jsonrpc": "2.0", "id": REQUEST_ID, "method": method, "params": parameters}
+        payload = {"jsonrpc": "2.0", "id": REQUEST_ID, "method": method, "params": parameters}
         try:
             if self._joint is not None and is_quick(method, parameters):
-                found = await self._joint.ask(asked)
+                found = await self._joint.ask(payload)
                 if found is not None:
                     return answered(method, found["result"])
             async with asyncio.timeout(self.timeout_s):
-                told = await self._post(method, json.dumps(asked).encode("ascii"))
+                told = await self._post(method, json.dumps(payload).encode("ascii"))
             if told.body is None:
                 raise RpcRefusedError({"message": f"the response is longer than {MAX_ANSWER_BYTES} bytes"})
             is_error = told.status >= FIRST_REDIRECT
@@ -118,10 +118,10 @@ class Rpc:
     async def _post_once(self, data: bytes) -> HttpAnswer:
         url = self.url
         for _ in range(MAX_REDIRECTS):
-            answer = await self.session.post(url, data)
-            if answer.status not in REDIRECTS or not answer.location:
-                return answer
-            url = urljoin(url, answer.location)
+            response = await self.session.post(url, data)
+            if response.status not in REDIRECTS or not response.location:
+                return response
+            url = urljoin(url, response.location)
             if self.session.headers:
                 # The redirect's target was not configured, so it must not receive the secret headers.
                 break
@@ -131,13 +131,15 @@ class Rpc:
 
 def _refusal_in(status: int, body: bytes) -> dict[str, Any] | None:
     """Extract the JSON-RPC error from an HTTP error body. Returns None unless the error concerns the request itself."""
-    about_us = status in WHO_ASKS or status >= FIRST_OF_SERVERS
+    is_access_or_server_error = status in WHO_ASKS or status >= FIRST_OF_SERVERS
     try:
         answer = json.loads(body)
     except (ValueError, RecursionError):
         return None
     match answer:
-        case {"error": dict(refusal)} if not about_us or refusal.get("code") in ABOUT_THE_QUESTION:
+        case {"error": dict(refusal)} if (
+            not is_access_or_server_error or refusal.get("code") in ABOUT_THE_QUESTION
+        ):
             return {"error": refusal}
         case _:
             return None
@@ -146,10 +148,10 @@ def _refusal_in(status: int, body: bytes) -> dict[str, Any] | None:
 def _words_in(body: bytes) -> str:
     """Extract the provider's message from an HTTP error body. Returns an empty string for HTML or if there is none."""
     try:
-        answer = json.loads(body)
+        response = json.loads(body)
     except (ValueError, RecursionError):
-        answer = body.decode("utf-8", errors="replace")
-    match answer:
+        response = body.decode("utf-8", errors="replace")
+    match response:
         case (
             {"error": {"message": str(words)}} | {"error": str(words)} | {"message": str(words)} | str(words)
         ):

@@ -93,7 +93,7 @@ class Heads:
             self._limit.reschedule(now)
 
     async def _listen(self) -> None:
-        rest, is_known = FIRST_REST_S, False
+        backoff, has_warned = FIRST_REST_S, False
         for subscribe in cycle(self.subscriptions):
             detail = "The endpoint has ended the subscription."
             try:
@@ -101,20 +101,20 @@ class Heads:
                     async for number in blocks:
                         if self.newest is None:
                             log.info("new blocks are announced", block=number)
-                        rest, is_known = FIRST_REST_S, False
+                        backoff, has_warned = FIRST_REST_S, False
                         self._tell(number)
             except TimeoutError:
                 detail = "The subscription sends no notifications although there are new blocks."
             except Exception as error:
                 # Log any failure: polling continues in the meantime.
                 detail = error.detail if isinstance(error, ChainError) else repr(error)
-            if not is_known:
+            if not has_warned:
                 log.warning("polling for new blocks until they are announced again", detail=detail)
-            is_known, self._limit = True, None
+            has_warned, self._limit = True, None
             if self.newest is not None:
                 self._tell(None)
-            await asyncio.sleep(rest)
-            rest = min(2 * rest, LONGEST_REST_S)
+            await asyncio.sleep(backoff)
+            backoff = min(2 * backoff, LONGEST_REST_S)
 
     def _tell(self, newest: BlockNumber | None) -> None:
         self.newest, self._told_at = newest, loop_time()

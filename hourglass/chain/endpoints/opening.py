@@ -85,7 +85,11 @@ async def chain_id_of(rpc: Requests) -> ChainId:
 def heads_of(config: ConnectionConfig) -> Heads:
     """Create a notifier for new blocks from the WebSocket and IPC endpoints. Does not connect yet."""
     return Heads(
-        [_subscription(one, config.request_timeout_s) for one in config.endpoints if not is_http(one.url)]
+        [
+            _subscription(endpoint, config.request_timeout_s)
+            for endpoint in config.endpoints
+            if not is_http(endpoint.url)
+        ]
     )
 
 

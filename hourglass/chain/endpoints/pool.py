@@ -119,10 +119,10 @@ class Endpoints:
         Raises ChainError with reason WRONG_CHAIN or CHAIN_UNREACHABLE.
         """
         outcomes = await asyncio.gather(*map(self._checked, self.members), return_exceptions=True)
-        failed = [one for one in outcomes if isinstance(one, BaseException)]
-        for one in failed:
-            if not isinstance(one, ChainError) or one.reason is Reason.WRONG_CHAIN:
-                raise one
+        failed = [outcome for outcome in outcomes if isinstance(outcome, BaseException)]
+        for error in failed:
+            if not isinstance(error, ChainError) or error.reason is Reason.WRONG_CHAIN:
+                raise error
         if len(self.members) - len(failed) < self.quorum:
             raise failed[0]
 
@@ -173,14 +173,14 @@ class Endpoints:
             try:
                 if must_have is not None:
                     await self._require_block(endpoint, must_have)
-                answer = await self._ask(endpoint, method, *parameters)
-                if answer is None and method == "eth_getBlockByNumber":
+                response = await self._ask(endpoint, method, *parameters)
+                if response is None and method == "eth_getBlockByNumber":
                     # Some endpoints prune old blocks, or do not have the latest block yet.
                     is_missing = True
                     continue
                 if self._current is not None and not self._is_well(self._current):
                     self._use(endpoint)
-                return answer
+                return response
             except RpcRefusedError as error:
                 if error.is_revert:
                     raise
@@ -201,12 +201,12 @@ class Endpoints:
         """Return the healthy endpoints, active endpoint first. If none is healthy, return the one whose backoff ends
         first.
         """
-        well = [one for one in self.members if self._is_well(one)]
-        if not well:
-            return [min(self.members, key=lambda one: one.rests_until)]
-        if self._current not in well:
-            self._use(well[0])
-        return sorted(well, key=lambda one: one is not self._current)
+        healthy = [member for member in self.members if self._is_well(member)]
+        if not healthy:
+            return [min(self.members, key=lambda member: member.rests_until)]
+        if self._current not in healthy:
+            self._use(healthy[0])
+        return sorted(healthy, key=lambda member: member is not self._current)
 
     def _use(self, endpoint: Endpoint) -> None:
         self._current = endpoint
@@ -226,20 +226,20 @@ class Endpoints:
             self._is_back(endpoint)
             return hex(self.chain_id)
         try:
-            answer = await self._request(endpoint, method, *parameters)
+            response = await self._request(endpoint, method, *parameters)
         except RpcRefusedError:
             self._is_back(endpoint)
             raise
         self._is_back(endpoint)
-        return answer
+        return response
 
     async def _request(self, endpoint: Endpoint, method: str, *parameters: Any) -> Any:
         """Send a request, and mark the endpoint unhealthy if it fails. Concurrent failures count only once."""
-        asked_at = loop_time()
+        sent_at = loop_time()
         try:
             return await endpoint.rpc.request(method, *parameters)
         except ChainError as error:
-            if endpoint.set_aside_at <= asked_at:
+            if endpoint.set_aside_at <= sent_at:
                 self._set_aside(endpoint, error.reason, error.detail)
             raise
 
@@ -281,8 +281,8 @@ class Endpoints:
         for refusal in refusals:
             if holds_it_already(str(refusal)):
                 raise refusal
-        unheard = [one for one in failures if one.reason in UNANSWERED]
-        raise (unheard or refusals or failures)[0]
+        unanswered = [error for error in failures if error.reason in UNANSWERED]
+        raise (unanswered or refusals or failures)[0]
 
     async def _agreed_at_head(self, request_at: Callable[[Head], tuple[Any, ...]], voted: Voted) -> Any:
         """Return the quorum's response at the highest block that a quorum shares, even if the endpoints are on two
@@ -296,11 +296,11 @@ class Endpoints:
             count = await self._count_agreeing(head, heads)
             if count < self.quorum:
                 continue
-            asked = request_at(head)
-            votes, refused = await self._votes(voters, partial(self._vote, asked, voted=voted))
+            request = request_at(head)
+            votes, refused = await self._votes(voters, partial(self._vote, request, voted=voted))
             if len(votes) >= self.quorum:
-                return self._counted(votes, f"{asked[0]} at block {head.number}")
-            if asked[0] == "eth_simulateV1" and len(votes) + len(refused) >= self.quorum:
+                return self._counted(votes, f"{request[0]} at block {head.number}")
+            if request[0] == "eth_simulateV1" and len(votes) + len(refused) >= self.quorum:
                 # Callers have a fallback for endpoints that do not support simulation.
                 raise refused[0]
             count, refusals = len(votes), refusals + refused
@@ -311,8 +311,8 @@ class Endpoints:
         heads = sorted(await self._heads(self._jury()), key=lambda head: -head.number)
         for head in heads[self.quorum - 1 :]:
             if await self._count_agreeing(head, heads) >= self.quorum:
-                asked = "eth_getBlockByNumber", hex(head.number), *options
-                if (block := await self._agreed_if_known(asked, voted_header)) is not None:
+                request = "eth_getBlockByNumber", hex(head.number), *options
+                if (block := await self._agreed_if_known(request, voted_header)) is not None:
                     return block
         raise self._too_few(min(len(heads), self.quorum - 1))
 
@@ -367,8 +367,8 @@ class Endpoints:
             block = await self._ask(endpoint, "eth_getBlockByNumber", *parameters)
             return (int(str(block.get("number")), 16), block) if isinstance(block, dict) else None
 
-        answers: list[Any] = await self._at_least(self.quorum, ask)
-        return sorted(answers, key=lambda answer: answer[0])[-self.quorum][1]
+        responses: list[Any] = await self._at_least(self.quorum, ask)
+        return sorted(responses, key=lambda response: response[0])[-self.quorum][1]
 
     async def _middle(self, method: str) -> str:
         """Return the lower median of the endpoints' gas prices, so that a single endpoint cannot inflate the fee."""
@@ -385,17 +385,17 @@ class Endpoints:
         If there are too few, an endpoint's JSON-RPC error is raised in preference, so the caller can try a smaller
         range.
         """
-        answers, refusals = await self._votes(self._jury(), ask)
-        if len(answers) < count:
-            raise refusals[0] if refusals else self._too_few(len(answers))
-        return answers
+        responses, refusals = await self._votes(self._jury(), ask)
+        if len(responses) < count:
+            raise refusals[0] if refusals else self._too_few(len(responses))
+        return responses
 
     def _jury(self) -> list[Endpoint]:
         """Return the endpoints that vote. If too few are healthy, include those that were only unresponsive."""
-        well = [one for one in self.members if self._is_well(one)]
-        if len(well) >= self.quorum:
-            return well
-        return [one for one in self.members if one in well or one.reason in UNANSWERED]
+        healthy = [member for member in self.members if self._is_well(member)]
+        if len(healthy) >= self.quorum:
+            return healthy
+        return [member for member in self.members if member in healthy or member.reason in UNANSWERED]
 
     async def _vote(
         self, question: tuple[Any, ...], endpoint: Endpoint, voted: Voted = str
@@ -405,14 +405,14 @@ class Endpoints:
         Raises RpcRefusedError if the endpoint rejects the request, for example because it lacks the block.
         """
         try:
-            answer = await self._ask(endpoint, *question)
+            response = await self._ask(endpoint, *question)
         except RpcRefusedError as error:
             if error.is_revert:
                 return Vote(endpoint, endpoint.name, f"revert {error.data.hex()}", None, error)
             if any(words in str(error).lower() for words in OUT_OF_GAS):
                 return Vote(endpoint, endpoint.name, "out of gas", None, error)
             raise
-        return Vote(endpoint, endpoint.name, *ballot_for(answer, voted))
+        return Vote(endpoint, endpoint.name, *ballot_for(response, voted))
 
     async def _votes(
         self, endpoints: Sequence[Endpoint], ask: Callable[[Endpoint], Awaitable[T]]
@@ -437,29 +437,29 @@ class Endpoints:
 
         Once `enough` have responded, the others are marked unhealthy unless they respond within a short grace period.
         """
-        asked = {asyncio.ensure_future(ask(one)): one for one in endpoints}
-        waiting = set(asked)
+        tasks = {asyncio.ensure_future(ask(member)): member for member in endpoints}
+        waiting = set(tasks)
         try:
-            while waiting and sum(task.result() is not None for task in asked if task.done()) < enough:
+            while waiting and sum(task.result() is not None for task in tasks if task.done()) < enough:
                 _, waiting = await asyncio.wait(waiting, return_when=asyncio.FIRST_COMPLETED)
             if waiting:
                 _, waiting = await asyncio.wait(waiting, timeout=STRAGGLE_S)
             for task in waiting:
-                detail = f"{asked[task].name} takes {STRAGGLE_S:g} s longer than the others."
-                self._set_aside(asked[task], Reason.CHAIN_UNREACHABLE, detail)
+                detail = f"{tasks[task].name} takes {STRAGGLE_S:g} s longer than the others."
+                self._set_aside(tasks[task], Reason.CHAIN_UNREACHABLE, detail)
         finally:
-            for task in asked:
+            for task in tasks:
                 task.cancel()
-            await asyncio.gather(*asked, return_exceptions=True)
-        answers = (task.result() for task in asked if task not in waiting)
-        return [answer for answer in answers if answer is not None]
+            await asyncio.gather(*tasks, return_exceptions=True)
+        responses = (task.result() for task in tasks if task not in waiting)
+        return [response for response in responses if response is not None]
 
     def _counted(self, votes: Sequence[Vote[Endpoint]], question: str) -> Any:
         """Return the quorum's response and mark dissenting endpoints unhealthy. May raise
         ChainError(ENDPOINTS_DISAGREE).
         """
         agreed, dissenting = decided(votes, self.quorum, question)
-        against = " and ".join(one.name for one in agreed)
+        against = " and ".join(vote.name for vote in agreed)
         for vote in dissenting:
             detail = f"{vote.name} against {against}, on {question}."
             self._set_aside(vote.voter, Reason.ENDPOINTS_DISAGREE, detail)
@@ -472,8 +472,8 @@ class Endpoints:
             f"Only {count} of {len(self.members)} endpoints responded for the same block, but {self.quorum} "
             "must agree."
         )
-        said = f" One endpoint returned an error: {refusals[-1]}" if refusals else ""
-        return ChainError(Reason.CHAIN_UNREACHABLE, detail + said)
+        last_error = f" One endpoint returned an error: {refusals[-1]}" if refusals else ""
+        return ChainError(Reason.CHAIN_UNREACHABLE, detail + last_error)
 
     # ── Health checks ─────────────────────────────────────────────────────────────────────────────────
 
@@ -510,8 +510,8 @@ class Endpoints:
         if loop_time() < self._compare_at:
             return
         self._compare_at = loop_time() + COMPARE_S
-        well = [one for one in self.members if self._is_well(one)]
-        heads = await self._some(well, self._checked_head, min(self.quorum, len(well)))
+        healthy = [member for member in self.members if self._is_well(member)]
+        heads = await self._some(healthy, self._checked_head, min(self.quorum, len(healthy)))
         # If only two endpoints respond, excluding one based on the other's head would break the quorum. A malicious
         # endpoint could repeat that indefinitely.
         if len(heads) < (3 if self.quorum > 1 and len(self.members) > 2 else 2):
@@ -527,10 +527,14 @@ class Endpoints:
         return endpoint.rests_until <= loop_time()
 
     def _set_aside(self, endpoint: Endpoint, reason: Reason, detail: str) -> None:
-        rest = min(FIRST_REST_S * 2**endpoint.failures, LONGEST_REST_S)
+        backoff = min(FIRST_REST_S * 2**endpoint.failures, LONGEST_REST_S)
         endpoint.failures = min(endpoint.failures + 1, 10)
-        endpoint.set_aside_at, endpoint.rests_until, endpoint.reason = loop_time(), loop_time() + rest, reason
-        log.warning("chain endpoint set aside", reason=reason.code, detail=detail, seconds=rest)
+        endpoint.set_aside_at, endpoint.rests_until, endpoint.reason = (
+            loop_time(),
+            loop_time() + backoff,
+            reason,
+        )
+        log.warning("chain endpoint set aside", reason=reason.code, detail=detail, seconds=backoff)
 
     def _is_back(self, endpoint: Endpoint) -> None:
         """Mark an endpoint healthy after a response. An endpoint that dissented or lagged must first finish its

@@ -45,9 +45,9 @@ async def look_at_endpoint(
             chain_id = int(str(await rpc.request("eth_chainId")), 16)
             times: list[float] = []
             for _ in range(TRIES):
-                asked_at = clock()
+                sent_at = clock()
                 found = await rpc.request("eth_getBlockByNumber", "latest", False)
-                times.append(clock() - asked_at)
+                times.append(clock() - sent_at)
             announces = None if is_http(url) else await _announces(rpc)
             head, lag = decoding.block(found), None
             try:

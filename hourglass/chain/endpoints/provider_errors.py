@@ -115,8 +115,8 @@ LEAST_TIP = re.compile(r"gas tip cap \d+, minimum needed (\d{1,30})\b")
 
 def holds_it_already(message: str) -> bool:
     """Return True if the error says that the transaction is already in the mempool, which counts as accepted."""
-    told = message.lower()
-    return any(words in told for words in ALREADY_KNOWN)
+    lowered = message.lower()
+    return any(fragment in lowered for fragment in ALREADY_KNOWN)
 
 
 def lacks_block(message: str) -> bool:
@@ -126,9 +126,9 @@ def lacks_block(message: str) -> bool:
 
 def pool_refusal(message: str) -> Reason:
     """Return the reason code for a mempool rejection, or TRANSACTION_FAILED if the message is not recognized."""
-    told = message.lower()
+    lowered = message.lower()
     return next(
-        (reason for reason, known in WORDS if any(words in told for words in known)),
+        (reason for reason, known in WORDS if any(fragment in lowered for fragment in known)),
         Reason.TRANSACTION_FAILED,
     )
 

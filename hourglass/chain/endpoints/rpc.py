@@ -65,11 +65,11 @@ def refusal_of(
 
     The values of `headers` are secrets, and are redacted from the message.
     """
-    words = said_by(url, error.get("message", ""), (headers or {}).values())
-    refused = RpcRefusedError({**error, "message": words})
+    message = said_by(url, error.get("message", ""), (headers or {}).values())
+    refused = RpcRefusedError({**error, "message": message})
     if refused.code != TOO_MANY_REQUESTS and (refused.is_revert or not _tells(refused, ASKED_TOO_OFTEN)):
         return refused
-    return RateLimitedError(f"{masked(url)} on {method}: {words}")
+    return RateLimitedError(f"{masked(url)} on {method}: {message}")
 
 
 def seconds_in(retry_after: str) -> float:
@@ -89,8 +89,8 @@ def answered(method: str, found: Any) -> Any:
 
 
 def _tells(refusal: RpcRefusedError, words: Iterable[str]) -> bool:
-    told = str(refusal).lower()
-    return any(known in told for known in words)
+    message = str(refusal).lower()
+    return any(known in message for known in words)
 
 
 def _bytes(data: object) -> bytes:

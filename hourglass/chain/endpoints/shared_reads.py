@@ -82,9 +82,9 @@ class RecentRead(Generic[T]):
         async with self._turn:
             if (known := self.known) is not None:
                 return known
-            answer = await self.ask()
-            self._known = answer, loop_time() + self.lasts_s
-            return answer
+            result = await self.ask()
+            self._known = result, loop_time() + self.lasts_s
+            return result
 
     def forget(self) -> None:
         """Clear the cached result, so that the next read fetches a new one."""
@@ -99,7 +99,7 @@ async def all_of(reads: Iterable[Awaitable[T]]) -> list[T]:
     reads = list(reads)
     if len(reads) == 1:
         return [await reads[0]]
-    tasks = [asyncio.ensure_future(one) for one in reads]
+    tasks = [asyncio.ensure_future(read) for read in reads]
     try:
         return await asyncio.gather(*tasks)
     finally:

@@ -47,12 +47,12 @@ def _has_host(url: str, schemes: tuple[str, ...]) -> bool:
         return False
 
 
-def said_by(url: str, words: object, headers: Iterable[str] = ()) -> str:
+def said_by(url: str, message: object, headers: Iterable[str] = ()) -> str:
     """Redact secrets from an endpoint's error message.
 
     Some endpoints echo the request, including the API key in the URL or in the values of `headers`.
     """
-    parts, text = urlsplit(url), str(words)
+    parts, text = urlsplit(url), str(message)
     keys = re.split(r"[/?&=]", f"{parts.path}?{parts.query}")
     for value in headers:
         # Replace the whole value first, otherwise a part of it would remain.
