@@ -1,4 +1,4 @@
-"""The contract `EquivocationJudge`: calls with evidence, past judgements, and operators' commitments."""
+"""Client for the `EquivocationJudge` contract: submits double-signing evidence, and reads judgements and commitments."""
 
 from dataclasses import dataclass
 from typing import Any
@@ -16,13 +16,15 @@ from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, ChainTime
 
 @dataclass(frozen=True, slots=True)
 class Judge:
-    """One judge contract, through one endpoint."""
+    """A client for one deployed `EquivocationJudge` contract."""
 
     chain: EvmChain
     address: Address
 
     async def judges_across_rounds(self) -> bool:
-        """False for a judge of an earlier release, which takes only two digests in one slot. Raises ChainError."""
+        """Return True if the contract accepts evidence across rounds. Older versions accept only two digests in one
+        slot.
+        """
         try:
             await self.committed_at(ZERO_ADDRESS)
         except RevertedError:
@@ -30,31 +32,34 @@ class Judge:
         return True
 
     async def committed_at(self, operator: Address) -> ChainTime | None:
-        """The time of the operator's commitment, or None. Raises ChainError; RevertedError for an earlier judge."""
+        """Return the time at which the operator called `commit`, or None if it has not.
+
+        Raises ChainError, or RevertedError if the contract is too old to support commitments.
+        """
         (time,) = await self._view("committedAt", str(operator))
         return ChainTime(time) if time else None
 
     def commit(self) -> CallContract:
-        """A call of `commit`, which binds its sender for good."""
+        """Build a `commit` call, which irrevocably makes the sender slashable for equivocation across rounds."""
         return CallContract(self.address, load_contract("EquivocationJudge").call("commit"))
 
     async def has_judged(self, evidence: Equivocation) -> bool:
-        """True if the operator was judged for this offence before. Raises ChainError."""
+        """Return True if the operator has already been judged for this offence. Raises ChainError."""
         is_per_round = evidence.offence != evidence.slot and not await self.judges_across_rounds()
         slot = evidence.slot if is_per_round else evidence.offence
         (judged,) = await self._view("judged", await self._evidence_id(slot, evidence.operator))
         return bool(judged)
 
     def call(self, evidence: Equivocation) -> CallContract:
-        """A call of `judge` or `judgeAcrossRounds`. Its sender pays the gas, some 300,000 on BN254.
+        """Build the `judge` or `judgeAcrossRounds` call for the evidence. It costs about 300,000 gas for BN254 keys.
 
-        Raises RefusedError(EVIDENCE_VOID) for evidence about a task, or from another state machine than this judge's.
+        Raises RefusedError(EVIDENCE_VOID) if the evidence concerns a TaskMailbox task or another state machine.
         """
         slot, home = evidence.slot, (self.chain.chain_id, self.chain.state_machine)
         if slot.kind is not ContractKind.PHASE:
             raise RefusedError(
                 Reason.EVIDENCE_VOID,
-                "The evidence is about a plain task, but this judge accepts only workflow phases.",
+                "The evidence is about a TaskMailbox task, but this judge accepts only workflow phases.",
             )
         if (slot.chain_id, slot.state_machine) != home:
             detail = (
@@ -64,15 +69,15 @@ class Judge:
         return CallContract(self.address, load_contract("EquivocationJudge").call(*_judging(evidence)))
 
     async def check_owner(self, evidence: Equivocation) -> None:
-        """Raise RefusedError(EVIDENCE_VOID) unless the key belongs to the named operator, or ChainError if `judge`
-        reverts.
+        """Check that the key in the evidence belongs to the operator that the evidence names.
 
-        The judge slashes the owner of the key, whichever operator the file names.
+        The contract slashes the key's owner, whichever operator is named. Raises RefusedError(EVIDENCE_VOID) on a
+        mismatch, or ChainError if the simulated call reverts.
         """
         (judged,) = await self._view(*_judging(evidence))
         slot = evidence.slot if evidence.second_round is None else evidence.offence
         if judged != await self._evidence_id(slot, evidence.operator):
-            detail = f"The key that signed both does not belong to {evidence.operator}."
+            detail = f"The key that signed both statements does not belong to {evidence.operator}."
             raise RefusedError(Reason.EVIDENCE_VOID, detail)
 
     async def _evidence_id(self, slot: Slot, operator: Address) -> bytes:
@@ -84,7 +89,7 @@ class Judge:
 
 
 def _judging(evidence: Equivocation) -> tuple[Any, ...]:
-    """The name of the function that takes this evidence, followed by its arguments."""
+    """Return the name of the contract function for this evidence, followed by its arguments."""
     signed = (_key(evidence.key), _statement(evidence.first), _statement(evidence.second))
     if evidence.second_round is None:
         return ("judge", _slot(evidence.slot), *signed)

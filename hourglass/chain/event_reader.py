@@ -1,4 +1,4 @@
-"""Reads blocks, and the events in them."""
+"""Reads block headers and contract events."""
 
 import time
 from collections import deque
@@ -18,43 +18,43 @@ from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId, Tx
 
 T = TypeVar("T")
 Convert = Callable[[list[Any]], tuple[T, ...]]
-"""Understands the logs of one contract."""
+"""A function that decodes the raw logs of one contract."""
 
 
 class FollowedEvents(NamedTuple):
-    """What happened in one block, or in several."""
+    """The events of all followed contracts in a block or block range."""
 
     own: tuple[LoggedEvent, ...]
     """The state machine's events."""
     others: dict[Address, list[Any]]
-    """The logs of other contracts, as the endpoint gave them."""
+    """The undecoded logs of the other followed contracts, by address."""
 
 
 @dataclass
 class EventReader:
-    """Reads one chain, with the events of one state machine and of the contracts that are followed with it."""
+    """Reads blocks, and the events of a state machine and of other contracts that are followed with it."""
 
     calls: ContractCalls
     _looking: JointReads[None, Block] = field(
         default_factory=partial(JointReads, is_current=True), init=False
     )
-    """Reads of the newest block that are under way."""
+    """In-flight reads of the head block."""
     late: LateBlocks = field(default_factory=LateBlocks, init=False)
-    """How late the endpoint shows new blocks."""
+    """Tracks how late the endpoint reports new blocks."""
     _blocks: JointReads[BlockNumber, Block | None] = field(
         default_factory=partial(JointReads, is_current=True), init=False
     )
     _events: JointReads[tuple[Hashable, ...], FollowedEvents] = field(default_factory=JointReads, init=False)
-    """Reads of events that are under way, by blocks and the number of contracts."""
+    """In-flight event reads, keyed by the blocks and the number of followed contracts."""
     _has_blooms: bool | None = field(default=None, init=False)
-    """Do headers' filters hold the events that blocks have? None before the first event that was followed."""
+    """True if the chain's Bloom filters have proved reliable, False if not, and None before the first event is seen."""
     _ruled_out: deque[str] = field(default_factory=lambda: deque(maxlen=MAX_REWIND_BLOCKS), init=False)
-    """The latest blocks, by number, that were not asked for events since their header has none."""
+    """Numbers of recent blocks whose logs were not requested because the Bloom filter ruled out any events."""
     _others: list[Address] = field(default_factory=list, init=False)
-    """Contracts that are followed: their events are read with the state machine's, in one request."""
+    """Other followed contracts. Their events are read in the same request as the state machine's."""
 
     async def head(self) -> Block:
-        """The endpoint's newest block. Those who look at the same moment share one request."""
+        """Return the endpoint's head block. Concurrent callers share one request."""
         return await self._looking.read(None, self._read_head)
 
     async def _read_head(self) -> Block:
@@ -63,7 +63,7 @@ class EventReader:
         return newest
 
     async def block(self, number: BlockNumber) -> Block | None:
-        """None if the chain has no such block. Those who ask at the same moment share one request."""
+        """Return the block with this number, or None if the endpoint lacks it. Concurrent callers share one request."""
         return await self._blocks.read(number, partial(self._read_block, number))
 
     async def _read_block(self, number: BlockNumber) -> Block | None:
@@ -71,35 +71,35 @@ class EventReader:
         return None if found is None else self.calls.understood(decoding.block, found)
 
     async def finalized(self) -> BlockNumber:
-        """The number of the latest finalized block."""
+        """Return the number of the latest finalized block."""
         return (await self.calls.answer(decoding.block, "eth_getBlockByNumber", "finalized", False)).number
 
     async def start_block(self) -> BlockNumber:
-        """The block in which the state machine was initialised."""
+        """Return the block in which the state machine was initialized."""
         (number,) = await self.calls.read("startBlock")
         return BlockNumber(number)
 
     async def events(self, first: BlockNumber, last: BlockNumber) -> tuple[LoggedEvent, ...]:
-        """The state machine's events in these blocks, in order."""
+        """Return the state machine's events from block `first` to block `last`, in order."""
         return (await self._followed_in(first, last)).own
 
     async def events_about(
         self, execution_id: ExecutionId, first: BlockNumber, last: BlockNumber
     ) -> tuple[LoggedEvent, ...]:
-        """Those that are about one execution: it is the first indexed field of all its events."""
+        """Return one execution's events in a block range, filtered by the execution ID in the first indexed field."""
         where = {"fromBlock": hex(first), "toBlock": hex(last), "topics": [None, "0x" + execution_id.hex()]}
         return await self.logs(
             {"address": str(self.calls.state_machine), **where}, partial(decoding.events, self.calls.machine)
         )
 
     async def events_of(self, block: Block) -> tuple[LoggedEvent, ...]:
-        """The state machine's events in exactly this block (EIP-234)."""
+        """Return the state machine's events in the block with this exact hash (EIP-234)."""
         return (await self._followed_at(block)).own
 
     async def other_events(
         self, contract: Address, first: BlockNumber, last: BlockNumber, convert: Convert[T]
     ) -> tuple[T, ...]:
-        """Another contract's events in these blocks."""
+        """Return another contract's events in a block range, decoded with `convert`."""
         if contract not in self._others:
             where = {"address": str(contract), "fromBlock": hex(first), "toBlock": hex(last)}
             return await self.logs(where, convert)
@@ -107,7 +107,10 @@ class EventReader:
         return self.calls.understood(convert, found.others.get(contract, []))
 
     async def other_events_of(self, contract: Address, block: Block, convert: Convert[T]) -> tuple[T, ...]:
-        """The same in exactly this block. Whoever follows it so shares the requests for the state machine's events."""
+        """Return another contract's events in the block with this exact hash.
+
+        From then on the contract is followed, so its logs are read in the same requests as the state machine's.
+        """
         if contract not in self._others:
             self._others.append(contract)
         found = await self._followed_at(block)
@@ -151,7 +154,7 @@ class EventReader:
     async def logs_matching(
         self, emitter: Address, topics: tuple[bytes | None, ...], first: BlockNumber, last: BlockNumber
     ) -> tuple[ChainLog, ...]:
-        """Any contract's events in these blocks, in order; a None topic matches any."""
+        """Return a contract's logs in a block range, in order. A topic of None matches any value."""
         query = {
             "address": str(emitter),
             "fromBlock": hex(first),
@@ -159,22 +162,23 @@ class EventReader:
             "topics": [None if topic is None else "0x" + topic.hex() for topic in topics],
         }
         found = await self.calls.answer(decoding.logs, "eth_getLogs", query)
-        # Endpoints disagree on whether a null at the end also matches where there is no such topic: geth says no.
+        # Endpoints disagree on whether a trailing null matches a log without that topic. Follow geth, where it does
+        # not.
         return tuple(log for log in found if len(log.topics) >= len(topics))
 
     async def logs_of(self, tx_hash: TxHash) -> tuple[ChainLog, ...]:
-        """All events of a transaction that is mined, in order; none of any other."""
+        """Return all logs of a mined transaction in order, or an empty tuple if it is not mined."""
         found = await self.calls.ask("eth_getTransactionReceipt", "0x" + tx_hash.hex())
         if found is None:
             return ()
         return self.calls.understood(lambda receipt: decoding.logs(receipt["logs"]), found)
 
     async def logs(self, query: dict[str, Any], convert: Convert[T]) -> tuple[T, ...]:
-        """Any contract's events by a query of eth_getLogs, as its own file understands them."""
+        """Run an `eth_getLogs` query and decode the logs with `convert`."""
         return await self.calls.answer(partial(self._compared, convert), "eth_getLogs", query)
 
     def _compared(self, convert: Callable[[list[Any]], T], logs: list[Any]) -> T:
-        """Followers read blocks twice: what a header has ruled out and is there all the same shows then."""
+        """Decode logs, and stop trusting Bloom filters if any log is in a block that a filter had ruled out."""
         if self._ruled_out and any(log["blockNumber"] in self._ruled_out for log in logs):
             self._has_blooms = False
         return convert(logs)

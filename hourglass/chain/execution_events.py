@@ -1,4 +1,4 @@
-"""Finds the events of one execution of any age, in few requests. See `missing_events`."""
+"""Finds all events of one execution in few requests, however old the execution is. See also `missing_events`."""
 
 from hourglass.chain.endpoints.block_ranges import RangeSize, in_ranges
 from hourglass.chain.endpoints.shared_reads import all_of
@@ -10,11 +10,11 @@ from hourglass.workflow.events import LoggedEvent, WorkflowExecutionStarted
 from hourglass.workflow.identifiers import BlockNumber, ChainTime, ExecutionId, PhaseIndex
 
 FIRST_RANGE = 100
-"""Blocks in which most phases end."""
+"""Initial search range in blocks. Most phases end within this many blocks."""
 
 
 async def events_of_execution(chain: Chain, execution_id: ExecutionId) -> tuple[LoggedEvent, ...]:
-    """All events of an execution, in order; none if the chain does not have it. Raises ChainError."""
+    """Return all events of an execution in order, or an empty tuple if it is unknown. Raises ChainError."""
     head, execution = await chain.head(), await chain.execution(execution_id)
     workflow = None if execution is None else await chain.workflow(execution.workflow_id)
     if execution is None or workflow is None:
@@ -44,7 +44,7 @@ async def events_of_execution(chain: Chain, execution_id: ExecutionId) -> tuple[
     while True:
         events = tuple(found[place] for place in sorted(found))
         if not events or not isinstance(events[0].event, WorkflowExecutionStarted):
-            detail = f"It does not have the events of the start of execution 0x{execution_id.hex()}."
+            detail = f"The endpoint does not have the start events of execution 0x{execution_id.hex()}."
             raise ChainError(Reason.ENDPOINT_REFUSED, detail)
         since = missing_since(execution, phases, workflow.definition, events)
         gap = None if since is None else read.next_gap(since, head.number)
@@ -54,22 +54,21 @@ async def events_of_execution(chain: Chain, execution_id: ExecutionId) -> tuple[
 
 
 async def _start_of(chain: Chain, execution: ExecutionView, phases: list[PhaseView]) -> BlockNumber:
-    """The block in which it started, or one shortly before."""
+    """Return the block in which the execution started, or a block shortly before it."""
     together = [one.started_block for one in phases if one.started_at == execution.started_at]
     if any(together):
         return min(filter(None, together))
-    # Its first phases were all restarted, or it began under a release that did not store start blocks.
+    # All initial phases were retried, or the execution began under a contract version without start blocks.
     return await block_at(chain, execution.started_at)
 
 
 async def block_at(chain: Chain, time: ChainTime) -> BlockNumber:
-    """The first block since the deployment with this time or a later one; the newest if all are older. Raises
-    ChainError."""
+    """Return the first block since deployment with a timestamp of at least `time`, or the head if all are older."""
     first, last = await chain.start_block(), (await chain.head()).number
     while first < last:
         middle = BlockNumber((first + last) // 2)
         block = await chain.block(middle)
-        # Nodes discard the oldest blocks first.
+        # Nodes prune the oldest blocks first, so treat a missing block as too old.
         if block is None or block.timestamp < time:
             first = BlockNumber(middle + 1)
         else:

@@ -1,9 +1,9 @@
-"""Which blocks were followed, and what to do about the next head. Pure: the watcher asks, this decides.
+"""Tracks the blocks that a watcher has processed, and decides the watcher's next step. Performs no I/O.
 
-Far behind the head, blocks are taken in ranges, by number: nothing replaces them any more. Near it, each by its
-hash, and the child of the one before, so that every reorg is noticed and no event is read from a block that was
-replaced between two requests. Where several blocks come in a second that would take too many requests: there recent
-blocks are taken as a range too, and the hashes of its ends are checked.
+Blocks far behind the head are safe from reorgs, so they are read in ranges by number. Blocks near the head are read by
+hash, and each must be the child of the previous one. This detects every reorg, and ensures that no event comes from a
+block that was replaced between two requests. On chains with several blocks per second this would take too many
+requests, so recent blocks are also read as a range, and the hashes at both ends are checked.
 """
 
 from collections import deque
@@ -16,15 +16,16 @@ from hourglass.chain.port import Block
 from hourglass.workflow.identifiers import BlockNumber
 
 FAST_BLOCK_S = 0.6
-"""Below this block time, recent blocks are taken as ranges."""
+"""On chains with a block time below this, recent blocks are read as ranges."""
 MOST_TOGETHER = 8
-"""Blocks near the head that are read at the same moment, in joint requests: so many come at once where the chain is
-faster than it is polled."""
+"""Maximum number of blocks near the head that are read concurrently. Several blocks arrive at once when the chain is
+faster than the poll interval.
+"""
 
 
 @dataclass(frozen=True, slots=True)
 class TakeRange:
-    """Read the events of these settled blocks by number, then remember `last`."""
+    """A watcher step: read the events of these settled blocks by number, then record block `last`."""
 
     first: BlockNumber
     last: BlockNumber
@@ -32,7 +33,7 @@ class TakeRange:
 
 @dataclass(frozen=True, slots=True)
 class TakeBlocks:
-    """Read each of these blocks, and its events by hash."""
+    """A watcher step: read each of these blocks, and read its events by block hash."""
 
     first: BlockNumber
     last: BlockNumber
@@ -40,7 +41,7 @@ class TakeBlocks:
 
 @dataclass(frozen=True, slots=True)
 class TakeRecent:
-    """Read the events of these unsettled blocks by number, then check the hashes of the range's ends."""
+    """A watcher step: read the events of these recent blocks by number, then check the hashes at both ends."""
 
     first: BlockNumber
     last: BlockNumber
@@ -48,12 +49,12 @@ class TakeRecent:
 
 @dataclass(frozen=True, slots=True)
 class LookBack:
-    """The head contradicts what was delivered: find the newest delivered block that still stands."""
+    """A watcher step after a reorg: find the latest processed block that is still canonical."""
 
 
 @dataclass(frozen=True, slots=True)
 class Rest:
-    """Everything up to the target has been delivered, as far as this head can tell."""
+    """A watcher step: wait, because all blocks up to the target have been processed."""
 
 
 Step = TakeRange | TakeBlocks | TakeRecent | LookBack | Rest
@@ -61,33 +62,34 @@ Step = TakeRange | TakeBlocks | TakeRecent | LookBack | Rest
 
 @dataclass(slots=True)
 class FollowedBlocks:
-    """The blocks delivered so far, newest last: every one near the head, only the ends of ranges before."""
+    """The blocks processed so far, oldest first: every block near the head, and the last block of each older range."""
 
     first: BlockNumber
     range_size: RangeSize = field(default_factory=RangeSize)
     poll_interval_s: float = 1.0
     unchecked: Block | None = None
-    """The end of a range after `tip` that had no events, and whose hashes were not checked. The next range covers it
-    again."""
+    """The last block of a range after `tip` that had no events and whose hashes were not checked. The next range
+    includes these blocks again.
+    """
     block_s: float = 0.0
-    """The block time, measured on the delivered blocks; 0 while unknown."""
+    """The block time in seconds, measured on the processed blocks, or 0 if unknown."""
     _blocks: deque[Block] = field(default_factory=deque)
 
     @property
     def tip(self) -> Block | None:
-        """The newest delivered block; None before the first, or when a reorg removed all that is known."""
+        """The latest processed block. None before the first block, or after a reorg removed all recorded blocks."""
         return self._blocks[-1] if self._blocks else None
 
     @property
     def next_block(self) -> BlockNumber:
-        """The first block not delivered."""
+        """The number of the first unprocessed block."""
         return self.first if self.tip is None else BlockNumber(self.tip.number + 1)
 
     def step(self, head: Block, target: BlockNumber) -> Step:
-        """What to do next, when the chain's newest block is `head` and blocks up to `target` are wanted."""
+        """Return the watcher's next step, given the chain's `head` and the last block to process, `target`."""
         newest = self.unchecked or self.tip
         if newest is not None and newest.hash == head.hash:
-            # Most looks find nothing new.
+            # Most polls find no new block.
             return Rest()
         after = self.next_block
         if after > target:
@@ -105,8 +107,10 @@ class FollowedBlocks:
         return TakeBlocks(after, BlockNumber(min(target, after + MOST_TOGETHER - 1)))
 
     def _contradicts(self, head: Block) -> bool:
-        """Another block stands where this one was delivered. A lower head alone proves nothing: an endpoint
-        may lag, and a chain that shrank contradicts us with its next block."""
+        """Return True if the head shows that a processed block was replaced.
+
+        A lower head alone is not proof, because the endpoint may lag. If the chain did shrink, its next block shows it.
+        """
         if self.tip is None or head.number > self.tip.number:
             return False
         kept = next(self.kept_until(head.number), None)
@@ -114,27 +118,27 @@ class FollowedBlocks:
 
     @property
     def is_fast(self) -> bool:
-        """True if the chain makes several blocks a second, and more than one per poll."""
+        """True if the block time is below both FAST_BLOCK_S and the poll interval."""
         return self.block_s > 0 and max(self.block_s, MIN_BLOCK_S) < min(FAST_BLOCK_S, self.poll_interval_s)
 
     def kept_until(self, number: BlockNumber) -> Iterator[Block]:
-        """The delivered blocks that are remembered, up to this number, newest first."""
+        """Iterate over the recorded blocks up to this number, latest first."""
         return (block for block in reversed(self._blocks) if block.number <= number)
 
     def follows(self, block: Block) -> bool:
-        """May this block come next? Only a child of the newest delivered one."""
+        """Return True if the block is a child of the latest processed block, or if no block is recorded."""
         return self.tip is None or block.parent_hash == self.tip.hash
 
     def extend(self, block: Block) -> None:
-        """This block's events, and all before it, have been delivered."""
+        """Record that the events of this block and of all earlier blocks have been processed."""
         self._blocks.append(block)
         self.unchecked, self.block_s = None, recent_block_s(self._blocks) or self.block_s
-        # Consumers of the events cannot rewind further.
+        # Keep only as many blocks as event consumers can rewind.
         while len(self._blocks) > REWIND.blocks(self.block_s):
             self._blocks.popleft()
 
     def cut(self, ancestor: Block | None) -> BlockNumber:
-        """Forget all that came after this block, which still stands; None if none does. The first removed."""
+        """Discard all blocks after the canonical `ancestor` (all blocks if None). Return the first removed number."""
         self.unchecked = None
         while self.tip is not None and self.tip != ancestor:
             self._blocks.pop()

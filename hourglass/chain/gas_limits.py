@@ -1,17 +1,26 @@
-"""How much gas transactions and simulations are given."""
+"""Gas limits for transactions and simulations."""
 
 GAS_MARGIN_PERCENT = 25
-"""Above the estimate: a non-signer may be proven for the first time, or state grow, before it is mined."""
+"""Margin added to a gas estimate. Before the transaction is mined, state may grow or a non-signer may need a first
+proof.
+"""
 GAS_CAP = 2**24
-"""What a transaction may execute (EIP-7825), and what a simulation is given at first: a certificate with a point off
-the curve would burn any amount."""
+"""The per-transaction gas cap (EIP-7825), also the initial limit for simulations. A limit is needed because a
+certificate with a point off the curve consumes all available gas.
+"""
 MOST_SIMULATED = 50_000_000
-"""What a simulation is given if GAS_CAP does not suffice: endpoints take no more by default. Chains that charge for new
-storage apart (EIP-8037) allow it to a transaction, too."""
+"""Gas limit for a simulation when GAS_CAP is not enough; the default maximum of RPC endpoints. Chains that meter new
+storage separately (EIP-8037) also allow transactions to exceed GAS_CAP.
+"""
 SPENT_SHARE = 7 / 8
-"""A call that fails after this share of GAS_CAP has run out of gas. Each caller above it keeps a 64th (EIP-150)."""
+"""A call that fails after using this fraction of GAS_CAP is treated as out of gas. The fraction is below 1 because each
+calling frame retains 1/64 of its gas (EIP-150).
+"""
 
 
 def has_run_out(gas_used: int) -> bool:
-    """Did a call that failed with GAS_CAP or more lack gas? What is charged for storage apart is given back then."""
+    """Return True if a failed call with a limit of at least GAS_CAP ran out of gas.
+
+    The comparison uses GAS_CAP and not the limit, because separately metered storage gas is refunded on failure.
+    """
     return gas_used > SPENT_SHARE * GAS_CAP

@@ -1,4 +1,4 @@
-"""Accounts that start executions: who answers for them, and whether they have paid."""
+"""Looks up accounts that start executions: their owners, whether a creator trusts them, and whether they paid."""
 
 from dataclasses import dataclass
 from typing import Protocol
@@ -22,7 +22,7 @@ class TrustedStarters(Protocol):
         ...
 
     async def starts_for(self, creator: Address, starter: Address) -> bool:
-        """Return True if the creator has named the starter."""
+        """Return True if the creator has authorized `starter` to start executions."""
         ...
 
 
@@ -36,24 +36,25 @@ class AccountOwners(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class EvmInitiators:
-    """What the contracts in a node's settings tell of such accounts. Every method may raise ChainError."""
+    """Reads facts about execution initiators from the configured contracts. Every method may raise ChainError."""
 
     chain: EvmChain
     deliveries: TrustedStarters | None = None
     schedules: AccountOwners | None = None
 
     async def owner_of(self, account: Address) -> Address:
-        """A schedule's owner; the account itself if it is no schedule."""
+        """Return a schedule's owner, or the account itself if it is not a schedule."""
         return account if self.schedules is None else await self.schedules.owner_of(account)
 
     async def is_trusted(self, creator: Address, account: Address) -> bool:
-        """Has the creator said that the account's executions count as their own?"""
+        """Return True if the creator has authorized the account to start executions on the creator's behalf."""
         return self.deliveries is not None and await self.deliveries.starts_for(creator, account)
 
     async def starter_of(self, schedule: Address, event: StartingEvent) -> Address | None:
-        """The account that had a schedule start an execution for this event.
+        """Return the account that triggered a schedule's execution for this event.
 
-        Zero: nobody, or the event is long and has not happened. None: the account is not a schedule for events.
+        Returns the zero address if no account did, or if the event is referenced by hash and is not on the chain.
+        Returns None if `schedule` is not an event schedule.
         """
         if event.is_by_hash:
             found = await found_on(self.chain, event)
@@ -70,12 +71,12 @@ class EvmInitiators:
         return Address.parse(starter)
 
     async def has_paid(self, execution_id: ExecutionId) -> bool:
-        """Has the execution paid a fee into the state machine's present vault?"""
+        """Return True if the execution paid a fee into the state machine's current fee vault."""
         vault = await FeeVault.find(self.chain)
         return vault is not None and await vault.escrow(execution_id) is not None
 
     async def pays_for_deliveries(self, creator: Address) -> bool:
-        """Does the creator pay for the gas of deliveries now? By credit and daily limit, not to the last wei."""
+        """Return True if the creator has any credit and daily allowance left for reimbursing delivery gas."""
         vault = await FeeVault.find(self.chain)
         if vault is None or self.deliveries is None:
             return False

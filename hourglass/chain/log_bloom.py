@@ -1,7 +1,7 @@
-"""Tells from a block's header that a contract has no events in it, without asking for them. Pure.
+"""Uses a block header's Bloom filter to rule out a contract's events without requesting logs.
 
-Each address and topic sets three of the header's 2,048 bits (Yellow Paper, 4.4.1). Others may set the same bits, so a
-filter proves only that there is nothing.
+Each address and topic sets three of the filter's 2,048 bits (Yellow Paper, 4.4.1). False positives are possible, so the
+filter can prove only that there are no events.
 """
 
 from functools import cache
@@ -13,13 +13,13 @@ BITS = 2_048
 
 
 def may_have_events(bloom: int, emitter: Address) -> bool:
-    """False if this contract emitted nothing in a block with this filter."""
+    """Return False if the Bloom filter proves that the contract emitted no events in the block."""
     mask = _mask(emitter)
     return bloom & mask == mask
 
 
 def read_bloom(found: object) -> int:
-    """The header's filter; 0 if the endpoint leaves it out or empty, as some chains do."""
+    """Parse a header's `logsBloom`. Returns 0 if it is missing or invalid, as on some chains."""
     try:
         return int(found, 16) if isinstance(found, str) else 0
     except ValueError:

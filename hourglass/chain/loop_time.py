@@ -1,8 +1,8 @@
-"""The clock of what waits: a test may run it faster."""
+"""The clock for timeouts and delays. It is the event loop's clock, so tests can speed it up."""
 
 import asyncio
 
 
 def loop_time() -> float:
-    """Seconds on the running event loop's clock, which only rises."""
+    """Return the running event loop's monotonic time, in seconds."""
     return asyncio.get_running_loop().time()

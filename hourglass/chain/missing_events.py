@@ -1,7 +1,7 @@
-"""Finds which events of an execution are still missing, from the contract's views. Pure.
+"""Determines which events of an execution are still missing by comparing them with contract state.
 
-The views return the block in which each phase's latest attempt started. Most other events are in the same blocks, or
-soon after. So the events of an execution of any age and length can be found without reading every block in between.
+The contract records the block in which each phase's latest attempt started. Most other events are in those blocks or
+soon after, so the events of any execution can be found without scanning every block in between.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -31,19 +31,19 @@ OVER = (WorkflowCompleted, WorkflowFailed, WorkflowCancelled)
 
 @dataclass(slots=True)
 class ReadBlocks:
-    """The blocks that have been read, as separate ranges."""
+    """The blocks that have been read, stored as disjoint ranges."""
 
     ranges: list[tuple[int, int]] = field(default_factory=list)
 
     def add(self, first: int, last: int) -> None:
-        """Add these blocks, both included."""
+        """Mark the blocks from `first` to `last`, inclusive, as read."""
         apart = [one for one in self.ranges if one[1] < first - 1 or one[0] > last + 1]
         joined = [one for one in self.ranges if one not in apart]
         firsts, lasts = [first, *(one[0] for one in joined)], [last, *(one[1] for one in joined)]
         self.ranges = sorted([*apart, (min(firsts), max(lasts))])
 
     def next_gap(self, block: int, end: int) -> tuple[int, int] | None:
-        """The first range from here on that was not read; None if all was read up to `end`."""
+        """Return the first unread range from `block` to `end`, or None if all of those blocks were read."""
         for first, last in self.ranges:
             if first <= block <= last:
                 block = last + 1
@@ -52,7 +52,7 @@ class ReadBlocks:
 
 
 def starts(phases: Iterable[PhaseView]) -> list[BlockNumber]:
-    """The blocks in which phases started, which certainly contain events."""
+    """Return the blocks in which the phases started, in order. These blocks are certain to contain events."""
     return sorted({one.started_block for one in phases if one.started_block})
 
 
@@ -62,7 +62,10 @@ def missing_since(
     definition: WorkflowDefinition,
     events: Sequence[LoggedEvent],
 ) -> BlockNumber | None:
-    """The earliest block after which an event is missing; None if none is. The first event must be known."""
+    """Return the earliest block from which an event is missing, or None if `events` is complete.
+
+    `events` must begin with the execution's start event.
+    """
     begun = events[0].block
     known = [one.event for one in events]
     assert isinstance(known[0], WorkflowExecutionStarted)
@@ -90,7 +93,10 @@ def _has_ended(
     definition: WorkflowDefinition,
     index: PhaseIndex,
 ) -> bool:
-    """Has the contract recorded the end? A passed deadline is visible only by the clock until somebody reports it."""
+    """Return True if the contract has recorded the end of the phase.
+
+    A phase past its deadline reads as timed out before any transaction records the timeout and emits an event.
+    """
     status = phases[index].status
     if status is not PhaseStatus.TIMED_OUT:
         return status in (PhaseStatus.COMPLETED, PhaseStatus.FAILED, PhaseStatus.SKIPPED)

@@ -1,8 +1,8 @@
-"""An operator's BLS key in an operator set, as EigenLayer's core has it, and the calls that replace it.
+"""Reads an operator's BLS key from EigenLayer's core contracts, and builds the calls that rotate it.
 
-EigenLayer replaces no key while its operator can be slashed there, and takes no key twice:
-
-    leave the set ─▶ wait for the deallocation delay ─▶ exchange the keys, join again ─▶ next operator table
+EigenLayer does not replace a key while its operator is slashable in the operator set, and never accepts a key twice.
+Rotation therefore has four steps: leave the set, wait for the deallocation delay, replace the key and rejoin, and wait
+for the next operator table.
 """
 
 from collections.abc import AsyncIterator, Sequence
@@ -32,26 +32,26 @@ from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, BlockNumber, O
 
 CORE, REGISTRAR = load_contract("LocalCore"), load_contract("WorkflowAVSRegistrar")
 BN254 = 2
-"""A set's curve."""
+"""The value of EigenLayer's `CurveType` for BN254."""
 LEFT = "OperatorRemovedFromOperatorSet"
 
 
 class KeyChangeStep(Enum):
-    """What comes next."""
+    """The next step in a key rotation."""
 
     LEAVE = auto()
     """Leave the operator set."""
     WAIT = auto()
-    """Wait until the operator can't be slashed there any longer."""
+    """Wait until the operator is no longer slashable in the operator set."""
     EXCHANGE = auto()
     """Register the new key in place of the former one, and join the set again."""
     JOINED = auto()
-    """Nothing more on EigenLayer: the next operator table has the new key."""
+    """The rotation is complete on EigenLayer. The next operator table will contain the new key."""
 
 
 @dataclass(frozen=True, slots=True)
 class OperatorKeyState:
-    """An operator in an operator set, as of one moment."""
+    """A snapshot of an operator's key and membership in an operator set."""
 
     key: G1Point | None
     """The registered key."""
@@ -59,7 +59,7 @@ class OperatorKeyState:
     is_slashable: bool
 
     def next_step(self, new: G1Point) -> KeyChangeStep:
-        """The next step to this key."""
+        """Return the next step for rotating to the key `new`."""
         if self.is_member and self.key is not None:
             return KeyChangeStep.JOINED if self.key == new else KeyChangeStep.LEAVE
         if self.is_member:
@@ -69,10 +69,10 @@ class OperatorKeyState:
 
 @dataclass(frozen=True, slots=True)
 class OperatorKeys:
-    """The keys of one operator in one operator set."""
+    """Reads and rotates one operator's key in one operator set."""
 
     chain: EvmChain
-    """EigenLayer's core."""
+    """A client for the chain with EigenLayer's core contracts."""
     registrar: Address
     manager: Address
     operator: Address
@@ -82,7 +82,7 @@ class OperatorKeys:
         return (await self.chain.view(CORE, contract, function, *arguments))[0]
 
     async def read(self) -> OperatorKeyState:
-        """The present state. Raises ConfigError for a set whose keys are not on BN254."""
+        """Return the operator's current key and membership. Raises ConfigError if the set does not use BN254 keys."""
         who = self.operator, self.operator_set
         if await self._ask(self.registrar, "getOperatorSetCurveType", self.operator_set) != BN254:
             raise ConfigError(Reason.INVALID_CONFIG, f"{self.operator_set} has no keys on BN254.")
@@ -94,15 +94,15 @@ class OperatorKeys:
         )
 
     async def was_registered(self, key: G1Point) -> bool:
-        """Was the key ever registered, by anybody for any set? Then it is never accepted again."""
+        """Return True if any operator has ever registered the key for any set. Such a key cannot be registered again."""
         return bool(await self._ask(self.registrar, "isKeyGloballyRegistered", keccak(key.to_bytes())))
 
     async def delay_blocks(self) -> int:
-        """The blocks for which the operator can be slashed after it has left the set."""
+        """Return the number of blocks for which an operator stays slashable after leaving a set."""
         return int(await self._ask(self.manager, "DEALLOCATION_DELAY"))
 
     async def free_after(self, newest: Block) -> BlockNumber:
-        """The last block in which an operator that has left can be slashed."""
+        """Return the last block in which the operator is slashable after having left the set."""
         delay = await self.delay_blocks()
         topics = CORE.topic(LEFT), bytes(12) + bytes(self.operator)
         left = BlockNumber(newest.number)
@@ -116,14 +116,14 @@ class OperatorKeys:
         return BlockNumber(left + delay)
 
     def leaving(self) -> CallContract:
-        """The call that leaves the set."""
+        """Build the call that deregisters the operator from the operator set."""
         which = self.operator, self.operator_set.avs, [self.operator_set.number]
         return CallContract(self.manager, CORE.call("deregisterFromOperatorSets", which))
 
     async def exchanging(
         self, state: OperatorKeyState, new: KeyRegistration, key: G1Point
     ) -> Sequence[CallContract]:
-        """The calls that bring the operator back with its new key."""
+        """Build the remaining calls that deregister the old key, register the new key and rejoin the operator set."""
         calls = []
         who = self.operator, self.operator_set
         if state.key not in (None, key):
@@ -137,7 +137,7 @@ class OperatorKeys:
         return calls
 
     async def _data(self) -> bytes:
-        """What the AVS's registrar was told of the operator: its socket, if it has one."""
+        """Return the registration data for the AVS registrar: the operator's existing socket, if it has one."""
         registrar = await self._ask(self.manager, "getAVSRegistrar", self.operator_set.avs)
         socket = ""
         if registrar != ZERO_ADDRESS:

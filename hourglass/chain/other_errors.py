@@ -1,4 +1,4 @@
-"""Names errors of contracts whose ABI is not part of this package: EigenLayer's, and those of the user's project."""
+"""Decodes errors of contracts whose ABI is not bundled: EigenLayer's contracts and those of the user's project."""
 
 import json
 from functools import cache
@@ -31,7 +31,7 @@ TimestampAtCreation() VerificationFailed() ZeroAddress() ZeroPubkey()
 
 
 def other_error(data: bytes) -> tuple[str, tuple[Any, ...]]:
-    """The error's name and fields; the name is empty if it is unknown."""
+    """Decode revert data into an error name and fields. The name is empty if the error is unknown."""
     for own in _of_project(Path.cwd()):
         name, fields = own.error(data)
         if name:
@@ -61,5 +61,5 @@ def _of_project(here: Path) -> tuple[Contract, ...]:
             errors = [one for one in json.loads(path.read_text("utf-8"))["abi"] if one["type"] == "error"]
             found += [Contract(errors, b"")] if errors else []
     except (ConfigError, OSError, ValueError, LookupError, TypeError):
-        pass  # The error is then shown by its bytes.
+        pass  # The caller then shows the raw revert data.
     return tuple(found)

@@ -1,11 +1,7 @@
-"""Follows a contract's events from now on, and at the same time reads past events, the newest first.
+"""Follows new events from the head while backfilling past events, latest first, in a single stream.
 
-    watch: from the head on ─────────┐
-                                     ├──▶ one stream
-    read_back: from there to the past┘
-
-So a start takes as long on an old chain as on a new one. Consumers of the events must work without the past until it
-is read.
+Startup time therefore does not depend on the length of the chain. Consumers must be able to work with an incomplete
+history until the backfill finishes.
 """
 
 import asyncio
@@ -28,40 +24,42 @@ from hourglass.workflow.validation import MAX_TIMEOUT_S
 
 
 class EventContract(Protocol):
-    """A contract beside the state machine: `Deliveries`, or a `TaskMailbox`. Both methods may raise ChainError."""
+    """Another contract whose events are followed, such as `Deliveries` or a `TaskMailbox`. Methods may raise
+    ChainError.
+    """
 
     async def events(self, first: BlockNumber, last: BlockNumber) -> tuple[Any, ...]:
-        """Its events in these blocks, both included, in order."""
+        """Return the contract's events from block `first` to block `last`, inclusive, in order."""
         ...
 
     async def events_of(self, block: Block) -> tuple[Any, ...]:
-        """Its events in exactly this block, by its hash."""
+        """Return the contract's events in the block with this exact hash."""
         ...
 
 
 @dataclass(frozen=True, slots=True)
 class AllEvents:
-    """A `watcher.Followed`. The chain's client reads the events of all contracts in one request."""
+    """Merges the events of the state machine and other contracts for a watcher. Implements `watcher.Followed`."""
 
     chain: Chain
     others: tuple[EventContract, ...] = ()
     new_block: Callable[[Block], None] = lambda _: None
-    """Is told of each block near the head, before its events are."""
+    """Called with each block near the head, before the block's events are read."""
 
     async def head(self) -> Block:
-        """The newest block."""
+        """Return the head block."""
         return await self.chain.head()
 
     async def block(self, number: BlockNumber) -> Block | None:
-        """A block by its number."""
+        """Return the block with this number, or None if the endpoint does not have it."""
         return await self.chain.block(number)
 
     async def events(self, first: BlockNumber, last: BlockNumber) -> tuple[Any, ...]:
-        """Everything that happened in these blocks."""
+        """Return the events of all followed contracts in a block range, in chain order."""
         return _in_order(await all_of([one.events(first, last) for one in (self.chain, *self.others)]))
 
     async def events_of(self, block: Block) -> tuple[Any, ...]:
-        """Everything that happened in exactly this block."""
+        """Return the events of all followed contracts in one block, in chain order."""
         self.new_block(block)
         return _in_order(await all_of([one.events_of(block) for one in (self.chain, *self.others)]))
 
@@ -76,42 +74,43 @@ def _in_order(found: list[tuple[Any, ...]]) -> tuple[Any, ...]:
 
 
 FIRST_BLOCKS = 2
-"""Following starts this many blocks before the newest: they give the block time, and cover a usual reorg."""
+"""Number of blocks before the head at which following starts. They provide the block time and cover a typical reorg."""
 OLD_PAUSE_S = 2.0
-"""Pause between requests for blocks too old to matter for open work: nothing waits for them, and endpoints limit
-requests."""
+"""Delay between backfill requests for blocks too old to affect open work. These are not urgent, and endpoints have rate
+limits.
+"""
 MISSING_PAUSE_S = 3_600.0
-"""The same pause for blocks that the endpoint has discarded."""
+"""Maximum backoff between requests for blocks that the endpoint has pruned."""
 
 log = Logger()
 
 
 @dataclass(frozen=True, slots=True)
 class Earlier(Generic[E]):
-    """Events from block `first` up to those reported before."""
+    """A batch of backfilled events, from block `first` up to the previous batch."""
 
     first: BlockNumber
     events: tuple[E, ...]
     is_old: bool = False
-    """Nothing that happened before them can still be open."""
+    """True if nothing that started before this batch can still be open."""
     is_last: bool = False
-    """There are no earlier ones."""
+    """True if this is the final batch of the backfill."""
 
 
 @dataclass(slots=True)
 class Horizon:
-    """Decides by block times how far back to read. It requests few blocks: each one's time determines the next."""
+    """Finds how far back open work can have started, from the timestamps of a few sampled blocks."""
 
     newest: Block
     look_at: BlockNumber
     """The next block to check."""
 
     def is_reached(self, block: Block) -> bool:
-        """Is this block old enough?"""
+        """Return True if the block is older than the longest phase timeout. Otherwise choose the next block to check."""
         age, depth = self.newest.timestamp - block.timestamp, self.newest.number - block.number
         if age >= MAX_TIMEOUT_S:
             return True
-        # At most twice as deep: block times may have been longer in the past.
+        # Search at most twice as deep per step, because block times may have been longer in the past.
         left = depth * (MAX_TIMEOUT_S - age) // max(1, age)
         self.look_at = BlockNumber(max(0, block.number - max(1, min(depth, left))))
         return False
@@ -125,10 +124,11 @@ async def watch_from_now(
     confirmations: int = 0,
     heads: Heads | None = None,
 ) -> AsyncGenerator[E | Reorged | HeadAdvanced | Earlier[E], None]:
-    """Events from block `first` on, as from `watch`, and after the first HeadAdvanced past events back to `earliest`.
+    """Yield events from block `first` onward like `watch`, and backfill to `earliest` after the first HeadAdvanced.
 
-    `first` should be FIRST_BLOCKS before the newest that counts. Events too old for open work are read slowly. Raises
-    RewindError if a reorg replaces blocks from before the start; the caller must then start again.
+    `first` should be FIRST_BLOCKS before the latest confirmed block. Events too old to affect open work are read
+    slowly. Raises RewindError if a reorg may have replaced blocks before `first`, in which case the caller must
+    restart.
     """
     async with aclosing(watch(chain, first, poll_interval_s, confirmations, heads)) as ahead:
         async for one in ahead:
@@ -149,7 +149,7 @@ async def read_back(
     last: BlockNumber,
     poll_interval_s: float,
 ) -> AsyncGenerator[Earlier[E], None]:
-    """Past events in these blocks, the newest first. Never raises for a failing endpoint."""
+    """Yield past events in batches, from block `last` back to block `first`. Endpoint errors are retried indefinitely."""
     size, pause, is_old = RangeSize(), poll_interval_s, False
     horizon: Horizon | None = None
     while first <= last:
@@ -187,14 +187,17 @@ async def read_back(
 async def _block(chain: Followed[E], number: BlockNumber) -> Block:
     block = await chain.block(number)
     if block is None:
-        raise ChainError(Reason.CHAIN_UNREACHABLE, f"It has events of block {number}, but not the block.")
+        raise ChainError(
+            Reason.CHAIN_UNREACHABLE,
+            f"The endpoint returned events for block {number}, but not the block itself.",
+        )
     return block
 
 
 async def _merged(
     ahead: AsyncGenerator[E | Reorged | HeadAdvanced, None], behind: AsyncGenerator[Earlier[E], None]
 ) -> AsyncGenerator[E | Reorged | HeadAdvanced | Earlier[E], None]:
-    """Events of both sources as they arrive, until the past is read."""
+    """Interleave the live stream with the backfill, then continue with the live stream alone."""
     following = asyncio.ensure_future(anext(ahead))
     reading = asyncio.ensure_future(anext(behind, None))
     try:

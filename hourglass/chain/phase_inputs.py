@@ -1,4 +1,4 @@
-"""Builds a phase attempt from the contract's views, without its execution's events."""
+"""Reconstructs a phase attempt and its inputs from contract state, without replaying the execution's events."""
 
 from hourglass.chain.port import Chain, ExecutionView, PhaseView
 from hourglass.chain.results import result_of
@@ -11,7 +11,7 @@ from hourglass.workflow.identifiers import ExecutionId, PhaseIndex
 
 
 def open_attempt(execution_id: ExecutionId, index: PhaseIndex, view: PhaseView) -> PhaseStarted | None:
-    """The event with which the attempt opened; None if the attempt is over."""
+    """Reconstruct the `PhaseStarted` event of the current attempt. Returns None if the attempt is not open."""
     if view.execution_status is not ExecutionStatus.RUNNING or view.status not in OPEN:
         return None
     return PhaseStarted(
@@ -29,7 +29,7 @@ def open_attempt(execution_id: ExecutionId, index: PhaseIndex, view: PhaseView) 
 async def dependency_results(
     chain: Chain, execution: ExecutionView, definition: WorkflowDefinition, index: PhaseIndex
 ) -> tuple[tuple[PhaseIndex, bytes | None], ...]:
-    """Results that the phase depends on, as from `Execution.results`. Raises ChainError."""
+    """Return the results of the phase's dependencies, in the form of `Execution.results`. Raises ChainError."""
     return tuple(
         [
             (one, await _result(chain, execution.execution_id, definition, one))
@@ -41,7 +41,7 @@ async def dependency_results(
 async def _result(
     chain: Chain, execution_id: ExecutionId, definition: WorkflowDefinition, index: PhaseIndex
 ) -> bytes | None:
-    """The phase's result, or its fallback's; None if it ended without one."""
+    """Return the result of the phase or of its fallback phase, or None if there is no result."""
     while True:
         view = await chain.phase(execution_id, index)
         if view is None:
@@ -55,6 +55,6 @@ async def _result(
         return None
     found = await result_of(chain, execution_id, index, view)
     if found is None:
-        detail = f"It does not have the event with the result of phase {index}."
+        detail = f"The endpoint does not have the event with the result of phase {index}."
         raise ChainError(Reason.ENDPOINT_REFUSED, detail)
     return found

@@ -1,8 +1,9 @@
-"""Decides when to poll a chain that makes blocks in fixed slots, as Ethereum does. Pure; times are the event loop's.
+"""Schedules polls for a chain that produces blocks in fixed slots, such as Ethereum. Times are event loop times.
 
-No block can appear between two slots, so the first poll of a slot waits until its block is likely. The delay from a
-block's timestamp to its appearance is learned, which also absorbs any difference between the clocks: it shrinks, ever
-faster, while first polls find their block, and grows when one does not. Further polls follow at the usual interval.
+No block can appear between two slots, so the first poll of a slot is delayed until the block is likely to exist. The
+delay between a block's timestamp and its arrival is learned, which also absorbs clock skew. The delay shrinks at an
+increasing rate while first polls find their block, and grows when a first poll misses. Later polls in the same slot use
+the regular interval.
 """
 
 from collections import deque
@@ -11,22 +12,22 @@ from dataclasses import dataclass, field
 from hourglass.chain.port import Block
 
 MIN_INTERVAL_S = 1.0
-"""A shorter poll interval is a choice of latency over requests, and usual on chains that mine on demand."""
+"""Polls are never skipped below this interval, which indicates a preference for low latency or on-demand mining."""
 MIN_POLLS_PER_SLOT = 4
 MAX_SLOT_S = 15
-"""Longer gaps are not slots, but a chain that mines on demand and is used at regular times."""
+"""The longest gap that counts as a slot. Longer regular gaps indicate an on-demand chain that is used periodically."""
 MIN_STREAK, MAX_STREAK = 2, 64
-"""Equal gaps between blocks before polls are skipped. Doubles whenever a block comes before its slot."""
+"""Bounds on the number of equal block gaps required before polls are skipped. It doubles when a block arrives early."""
 EARLIER_S, LATER_S = 0.03, 0.3
-"""Corrections after a hit, doubled for each further one in a row, and after a miss."""
+"""Adjustments to the delay: subtracted after a hit (doubled for each consecutive hit), and added after a miss."""
 SIGHTINGS = 256
 MAX_ADDED_S = 0.2
-"""A first poll is at most this much later in its slot than the earliest of the last SIGHTINGS blocks was found."""
+"""Maximum amount by which the delay may exceed the shortest recently observed delay."""
 
 
 @dataclass(slots=True)
 class PollSchedule:
-    """The polls of one follower."""
+    """The poll timing of one watcher."""
 
     interval_s: float
     _head: Block | None = None
@@ -34,9 +35,9 @@ class PollSchedule:
     _streak: int = 0
     _required: int = MIN_STREAK
     _sightings: deque[float] = field(default_factory=lambda: deque(maxlen=SIGHTINGS))
-    """For recent blocks, the time of the poll that found each, minus its timestamp."""
+    """For each recent block, the time of the poll that found it minus the block's timestamp."""
     _delay_s: float | None = None
-    """From a slot's timestamp to its first poll; None while no polls are skipped."""
+    """The delay from a slot's timestamp to its first poll, or None while polls are not being skipped."""
     _earlier_s: float = EARLIER_S
     _has_missed: bool = False
 
@@ -51,7 +52,7 @@ class PollSchedule:
             self._count_gap(head.timestamp - previous.timestamp)
             self._sightings.append(polled_at - head.timestamp)
         else:
-            # A reorg, an outage or another endpoint: the learned delay may no longer hold.
+            # After a reorg, an outage or an endpoint switch, the learned delay may no longer apply.
             self._streak = 0
             self._sightings.clear()
         self._delay_s = self._next_delay_s() if self._is_steady else None
@@ -96,5 +97,5 @@ class PollSchedule:
         else:
             delay_s = self._sightings[-1] - self._earlier_s
             self._earlier_s = min(2 * self._earlier_s, self._slot_s / 2)
-        # The cap keeps a spell of late blocks from delaying the punctual ones after it.
+        # The cap prevents a run of late blocks from delaying polls for the punctual blocks that follow.
         return min(delay_s, earliest + MAX_ADDED_S)

@@ -1,8 +1,8 @@
-"""The chain as the rest of the system sees it.
+"""The `Chain` interface through which the rest of the system accesses a blockchain, and its value types.
 
-What is *not* promised: that the head only grows (a reorg replaces blocks), that two reads see the same block
-(each answer says as of when it holds), that a sent transaction is ever mined, or that an endpoint tells the
-truth. Errors are `ChainError` with a reason; a contract's refusal is `RevertedError` with its custom error.
+The interface does not guarantee that the head only advances (reorgs replace blocks), that two reads see the same block
+(views include the time at which they were read), that a sent transaction is mined, or that an endpoint is honest.
+Failures raise `ChainError` with a reason code, and contract reverts raise `RevertedError` with the custom error.
 """
 
 from collections.abc import Collection, Sequence
@@ -41,22 +41,22 @@ if TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True)
 class Block:
-    """The fields of a block's header that are used here."""
+    """The subset of a block header that this package uses."""
 
     number: BlockNumber
     hash: bytes
     parent_hash: bytes
     timestamp: ChainTime
     log_bloom: int = field(default=0, compare=False, repr=False)
-    """The filter of the block's events; 0 if it is not known."""
+    """The block's logs Bloom filter, or 0 if it is unknown."""
 
 
 @dataclass(frozen=True, slots=True)
 class PhaseView:
-    """A phase as the contract holds it, with everything that an agent needs to judge a request, read in one call."""
+    """A phase's on-chain state, read in one call. It contains everything that an agent needs to validate a request."""
 
     as_of: ChainTime
-    """Timestamp of the block that answered."""
+    """Timestamp of the block at which the state was read."""
     execution_status: ExecutionStatus
     workflow_id: WorkflowId
     definition_hash: bytes
@@ -69,17 +69,18 @@ class PhaseView:
     started_at: ChainTime
     deadline: ChainTime
     block: BlockNumber
-    """The block that answered."""
+    """Number of the block at which the state was read."""
     started_block: BlockNumber
     """The block in which the attempt started."""
     inputs_hash: InputsHash
     result: bytes
-    """Empty until COMPLETED, and where only the hash is stored: beyond MAX_STORED_RESULT_BYTES, or beyond 32 bytes
-    in a phase that `StoreHashesOnly` named."""
+    """The phase's result. Empty until the phase is COMPLETED, and if only the hash is stored: for results longer than
+    MAX_STORED_RESULT_BYTES, or longer than 32 bytes in a phase selected with `StoreHashesOnly`.
+    """
     result_hash: bytes
     """keccak256 of the result; zero until COMPLETED."""
     aggregators: tuple[Address, ...]
-    """The aggregators that may propose, in their order of submission, as the contract lists them."""
+    """The aggregators that may propose results, in their order of submission as listed by the contract."""
 
 
 NO_TRANSACTION = TxHash(bytes(WORD_BYTES))
@@ -87,7 +88,7 @@ NO_TRANSACTION = TxHash(bytes(WORD_BYTES))
 
 @dataclass(frozen=True, slots=True)
 class ChainLog:
-    """One event of any contract."""
+    """An undecoded event log of any contract."""
 
     block: BlockNumber
     emitter: Address
@@ -95,12 +96,12 @@ class ChainLog:
     data: bytes
     tx_hash: TxHash = field(default=NO_TRANSACTION, compare=False)
     log_index: int = field(default=0, compare=False)
-    """Its index among the events of its block, from 0."""
+    """The zero-based index of the log within its block."""
 
 
 @dataclass(frozen=True, slots=True)
 class ExecutionView:
-    """One execution as the contract holds it."""
+    """An execution's on-chain state."""
 
     as_of: ChainTime
     execution_id: ExecutionId
@@ -109,90 +110,90 @@ class ExecutionView:
     status: ExecutionStatus
     started_at: ChainTime
     deadline: ChainTime | None
-    """The last second at which any phase takes a result; None: no overall deadline."""
+    """The last timestamp at which any phase accepts a result, or None if the execution has no overall deadline."""
     payload: bytes
     phase_count: int
     resolved: frozenset[PhaseIndex]
-    """Phases that have ended, so that nothing waits for them."""
+    """The phases that have ended and no longer block other phases."""
 
 
 class Chain(Protocol):
-    """One state machine on one chain. Every method may raise ChainError; each has its own time limit."""
+    """Access to one state machine on one chain. Every method has a timeout and may raise ChainError."""
 
     @property
     def chain_id(self) -> ChainId:
-        """The chain's own id, compared with the configuration at the start."""
+        """The chain ID, which is checked against the configuration at startup."""
         ...
 
     @property
     def state_machine(self) -> Address:
-        """The contract's address."""
+        """The address of the state machine contract."""
         ...
 
     @property
     def heads(self) -> "Heads | None":
-        """Announcements of new blocks; None: poll instead."""
+        """The source of new-block notifications, or None if callers must poll."""
         ...
 
     def beside(self, state_machine: Address) -> "Chain":
-        """A reader for another state machine on the same chain."""
+        """Return a reader for another state machine on the same chain."""
         ...
 
     async def head(self) -> Block:
-        """The endpoint's newest block."""
+        """Return the endpoint's head block."""
         ...
 
     async def block(self, number: BlockNumber) -> Block | None:
-        """None if the chain does not have the block (yet, or any more)."""
+        """Return the block with this number, or None if it does not exist yet or is no longer available."""
         ...
 
     async def finalized(self) -> BlockNumber:
-        """The number of the latest finalized block. Raises ChainError if the endpoint does not know that tag."""
+        """Return the number of the latest finalized block. Raises ChainError if the endpoint does not support that tag."""
         ...
 
     async def start_block(self) -> BlockNumber:
-        """The block in which the state machine was initialised, which precedes all its events."""
+        """Return the block in which the state machine was initialized. The contract has no earlier events."""
         ...
 
     async def events(self, first: BlockNumber, last: BlockNumber) -> tuple[LoggedEvent, ...]:
-        """The state machine's events in these blocks, both included, in order."""
+        """Return the state machine's events from block `first` to block `last`, inclusive, in order."""
         ...
 
     async def events_about(
         self, execution_id: ExecutionId, first: BlockNumber, last: BlockNumber
     ) -> tuple[LoggedEvent, ...]:
-        """The events about one execution."""
+        """Return the events of one execution in a block range."""
         ...
 
     async def events_of(self, block: Block) -> tuple[LoggedEvent, ...]:
-        """The state machine's events in exactly this block, by its hash, in order.
+        """Return the state machine's events in the block with this exact hash, in order.
 
-        Raises ChainError if the endpoint does not have this block (any more, or yet). `events` returns nothing for a
-        block that an endpoint has not seen, and would silently skip events near the head.
+        Raises ChainError if the endpoint does not have the block. Prefer this method near the head, where `events`
+        would silently return nothing for a block that the endpoint has not seen.
         """
         ...
 
     async def workflow(self, workflow_id: WorkflowId) -> RegisteredWorkflow | None:
-        """A registered workflow with its phases; None for an unknown id."""
+        """Return a registered workflow with its phases, or None if the ID is unknown."""
         ...
 
     async def latest_workflow(self, creator: Address, name: str) -> RegisteredWorkflow | None:
-        """The newest version that this creator registered under this name."""
+        """Return the latest workflow version that this creator registered under this name, or None."""
         ...
 
     async def hash_only_phases(self, workflow_id: WorkflowId) -> frozenset[PhaseIndex] | None:
-        """The phases that `StoreHashesOnly` named; empty for an unknown workflow.
+        """Return the phases selected with `StoreHashesOnly`, or an empty set for an unknown workflow.
 
-        None if the state machine is of an older release without this function.
+        Returns None if the state machine is too old to support hash-only storage.
         """
         ...
 
     async def execution(self, execution_id: ExecutionId) -> ExecutionView | None:
-        """None for an unknown id."""
+        """Return an execution's state, or None if the ID is unknown."""
         ...
 
     async def phase(self, execution_id: ExecutionId, phase_index: PhaseIndex) -> PhaseView | None:
-        """Read in one call; None for an unknown execution or phase."""
+        """Return a phase's state, read in one call, or None if the execution or phase is unknown."""
         ...
 
     async def phases_after(
@@ -202,129 +203,134 @@ class Chain(Protocol):
         indices: Sequence[PhaseIndex],
         before: Sequence[PhaseIndex] = (),
     ) -> tuple[PhaseView, ...] | None:
-        """These phases as they would stand if the results were submitted now, in this order.
+        """Simulate submitting the `certified` results in order, and return the resulting state of the phases `indices`.
 
-        The phases in `before` come first in the answer, as they stand in the same block before the submissions.
+        The returned tuple starts with the phases in `before`, as they are in the same block before the submissions.
+        Submissions that revert have no effect.
 
-        What the contract would refuse changes nothing. None if the state machine takes no phase ahead of its start, or
-        the endpoint can't simulate (eth_simulateV1). Raises ChainError(UNKNOWN_EXECUTION).
+        Returns None if the state machine does not support speculative execution, or the endpoint does not support
+        `eth_simulateV1`. Raises ChainError(UNKNOWN_EXECUTION) if the execution is unknown.
         """
         ...
 
     async def logs_matching(
         self, emitter: Address, topics: tuple[bytes | None, ...], first: BlockNumber, last: BlockNumber
     ) -> tuple[ChainLog, ...]:
-        """Any contract's events in these blocks, both included, in order; a None topic matches any. For CHAIN_EVENT
-        conditions."""
+        """Return a contract's logs in an inclusive block range, in order. A topic of None matches any value."""
         ...
 
     async def logs_of(self, tx_hash: TxHash) -> tuple[ChainLog, ...]:
-        """All events of a mined transaction, in order; empty for any other."""
+        """Return all logs of a mined transaction in order, or an empty tuple if it is not mined."""
         ...
 
     async def call_latest(self, to: Address, data: bytes) -> bytes:
-        """Like `call_at`, at the latest block. With `chain.quorum`, no single endpoint chooses that block."""
+        """Call a contract at the latest block, like `call_at`. With `chain.quorum`, no single endpoint chooses the
+        block.
+        """
         ...
 
     async def call_at(self, to: Address, data: bytes, block: Block) -> bytes:
-        """Any contract's answer as of exactly this block; empty if there is no contract.
+        """Call a contract at exactly this block and return its return data, which is empty if there is no contract.
 
-        Raises RevertedError if it refuses, with the same text for every endpoint. Raises ChainError also if the
-        endpoint lacks the block, or has discarded its state.
+        Raises RevertedError, with the same text for every endpoint, if the call reverts. Raises ChainError if the
+        endpoint lacks the block or has pruned its state.
         """
         ...
 
     async def accepts_approval(
         self, digest: Digest, account: Address, signature: bytes, block: Block | None = None
     ) -> bool:
-        """Return True if `TriggerConditions` counts this contract account's approval (ERC-1271) as of this block, by
-        default the latest. Always False with contracts before 0.6.0. Raises ChainError as `call_at`."""
+        """Return True if `TriggerConditions` accepts this contract account's ERC-1271 signature.
+
+        The check runs at `block`, by default the latest. It always returns False with contracts older than 0.6.0, and
+        raises the same errors as `call_at`.
+        """
         ...
 
     async def schedule_since(self, account: Address, block: Block) -> BlockNumber | None:
-        """The block from which on this schedule counts events, as of exactly this block.
+        """Return the first block whose events the schedule accepts, according to the state at `block`.
 
-        None if the account is not a schedule for events. Raises ChainError as `call_at`.
+        Returns None if the account is not an event schedule. Raises the same errors as `call_at`.
         """
         ...
 
     async def balance_at(self, account: Address, block: Block) -> int:
-        """The account's ether as of exactly this block, in wei. Raises ChainError as `call_at`."""
+        """Return the account's balance in wei at exactly this block. Raises the same errors as `call_at`."""
         ...
 
     async def aggregators(self) -> tuple[Address, ...]:
-        """The aggregators that may propose, in their base order of submission, as the contract lists them."""
+        """Return the aggregators that may propose results, in the contract's base order of submission."""
         ...
 
     async def operator_table(
         self, operator_set: OperatorSetId, reference_timestamp: ReferenceTimestamp
     ) -> "AnyTable":
-        """The table, checked against the root that the verifier holds. Raises ChainError(TABLE_*)."""
+        """Return an operator table, verified against the certificate verifier. Raises ChainError(TABLE_*)."""
         ...
 
     async def stored_non_signers(
         self, operator_set: OperatorSetId, timestamp: ReferenceTimestamp, indices: Collection[int]
     ) -> frozenset[int]:
-        """Those of these operators whom the BN254 verifier has stored under this table.
+        """Return the operator indices in `indices` that the BN254 verifier has cached as non-signers for this table.
 
-        No certificate has to prove them again.
+        Certificates do not need Merkle proofs for cached operators.
         """
         ...
 
     async def check_id(self) -> None:
-        """Raises ChainError(WRONG_CHAIN) if the endpoint serves another chain by now."""
+        """Raise ChainError(WRONG_CHAIN) if the endpoint no longer serves the configured chain."""
         ...
 
     def clock(self) -> float:
-        """This machine's clock, in seconds since 1970. A chain in memory has a time of its own."""
+        """Return the local time as a Unix timestamp. The in-memory fake returns its simulated time."""
         ...
 
     async def check_lag(self, newest: Block, now: float) -> None:
-        """Raises ChainError(ENDPOINT_LAGS) if this block, its newest, should not be its newest any more. `now`: in
-        seconds since 1970."""
+        """Raise ChainError(ENDPOINT_LAGS) if the endpoint's head block `newest` is too old at the Unix time `now`."""
         ...
 
     async def balance(self, account: Address) -> int:
-        """The account's ether, in wei."""
+        """Return the account's balance in wei."""
         ...
 
     async def next_nonce(self, address: Address) -> int:
-        """The nonce after this account's last transaction in the pending state."""
+        """Return the account's next nonce, counting pending transactions."""
         ...
 
     async def mined_nonce(self, address: Address) -> int:
-        """The nonce after this account's last mined transaction."""
+        """Return the account's next nonce, counting only mined transactions."""
         ...
 
     async def fees(self) -> "FeeQuote":
-        """Fees of the next block."""
+        """Return the base fee and priority fee for the next block."""
         ...
 
     async def new_slot_gas(self) -> int:
-        """Gas for storing a word in a new slot; the usual price if the endpoint does not report it."""
+        """Return the gas cost of writing a new storage slot, or the standard cost if the endpoint cannot report it."""
         ...
 
     async def estimate_gas(self, call: "Call", sender: Address, after_pool: bool = False) -> int:
-        """Gas that the call needs now, or after the endpoint's pending transactions.
+        """Estimate the gas for a call at the latest block, or after pending transactions if `after_pool` is set.
 
-        Raises RevertedError if the contract would refuse it.
+        Raises RevertedError if the call would revert.
         """
         ...
 
     async def batch(self, calls: "Sequence[SubmitPhaseResult]", sender: Address) -> "Batch | None":
-        """Those calls that would succeed in one transaction, after the pending ones if any is contested.
+        """Build a batch from the calls that would succeed together in one transaction.
 
-        None if fewer than two would, or if the state machine or the endpoint does not support it.
+        If any call is contested, the calls are simulated after pending transactions. Returns None if fewer than two
+        calls would succeed, or if the state machine or the endpoint does not support batching.
         """
         ...
 
     async def send(self, call: "Call", plan: "TransactionPlan", account: "SigningAccount") -> TxHash:
-        """Sign and submit one transaction. It may still never be mined.
+        """Sign and broadcast one transaction, and return its hash. The transaction may never be mined.
 
-        A remote signer's SignerError is raised as ChainError with its reason; then nothing was sent.
+        If a remote signer fails, nothing is sent and a ChainError with the signer's reason code is raised.
         """
         ...
 
     async def receipt(self, tx_hash: TxHash) -> "Receipt | None":
-        """None until it is mined, which may never happen."""
+        """Return a transaction's receipt, or None if the transaction is not mined."""
         ...

@@ -1,8 +1,8 @@
-"""The minimum stake and maximum table age of contracts that verify certificates, as in `Quorum.sol`. Pure."""
+"""Minimum stake and maximum operator table age for contracts that verify certificates. Mirrors `Quorum.sol`."""
 
 DAY_S = 86_400
 MAX_TABLE_AGE_S = 13 * DAY_S
-"""The longest age that contracts permit: stake stays slashable for 14 days after an operator leaves."""
+"""The maximum operator table age that contracts permit. Stake stays slashable for 14 days after an operator leaves."""
 DEFAULT_TABLE_AGE_S = 10 * DAY_S
 """Mainnet tables are published weekly, so this leaves three days for a late table."""
 

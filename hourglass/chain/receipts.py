@@ -1,4 +1,4 @@
-"""Converts an endpoint's receipts of transactions to this project's. Pure."""
+"""Decodes JSON-RPC transaction receipts into `Receipt` values."""
 
 from typing import Any
 
@@ -11,7 +11,7 @@ from hourglass.workflow.identifiers import Address, BlockNumber, TxHash
 
 
 def receipt_of(machine: Contract, address: Address, found: dict[str, Any]) -> Receipt:
-    """From eth_getTransactionReceipt. Reads only the state machine's logs: other contracts may log anything."""
+    """Decode an `eth_getTransactionReceipt` result. Logs from contracts other than the state machine are ignored."""
     ours = [log for log in found["logs"] if Address.parse(log["address"]) == address]
     reverted = "0x" + machine.topic("BatchedCallReverted").hex()
     return Receipt(
@@ -27,7 +27,7 @@ def receipt_of(machine: Contract, address: Address, found: dict[str, Any]) -> Re
 
 
 def rollup_fee(found: dict[str, Any]) -> int:
-    """Return what a rollup charged beside gas, in wei. Raises TypeError or ValueError for malformed fields."""
+    """Return the rollup fees charged in addition to gas, in wei. Raises TypeError or ValueError for malformed fields."""
     return _quantity(found, "l1Fee") + _operator_fee(found)
 
 
@@ -54,5 +54,7 @@ def _reverted_call(machine: Contract, log: dict[str, Any]) -> RevertedCall:
     index, data = told["index"], told["reason"]
     name, fields = machine.error(data)
     if not name:
-        return RevertedCall(index, Reason.TRANSACTION_REVERTED, "unknown", "It may have run out of gas.")
+        return RevertedCall(
+            index, Reason.TRANSACTION_REVERTED, "unknown", "The call may have run out of gas."
+        )
     return RevertedCall(index, reason_of(name, fields), name, in_words(name, fields))

@@ -1,6 +1,6 @@
-"""Registers workflows. How results are stored takes a second call, after the definition's.
+"""Registers workflows. Selecting hash-only result storage takes a second transaction after the registration.
 
-A process may end between the two calls. `match_storage` compares with the chain and sends the missing call.
+If the process stops between the two transactions, `match_storage` detects the difference and sends the second one.
 """
 
 from dataclasses import dataclass
@@ -15,12 +15,12 @@ from hourglass.workflow.events import WorkflowRegistered
 from hourglass.workflow.identifiers import WORD_BYTES, Address, WorkflowId
 
 NO_WORKFLOW = WorkflowId(bytes(WORD_BYTES))
-"""An id to call a function with, to learn whether the state machine has it."""
+"""A placeholder workflow ID, used to probe whether the state machine has a function."""
 
 
 @dataclass(frozen=True, slots=True)
 class RegisteredVersion:
-    """A workflow's new version, and the gas used."""
+    """The registration event of a new workflow version, and the gas that registering used."""
 
     event: WorkflowRegistered
     gas_used: int
@@ -32,9 +32,9 @@ async def register(
     triggers: tuple[Address, ...] = (),
     value_wei: int = 0,
 ) -> RegisteredVersion:
-    """Register a definition as the next version of its name, with the phases that store only hashes.
+    """Register a definition as the next version of its name, and select its hash-only phases.
 
-    Raises ConfigError as `require_hash_storage` before anything is sent, and ChainError as `send`.
+    Raises ConfigError before sending anything if `require_hash_storage` fails, and ChainError if a transaction fails.
     """
     await require_hash_storage(sender.chain, definition)
     if definition.hash_only_phases and await sender.chain.hash_only_phases(NO_WORKFLOW) is None:
@@ -57,9 +57,10 @@ async def register(
 async def match_storage(
     sender: TransactionSender, workflow_id: WorkflowId, definition: WorkflowDefinition
 ) -> int | None:
-    """Make a registered workflow store results as this definition says; returns the gas used, 0 if nothing changed.
+    """Update a registered workflow's hash-only phases to match the definition. Return the gas used, or 0 if unchanged.
 
-    None if it stores them differently and has run: then only a new version can change that. Raises ChainError.
+    Returns None if the phases differ but the workflow has already run, in which case a new version is needed. Raises
+    ChainError if the transaction fails.
     """
     known = await sender.chain.hash_only_phases(workflow_id)
     if known is None or known == definition.hash_only_phases:
@@ -80,5 +81,8 @@ async def require_hash_storage(chain: Chain, definition: WorkflowDefinition) -> 
     """
     names = [phase.name for phase in definition.phases if phase.hash_only and phase.consumer is None]
     if names and await chain.hash_only_phases(NO_WORKFLOW) is None:
-        detail = f'It cannot store results as hashes, which phase {names[0]!r} with `stored="hash"` needs.'
+        detail = (
+            f'The state machine cannot store results as hashes, which phase {names[0]!r} with `stored="hash"` '
+            "needs."
+        )
         raise ConfigError(Reason.CONTRACT_OUTDATED, detail)

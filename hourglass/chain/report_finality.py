@@ -10,7 +10,7 @@ from hourglass.workflow.identifiers import BlockNumber, ExecutionId, PhaseIndex
 
 
 async def last_final_block(chain: Chain, confirmations: int, head: BlockNumber) -> BlockNumber:
-    """Return the highest block that has a consumer's `confirmations`; negative if there is none.
+    """Return the highest block with the confirmations that a consumer requires, or a negative number if there is none.
 
     Raises:
         ChainError: If the `finalized` block is needed and cannot be read.
@@ -38,7 +38,7 @@ async def completed_by(
         partial(chain.events_about, execution_id),
         view.started_block,
         last,
-        # A phase that started under a release without start blocks has 0 there.
+        # `started_block` is 0 for phases that started under an older contract version.
         newest_first=not view.started_block,
         size=wide_ranges(),
     )

@@ -13,10 +13,10 @@ from hourglass.workflow.starting_event import COMPLETED, LOGGED_TOPICS, origin_t
 async def result_of(
     chain: Chain, execution_id: ExecutionId, index: PhaseIndex, view: PhaseView
 ) -> bytes | None:
-    """A completed phase's result. None if it is long and the endpoint has discarded the event with its bytes."""
+    """Return a completed phase's result, or None if only its hash is stored and the endpoint lacks the event."""
     if keccak(view.result) == view.result_hash:
         return view.result
-    # The contract does not store long results: only the event has their bytes.
+    # The contract stores only the hash of a long result, so read the bytes from the event.
     async for _, events in in_ranges(chain.events, view.started_block, view.block):
         for event in (one.event for one in events):
             if (
@@ -29,8 +29,10 @@ async def result_of(
 
 
 async def with_origin(chain: Chain, log: ChainLog) -> ChainLog:
-    """The log with topics for the result's workflow and phase. Unchanged if it is another event, or its state
-    machine does not know the execution (yet). Raises ChainError."""
+    """Append topics that identify the workflow and phase to a `PhaseCompleted` log. Raises ChainError.
+
+    Other logs are returned unchanged, as are logs whose execution the emitting state machine does not know.
+    """
     if log.topics[:1] != (COMPLETED,) or len(log.topics) != LOGGED_TOPICS:
         return log
     machine = chain.beside(log.emitter)

@@ -1,4 +1,4 @@
-"""Checks others' signatures, with eth-account. The only import of that library."""
+"""Verifies transactions signed by external signers, using eth-account."""
 
 from typing import Any
 
@@ -16,7 +16,7 @@ __all__ = ["EthAccount", "fields_of", "sender_of"]
 
 
 def fields_of(transaction: Transaction) -> dict[str, Any]:
-    """The transaction's fields by their JSON-RPC names, with an empty access list."""
+    """Return the transaction's fields under their JSON-RPC names, with an empty access list."""
     plan = transaction.plan
     return {
         "type": 2,
@@ -33,21 +33,22 @@ def fields_of(transaction: Transaction) -> dict[str, Any]:
 
 
 def sender_of(raw: bytes, transaction: Transaction) -> Address:
-    """The signer of a raw transaction. Raises ValueError unless it matches `transaction`, naming the fields that
-    differ."""
+    """Recover the signer of a raw transaction. Raises ValueError, naming the fields, if it differs from `transaction`."""
     try:
         found = TypedTransaction.from_bytes(HexBytes(raw)).as_dict()
         signed = TypedTransaction.from_dict(
             fields_of(transaction) | {name: found[name] for name in ("v", "r", "s")}
         )
-    except Exception as error:  # eth-account and rlp have no common error of their own
-        raise ValueError("it is not a typed transaction") from error
+    except Exception as error:  # eth-account and rlp share no common exception type
+        raise ValueError("the signed data is not a typed transaction") from error
     if signed.encode() != raw:
         wanted = TypedTransaction.from_dict(fields_of(transaction)).as_dict()
         differ = sorted(name for name, value in wanted.items() if found.get(name) != value)
-        raise ValueError(f"it is another transaction: {', '.join(differ) or 'its encoding'} differs")
+        raise ValueError(
+            f"the signed transaction does not match the request: {', '.join(differ) or 'its encoding'} differs"
+        )
     words = (int(found["r"]).to_bytes(WORD_BYTES, "big"), int(found["s"]).to_bytes(WORD_BYTES, "big"))
     sender = recover_signer(Digest(bytes(signed.hash())), b"".join((*words, bytes([V_OFFSET + found["v"]]))))
     if sender is None:
-        raise ValueError("its signature is invalid")
+        raise ValueError("the transaction's signature is invalid")
     return sender

@@ -12,9 +12,9 @@ METHOD_NOT_FOUND = -32601
 async def simulate_block(rpc: Requests, calls: Sequence[Mapping[str, str]]) -> list[Any] | None:
     """Return each call's outcome, or None if the endpoint cannot simulate the calls. Raises ChainError.
 
-    No single request suits all clients. Some versions of Reth reject gas limits that add up to more than a block's,
-    and some of Nethermind reject calls without one (its issues 8412 and 12692). So a rejected request is repeated
-    with limits.
+    No single request works with all clients. Some Reth versions reject gas limits whose sum exceeds the block's, and
+    some Nethermind versions reject calls without a gas limit (Nethermind issues 8412 and 12692). A rejected request is
+    therefore retried with gas limits.
     """
     for limit in ({}, {"gas": hex(GAS_CAP)}):
         block = {"calls": [{**call, **limit} for call in calls]}

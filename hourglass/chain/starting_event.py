@@ -1,4 +1,4 @@
-"""Finds the event on the chain for which an execution was started."""
+"""Looks up the on-chain event that started an execution."""
 
 from dataclasses import replace
 
@@ -9,9 +9,9 @@ from hourglass.workflow.starting_event import StartingEvent, is_result, shortene
 
 
 async def found_on(chain: Chain, event: StartingEvent) -> tuple[StartingEvent, BlockNumber] | None:
-    """The event with all its data, and its block. `event`: as a payload names it.
+    """Look up the event that an execution's payload references, and return the full event and its block.
 
-    None if there is no such event. Raises ChainError.
+    Returns None if the chain has no such event. Raises ChainError if the lookup fails.
     """
     logs = await chain.logs_of(TxHash(event.transaction_hash))
     if event.index >= len(logs):

@@ -1,4 +1,4 @@
-"""Reads what the state machine and its certificate verifiers hold."""
+"""Reads the state of the state machine and of its certificate verifiers."""
 
 import asyncio
 from collections.abc import Collection, Sequence
@@ -33,30 +33,30 @@ if TYPE_CHECKING:
     from hourglass.chain.tables.eigenlayer import EigenLayerTables
 
 MAX_TABLES = 64
-"""Cached tables of each curve; one of 1,024 operators takes about 1 MB."""
+"""Number of operator tables cached per curve. A table of 1,024 operators takes about 1 MB."""
 
 TableId = tuple[OperatorSetId, ReferenceTimestamp]
 
 
 @dataclass
 class StateReader:
-    """Reads one state machine. What never changes is read once."""
+    """Reads one state machine's state, and caches immutable values."""
 
     calls: ContractCalls
     eigenlayer: "EigenLayerTables | None" = None
-    """The source of BN254 tables, if not a verifier that keeps their rows."""
+    """Rebuilds BN254 operator tables from EigenLayer's contracts. None if the verifier stores the full tables."""
     _workflows: dict[WorkflowId, RegisteredWorkflow] = field(default_factory=dict, init=False)
     _describing: JointReads[WorkflowId, RegisteredWorkflow | None] = field(
         default_factory=JointReads, init=False
     )
     _tables: dict[int, BoundedCache[TableId, "AnyTable"]] = field(default_factory=dict, init=False)
-    """The latest verified tables, by curve. A published table never changes."""
+    """Recently verified operator tables, by curve. A published table never changes."""
     _reading: JointReads[TableId, "AnyTable"] = field(default_factory=JointReads, init=False)
     _verifier: Address | None = field(default=None, init=False)
-    """The verifier of BN254 certificates: a state machine keeps it for ever."""
+    """The cached address of the BN254 certificate verifier, which never changes."""
 
     async def workflow(self, wanted: WorkflowId) -> RegisteredWorkflow | None:
-        """A registered workflow, read once: only a reorg changes it, and then `phase` notices."""
+        """Return a registered workflow, cached. Only a reorg can change it, in which case `phase` evicts it."""
         known = self._workflows.get(wanted)
         return known or await self._describing.read(wanted, partial(self._read_workflow, wanted))
 
@@ -68,12 +68,15 @@ class StateReader:
         (options,) = await self.calls.read("getWorkflowOptions", wanted)
         found = self.calls.understood(lambda parts: decoding.workflow(*parts), (view[0], phases, options))
         if definition_hash(found.definition) != found.definition_hash:
-            raise ChainError(Reason.CHAIN_UNREACHABLE, "A definition does not hash to its own hash.")
+            raise ChainError(
+                Reason.CHAIN_UNREACHABLE,
+                "The endpoint returned a workflow definition that does not match its hash.",
+            )
         self._workflows[wanted] = found
         return found
 
     async def latest_workflow(self, creator: Address, name: str) -> RegisteredWorkflow | None:
-        """The newest version that this creator registered under this name."""
+        """Return the latest workflow version that this creator registered under this name, or None."""
         (version,) = await self.calls.read("latestVersion", creator, name)
         if version == 0:
             return None
@@ -82,7 +85,7 @@ class StateReader:
         )
 
     async def hash_only_phases(self, workflow_id: WorkflowId) -> frozenset[PhaseIndex] | None:
-        """The phases that `storeHashesOnly` named; None if the state machine has no such function."""
+        """Return the phases selected with `storeHashesOnly`, or None if the state machine lacks that function."""
         try:
             answer = await self.calls.read_known("hashOnlyPhases", workflow_id)
         except RevertedError as error:
@@ -92,19 +95,19 @@ class StateReader:
         return frozenset() if answer is None else decoding.phases_in(answer[0], MAX_PHASES)
 
     async def execution(self, execution_id: ExecutionId) -> ExecutionView | None:
-        """None if the contract does not know it."""
+        """Return an execution's state, or None if the execution is unknown."""
         view = await self.calls.read_known("getExecution", execution_id)
         return None if view is None else self.calls.understood(decoding.execution, view[0])
 
     async def phase(self, execution_id: ExecutionId, phase_index: PhaseIndex) -> PhaseView | None:
-        """One call; None if the contract does not know it."""
+        """Return a phase's state, read in one call, or None if the execution or phase is unknown."""
         answer = await self.calls.read_known("getPhase", execution_id, phase_index)
         if answer is None:
             return None
         view = self.calls.understood(decoding.phase, answer[0])
         known = self._workflows.get(view.workflow_id)
         if known is not None and known.definition_hash != view.definition_hash:
-            # After a reorg another one was registered with its name and version, which are all that its id says.
+            # The ID covers the name and version but not the definition, so a reorg can replace the definition.
             del self._workflows[view.workflow_id]
         return view
 
@@ -115,7 +118,7 @@ class StateReader:
         indices: Sequence[PhaseIndex],
         before: Sequence[PhaseIndex] = (),
     ) -> tuple[PhaseView, ...] | None:
-        """These phases as they would stand after the results; None if nobody can tell."""
+        """Return the phases' state after simulating the results, or None if unsupported. See `Chain.phases_after`."""
         machine = self.calls.machine
         submitted = [machine.call("submitPhaseResult", execution_id, *one) for one in certified]
         first, last = (
@@ -140,7 +143,7 @@ class StateReader:
         return decoding.phase(view)
 
     async def aggregators(self) -> tuple[Address, ...]:
-        """The aggregators that the contract lists, in its order."""
+        """Return the registered aggregators in the contract's order."""
         listed: tuple[Address, ...]
         (listed,) = await self.calls.read("aggregators")
         return listed
@@ -148,7 +151,7 @@ class StateReader:
     async def operator_table(
         self, operator_set: OperatorSetId, reference_timestamp: ReferenceTimestamp
     ) -> "AnyTable":
-        """The table, rebuilt and checked against what its verifier holds; read once."""
+        """Return an operator table, rebuilt and verified against its certificate verifier. Tables are cached."""
         which = (operator_set, reference_timestamp)
         for known in self._tables.values():
             if which in known:
@@ -158,7 +161,7 @@ class StateReader:
     async def stored_non_signers(
         self, operator_set: OperatorSetId, timestamp: ReferenceTimestamp, indices: Collection[int]
     ) -> frozenset[int]:
-        """Those of these operators that the verifier has stored."""
+        """Return the operator indices in `indices` that the BN254 verifier has cached as non-signers."""
         if self._verifier is None:
             (self._verifier,) = await self.calls.read("verifier")
         is_cached = partial(
@@ -174,7 +177,7 @@ class StateReader:
         return table
 
     async def _read_table(self, which: TableId) -> "AnyTable":
-        """A set signs on one curve only: the verifier of ECDSA sets is asked first whether it has the table."""
+        """Read an operator table from the right verifier. A set uses one curve, so the ECDSA verifier is checked first."""
         from hourglass.chain.tables.core_chain import default_tables, is_eigenlayer_verifier
         from hourglass.chain.tables.ecdsa import has_ecdsa_table
 
@@ -188,7 +191,7 @@ class StateReader:
         try:
             return await self._read_from(verifier, is_ecdsa, which)
         except ChainError as error:
-            # Detected only when the verifier returns no rows, so that local networks make no further request.
+            # Probe for EigenLayer's verifier only after a failed read, to save requests on local networks.
             lacks_rows = isinstance(error, RevertedError) or error.reason is Reason.TABLE_UNAVAILABLE
             if is_detected or not lacks_rows or not await is_eigenlayer_verifier(self.calls, verifier):
                 raise

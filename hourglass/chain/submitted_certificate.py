@@ -1,7 +1,7 @@
-"""Finds the certificate that completed a phase in the transaction's calldata. Pure.
+"""Extracts the certificate that completed a phase from the transaction's calldata.
 
-No event contains it, but calldata stays on the chain forever. A submission may pass through another contract, a smart
-account or a batch, so the call is searched for inside the data. A certificate found there counts only if it verifies.
+No event contains the certificate, but calldata stays on chain. A submission may be wrapped by another contract, a smart
+account or a batch, so the call is searched for within the data. A certificate is accepted only if it verifies.
 """
 
 from hourglass.bls.curve import Backend
@@ -21,7 +21,7 @@ def certificate_in(
     table: AnyTable,
     backend: Backend,
 ) -> AnyCertificate | None:
-    """The certificate about `expected` that completed the phase; None if the calldata does not contain it."""
+    """Return the certificate over `expected` that completed the phase, or None if the calldata does not contain it."""
     machine = load_contract("WorkflowStateMachine")
     head = machine.call(SUBMIT, completed.execution_id, completed.phase_index, completed.round, b"", b"")
     start = data.find(head[: SELECTOR_BYTES + 3 * WORD_BYTES])
@@ -37,10 +37,10 @@ def certificate_in(
 def checked(
     encoded: bytes, expected: MessageHash, table: AnyTable, backend: Backend
 ) -> AnyCertificate | None:
-    """The certificate in these bytes, if it is about `expected` and the verifier accepted it; else None."""
+    """Decode a certificate and verify it locally. Returns None if it is invalid or does not sign `expected`."""
     try:
         certificate = decode_certificate(table, encoded)
-        # The verifier may have stored any of the operators before.
+        # The on-chain verifier may have cached any operator, so require no non-signer proofs.
         verify_any(certificate, table, backend, stored=range(len(table.operators)))
     except (RefusedError, ValueError):
         return None

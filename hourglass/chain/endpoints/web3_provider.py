@@ -1,6 +1,7 @@
-"""Requests through web3.py: its HTTP, WebSocket and IPC providers, with the caller's middleware and signer.
+"""RPC requests through web3.py's HTTP, WebSocket and IPC providers, using the caller's middleware and signer.
 
-The only file that imports web3, which takes a second: nodes and commands load it only for a WebSocket or IPC endpoint.
+This is the only module that imports web3, which takes about a second. Nodes and commands load it only for a WebSocket
+or IPC endpoint.
 """
 
 import asyncio
@@ -44,28 +45,29 @@ LOST = (
     EOFError,
     RecursionError,
 )
-"""Exceptions of providers without an answer, or with an unreadable one."""
+"""Exceptions that web3.py providers raise when a response is missing or unreadable."""
 DEFAULT_MIDDLEWARE = tuple(one for one, _ in RequestManager.get_default_middleware())
-"""web3.py's own. It requests the chain's id with every call, and refuses the blocks of proof-of-authority chains."""
+"""web3.py's default middleware, which is bypassed: it requests the chain ID with every call, and rejects blocks of
+proof-of-authority chains.
+"""
 TOO_LONG = 1009
-"""WebSocket's code for a message above the limit (RFC 6455, 7.4.1)."""
+"""The WebSocket close code for a message that exceeds the size limit (RFC 6455, 7.4.1)."""
 PING_S = 20.0
-"""Interval of pings, and the time limit for their answers: only pings reveal a connection that died without being
-closed."""
+"""WebSocket ping interval and timeout. Pings are the only way to detect a connection that died without closing."""
 UNHEARD = logging.getLogger(f"{__name__}.unheard")
-"""Replaces the libraries' own loggers, which write whole URLs and headers, keys included."""
+"""A silent logger that replaces the libraries' loggers, which would log URLs and headers containing API keys."""
 UNHEARD.addHandler(logging.NullHandler())
 UNHEARD.propagate = False
 
 
 @dataclass(slots=True)
 class Web3Requests:
-    """One AsyncWeb3 as an endpoint. The next request opens a connection that is missing or lost."""
+    """Adapts an AsyncWeb3 instance to the `Requests` interface. Connects or reconnects on demand."""
 
     w3: AsyncWeb3[Any]
     timeout_s: float
     headers: Mapping[str, str] = field(default_factory=dict, repr=False)
-    """Secret headers for the endpoint."""
+    """HTTP headers for the endpoint. They may contain secrets."""
     _opening: asyncio.Lock = field(default_factory=asyncio.Lock)
     _alone: asyncio.Lock = field(default_factory=asyncio.Lock)
 
@@ -78,16 +80,16 @@ class Web3Requests:
 
     @property
     def manager(self) -> RequestManager:
-        """Sends requests through the caller's own middleware only."""
+        """A request manager that applies only the caller's custom middleware."""
         own = [one for one in self.w3.middleware_onion.middleware if one[0] not in DEFAULT_MIDDLEWARE]
         manager = RequestManager(self.w3, self.w3.provider, own)
         manager.logger = self.w3.manager.logger
         return manager
 
     async def request(self, method: str, *parameters: Any) -> Any:
-        """The result as plain JSON, whatever types the middleware returned.
+        """Send a JSON-RPC request and return its result as plain JSON, whatever types the middleware returned.
 
-        Raises ChainError(CHAIN_UNREACHABLE), or RpcRefusedError with the endpoint's error.
+        Raises ChainError if the endpoint is unreachable or rate-limited, and RpcRefusedError for a JSON-RPC error.
         """
         match method, parameters:
             case "eth_getLogs", ({"address": str(address)} as query,):
@@ -106,17 +108,17 @@ class Web3Requests:
             raise refusal_of(self.url, method, refusal, self.headers) from None
         except LOST as error:
             if _is_too_long(error):
-                detail = f"the answer is longer than {MAX_ANSWER_BYTES} bytes"
+                detail = f"the response is longer than {MAX_ANSWER_BYTES} bytes"
                 raise RpcRefusedError({"message": detail}) from None
             if _is_about_question(error):
                 raise RpcRefusedError({"message": _named(error)}) from None
             raise self._unreachable(method, error) from None
 
     async def _answer_or_again(self, method: RPCEndpoint, parameters: list[Any]) -> Any:
-        """Retry once if the connection was lost: all our requests can be repeated.
+        """Send a request, and retry if the connection was lost. All our requests are idempotent.
 
-        web3.py also ends the connection on a refusal that arrives before it waits for one, and raises that for every
-        waiter.
+        web3.py also closes the connection if an error response arrives before it is awaited, and then raises that error
+        for every pending request.
         """
         try:
             return await self._answer(method, parameters)
@@ -125,7 +127,8 @@ class Web3Requests:
                 raise
             if not _is_too_long(error):
                 return await self._answer(method, parameters)
-        # The refusal ends the connection for all waiters. Retried one at a time, only the refused request fails again.
+        # An oversized response fails all pending requests. Retry them one at a time, so only the oversized one fails
+        # again.
         async with self._alone:
             return await self._answer(method, parameters)
 
@@ -140,7 +143,7 @@ class Web3Requests:
         return await manager.socket_request(method, parameters)
 
     async def close(self) -> None:
-        """Close the connection. The next request opens another."""
+        """Close the connection. The next request reconnects."""
         # web3.py swallows a cancellation while it disconnects, also one that was meant for the caller.
         await asyncio.shield(self._disconnect())
 
@@ -153,14 +156,14 @@ class Web3Requests:
 
     @property
     def _is_closed(self) -> bool:
-        """web3.py has no other way to ask both kinds of connections without a request."""
+        """True if the persistent connection is closed. web3.py has no public way to check this without a request."""
         if not self.w3.provider.has_persistent_connection:
             return False
         listener = self.w3.provider._message_listener_task
         return listener is None or listener.done()
 
     def _unreachable(self, method: str, error: Exception) -> ChainError:
-        # Not `from error`: providers' errors contain the whole URL, and possibly a key.
+        # The error is not chained, because provider errors contain the full URL and possibly an API key.
         named = _named(error)
         detail = f"{masked(self.url)}: {named} on {method}."
         if named == f"HTTP {TOO_MANY_REQUESTS}":
@@ -170,7 +173,7 @@ class Web3Requests:
 
 
 def as_json(found: Any) -> Any:
-    """An answer without web3.py's own types: middleware may return mappings other than dict, bytes and integers."""
+    """Convert web3.py result types (custom mappings, bytes and integers) back to plain JSON-RPC values."""
     match found:
         case bool() | str() | None:
             return found
@@ -187,14 +190,14 @@ def as_json(found: Any) -> Any:
 
 
 def _is_too_long(error: Exception) -> bool:
-    """Was the answer longer than MAX_ANSWER_BYTES?"""
+    """Return True if the error means that the response exceeded MAX_RESPONSE_BYTES."""
     if isinstance(error, ConnectionClosed):
         return error.sent is not None and error.sent.code == TOO_LONG
     return isinstance(error, ReadBufferLimitReached)
 
 
 def _is_about_question(error: Exception) -> bool:
-    """Did the endpoint refuse this request by an HTTP status? web3.py drops the JSON-RPC error that comes with it."""
+    """Return True if the HTTP status rejects this specific request. web3.py discards the accompanying JSON-RPC error."""
     return (
         isinstance(error, aiohttp.ClientResponseError)
         and error.status < FIRST_OF_SERVERS
@@ -203,7 +206,7 @@ def _is_about_question(error: Exception) -> bool:
 
 
 def _named(error: Exception) -> str:
-    """The error's text without secrets. web3.py hides the reason for a failed connection in the cause."""
+    """Describe an error by its HTTP status or type name, without secrets. Connection errors are unwrapped first."""
     cause = error.__cause__ if isinstance(error, ProviderConnectionError) else error
     match cause:
         case InvalidStatus():
@@ -215,27 +218,27 @@ def _named(error: Exception) -> str:
 
 
 class _Unlocked:
-    """Stands in for the lock that all HTTP providers of a process share in web3.py.
+    """A no-op replacement for the lock that web3.py shares between all HTTP providers in a process.
 
-    A request that is cancelled while it waits for that lock leaves it locked, and no later one is ever sent. What it
-    guards is only touched by the event loop's thread.
+    A request that is cancelled while waiting for that lock leaves it locked, which blocks all later requests. The lock
+    is unnecessary here, because only the event loop's thread accesses the data that it guards.
     """
 
     def acquire(self) -> bool:
-        """At once."""
+        """Return True immediately, without locking."""
         return True
 
     def release(self) -> None:
-        """Nothing to do."""
+        """Do nothing, because the lock is never held."""
 
     def locked(self) -> bool:
-        """Never."""
+        """Return False, because the lock is never held."""
         return False
 
 
 @asynccontextmanager
 async def open_web3(rpc: "str | AsyncWeb3[Any]", timeout_s: float) -> AsyncIterator[Web3Requests]:
-    """An endpoint by its URL, or the caller's own AsyncWeb3. A connection that was opened here is closed on leaving.
+    """Open an endpoint from a URL or from the caller's AsyncWeb3. Connections opened here are closed on exit.
 
     Raises ConfigError(INVALID_CONFIG) for an unsupported URL.
     """
@@ -253,7 +256,7 @@ async def open_web3(rpc: "str | AsyncWeb3[Any]", timeout_s: float) -> AsyncItera
 
 @asynccontextmanager
 async def open_plain(url: str, timeout_s: float, headers: Mapping[str, str]) -> AsyncIterator[Web3Requests]:
-    """A WebSocket or IPC endpoint without any middleware."""
+    """Open a WebSocket or IPC endpoint without any middleware, and close it on exit."""
     w3 = AsyncWeb3(_provider_for(url, timeout_s, headers), middleware=[])
     w3.manager.logger = UNHEARD
     requests = Web3Requests(w3, timeout_s, headers)
@@ -266,10 +269,9 @@ async def open_plain(url: str, timeout_s: float, headers: Mapping[str, str]) -> 
 async def new_heads(
     url: str, timeout_s: float, headers: Mapping[str, str] | None = None
 ) -> AsyncGenerator[BlockNumber, None]:
-    """The number of each new block as the endpoint announces it. Raises ChainError when the subscription ends.
+    """Subscribe to `newHeads` and yield each new block number. Raises ChainError if the subscription fails.
 
-    It has a connection of its own: if requests shared it, each answer that breaks the connection would end the
-    subscription.
+    The subscription has a dedicated connection, so that a response that breaks the request connection cannot end it.
     """
     async with open_plain(url, timeout_s, headers or {}) as requests:
         w3 = requests.w3
@@ -279,7 +281,7 @@ async def new_heads(
                 await w3.provider.connect()
                 await w3.eth.subscribe("newHeads")
             async for told in w3.socket.process_subscriptions():
-                # web3.py leaves it in hexadecimal if it does not know enough of the header's fields.
+                # web3.py leaves the number in hexadecimal if it does not recognize enough of the header's fields.
                 yield BlockNumber(int(as_json(told["result"]["number"]), 16))
         except (*LOST, LookupError, TypeError) as error:
             detail = f"{masked(url)}: {_named(error)} on eth_subscribe."
@@ -287,8 +289,7 @@ async def new_heads(
 
 
 class _Sleeping(PersistentConnectionProvider):
-    """Sleeps until data arrives. web3.py itself polls for answers in a busy loop, which takes a whole core while the
-    endpoint works."""
+    """A provider that sleeps until data arrives. web3.py's own providers busy-wait, which occupies a full CPU core."""
 
     logger = UNHEARD
 
@@ -300,14 +301,14 @@ class _Sleeping(PersistentConnectionProvider):
         try:
             return await super()._provider_specific_socket_reader()
         finally:
-            # web3.py has stored the answer, or the error, before other tasks run.
+            # web3.py stores the response or the error before any other task runs.
             self._arrival.set()
             self._arrival = asyncio.Event()
 
     async def _get_response_for_request_id(
         self,
         request_id: Any,
-        timeout: float | None = None,  # noqa: ASYNC109 - as web3.py has it
+        timeout: float | None = None,  # noqa: ASYNC109  # matches web3.py's signature
     ) -> RPCResponse:
         answers, key = self._request_processor._request_response_cache, generate_cache_key(request_id)
         while key not in answers:
@@ -349,17 +350,20 @@ def _provider_for(url: str, timeout_s: float, headers: Mapping[str, str] | None 
 
 @dataclass(frozen=True, slots=True)
 class Web3Account:
-    """An account that AsyncWeb3 signs for: its middleware, or the node that holds the key."""
+    """An account whose transactions are signed by AsyncWeb3's middleware or by the node that holds the key."""
 
     address: Address
     requests: Web3Requests
 
     def sign(self, digest: Digest) -> bytes:
-        """web3.py signs transactions only. Raises SignerError(SIGNER_REFUSED)."""
+        """Always raise SignerError(SIGNER_REFUSED), because this account signs only transactions."""
         raise SignerError(Reason.SIGNER_REFUSED, f"web3.py signs only transactions for {self.address}.")
 
     async def sign_transaction(self, transaction: Transaction) -> bytes:
-        """The raw transaction, without sending it. Raises SignerError(SIGNER_REFUSED | SIGNER_UNREACHABLE)."""
+        """Sign a transaction without sending it, and return the raw transaction.
+
+        Raises SignerError with reason SIGNER_REFUSED, SIGNER_UNREACHABLE or SIGNER_FALSE.
+        """
         from hourglass.chain.signature_checks import fields_of, sender_of
 
         fields = fields_of(transaction)
@@ -367,13 +371,13 @@ class Web3Account:
         asked = fields | numbers | {"from": str(self.address), "data": "0x" + transaction.data.hex()}
         del asked["accessList"]
         try:
-            # Catch the signed transaction at the end of the caller's middleware, before it is sent.
+            # Intercept the signed transaction at the end of the caller's middleware stack, before it is sent.
             middleware: Any = self.requests.manager.middleware_onion.as_tuple_of_middleware()
             signed = await async_combine_middleware(middleware, self.requests.w3, self._caught)
             answer = await signed(RPCEndpoint("eth_sendTransaction"), [asked])
             raw = bytes.fromhex(str(answer["result"]).removeprefix("0x"))
             if sender_of(raw, transaction) != self.address:
-                raise ValueError("it was signed by another account")
+                raise ValueError("the transaction was signed by another account")
         except RpcRefusedError as error:
             raise SignerError(
                 Reason.SIGNER_REFUSED, f"Neither middleware nor node signs for {self.address}: {error}"

@@ -1,1 +1,1 @@
-"""What executions cost, and in which token: the fee vault, its credits and the tokens that it accepts."""
+"""Execution fees: the fee vault, account credits, and the tokens that the vault accepts."""

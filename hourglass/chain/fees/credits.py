@@ -1,4 +1,4 @@
-"""Reads a transaction's receipt for ether that a fee vault credited to the sender."""
+"""Reads from a transaction receipt how much ether a fee vault credited to the sender."""
 
 from collections.abc import Awaitable, Callable
 from typing import Any
@@ -13,9 +13,10 @@ CREDITED = "Credited"
 async def credited_wei(
     receipt: dict[str, Any], vaults: set[Address], find_vault: Callable[[], Awaitable[Address]]
 ) -> int:
-    """The credited ether, from eth_getTransactionReceipt. `vaults`: the known vaults; a new one is checked and added.
+    """Return the wei that fee vaults credited to the sender, given an `eth_getTransactionReceipt` result.
 
-    Any contract may log the same event, so only the state machine's fee vaults count.
+    Any contract can emit the same event, so only logs from `vaults` count. If an unknown contract emitted the event,
+    the state machine's current vault is looked up with `find_vault` and added to `vaults`.
     """
     vault = load_contract("FeeVault")
     logs = [log for log in receipt["logs"] if log["topics"][:1] == ["0x" + vault.topic(CREDITED).hex()]]

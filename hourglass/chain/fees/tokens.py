@@ -1,4 +1,4 @@
-"""Fee currencies: ether, or an ERC-20 token; and the approvals that a vault needs to take tokens."""
+"""Fee currencies (ether or an ERC-20 token), and the token approvals that the fee vault needs."""
 
 import re
 from dataclasses import dataclass
@@ -33,26 +33,26 @@ ERC20 = Contract(
     ],
     b"",
 )
-"""The functions of a token that are used here."""
+"""The subset of the ERC-20 ABI that this package uses."""
 
 
 @dataclass(frozen=True, slots=True)
 class Currency:
-    """The currency of an amount."""
+    """Ether or an ERC-20 token, with the symbol and decimals needed to format amounts."""
 
     token: Address | None
-    """None: ether."""
+    """The token's address, or None for ether."""
     symbol: str
     decimals: int
 
     def shown(self, amount: int) -> str:
-        """An amount in the smallest unit, shown in whole units."""
+        """Format an amount given in the smallest unit as whole units with the symbol, such as `1.5 ETH`."""
         whole, rest = divmod(amount, 10**self.decimals)
         decimals = f".{rest:0{self.decimals}d}".rstrip("0") if rest else ""
         return f"{whole}{decimals} {self.symbol}"
 
     def parsed(self, text: str, what: str = "") -> int:
-        """The reverse of `shown`, without the symbol. Raises ConfigError(INVALID_CONFIG), naming `what` it is."""
+        """Parse a decimal amount in whole units into the smallest unit. Raises ConfigError(INVALID_CONFIG) if invalid."""
         matched = AMOUNT.fullmatch(text)
         whole, rest = (matched[1], matched[2] or "") if matched else ("", "")
         if matched is None or len(rest) > self.decimals:
@@ -68,7 +68,7 @@ ETHER = Currency(None, "ETH", ETHER_DECIMALS)
 
 
 async def currency_of(chain: EvmChain, token: Address | None) -> Currency:
-    """The token's currency; without a symbol, it is shown by its address and in its smallest unit."""
+    """Read a token's symbol and decimals. If they cannot be read, amounts are shown by address in the smallest unit."""
     if token is None:
         return ETHER
     try:
@@ -82,9 +82,9 @@ async def currency_of(chain: EvmChain, token: Address | None) -> Currency:
 async def approvals(
     chain: EvmChain, token: Address, owner: Address, spender: Address, amount: int
 ) -> tuple[CallContract, ...]:
-    """The calls that set the owner's allowance for `spender` to exactly this amount; none if it already is.
+    """Return the calls that raise the owner's allowance for `spender` to `amount`, or none if it is high enough.
 
-    Some tokens refuse to change an allowance other than zero, so it is reset first.
+    Some tokens reject changing a non-zero allowance, so an existing allowance is first reset to zero.
     """
     (allowed,) = await chain.view(ERC20, token, "allowance", str(owner), str(spender))
     if allowed >= amount:
@@ -94,7 +94,7 @@ async def approvals(
 
 
 async def balance_of(chain: EvmChain, token: Address | None, account: Address) -> int:
-    """The account's balance in the smallest unit. Raises ChainError."""
+    """Return the account's balance of a token, or of ether if `token` is None, in the smallest unit."""
     if token is None:
         return await chain.balance(account)
     (amount,) = await chain.view(ERC20, token, "balanceOf", str(account))

@@ -1,4 +1,4 @@
-"""The fee vault of a state machine: its prices, its balances, and the calls that withdraw money."""
+"""Client for a state machine's fee vault: prices, balances, reward claims and withdrawals."""
 
 from dataclasses import dataclass, field
 from functools import partial
@@ -26,12 +26,12 @@ from hourglass.workflow.identifiers import (
 
 @dataclass(frozen=True, slots=True)
 class Price:
-    """A present price."""
+    """A quoted price: a token and an amount."""
 
     token: Address | None
-    """None: ether."""
+    """The token's address, or None for ether."""
     amount: int
-    """In the token's smallest unit."""
+    """The amount, in the token's smallest unit."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,11 +39,11 @@ class FeeSchedule:
     """The contract's `FeeSchedule`; amounts are in the token's smallest unit."""
 
     token: Address | None
-    """None: ether."""
+    """The fee token's address, or None for ether."""
     workflow_fee: int
     """The price of registering a workflow."""
     pricer: Address | None
-    """A contract that prices executions in place of `phase_fee`."""
+    """An optional contract that prices executions instead of `phase_fee`."""
     phase_fee: int
     protocol_recipient: Address | None
     protocol_bps: int
@@ -55,12 +55,12 @@ class FeeSchedule:
 
 @dataclass(frozen=True, slots=True)
 class Escrow:
-    """An execution's payments for phases that have not completed."""
+    """The fees held in escrow for an execution's unfinished phases."""
 
     payer: Address
     token: Address | None
     remaining: int
-    """Paid phases that are not settled; 0 once the execution has ended."""
+    """Number of paid phases that are not settled yet. 0 once the execution has ended."""
     amount: int
 
 
@@ -73,11 +73,11 @@ class Pool:
     reference_timestamp: ReferenceTimestamp
     amount: int
     paid: int
-    """The part that has been claimed."""
+    """The amount that has already been claimed."""
     signed_weight: StakeWeight
 
     def share_of(self, weight: int) -> int:
-        """The share of an operator with this weight, apart from rounding of weights beyond 152 bits."""
+        """Return the reward share of an operator with this weight. The contract's rounding differs above 152 bits."""
         return self.amount * weight // self.signed_weight
 
 
@@ -87,24 +87,24 @@ class Allowance:
 
     per_day: int
     available: int
-    """Available now: the rest of today's allowance, or the whole credit if that is less."""
+    """The amount available now: the rest of today's allowance, or the account's credit if that is less."""
 
 
 @dataclass(slots=True)
 class FeeVault(DeployedContract):
-    """One fee vault."""
+    """A client for one deployed `FeeVault` contract."""
 
     contract: Contract = field(default_factory=partial(load_contract, "FeeVault"), init=False)
 
     @classmethod
     async def find(cls, chain: EvmChain) -> "FeeVault | None":
-        """The vault in which the state machine's new executions pay; None if they pay nothing."""
+        """Return the state machine's current fee vault, or None if it has none."""
         (address,) = await chain.view(chain.machine, chain.state_machine, "feeVault")
         return None if address == ZERO_ADDRESS else cls(chain, address)
 
     @classmethod
     async def require(cls, chain: EvmChain) -> "FeeVault":
-        """The state machine's vault. Raises ConfigError(NO_FEE_VAULT) if there is none."""
+        """Return the state machine's fee vault. Raises ConfigError(NO_FEE_VAULT) if there is none."""
         found = await cls.find(chain)
         if found is None:
             raise ConfigError(
@@ -116,7 +116,7 @@ class FeeVault(DeployedContract):
     # ── Prices ────────────────────────────────────────────────────────────────────────────────────────
 
     async def schedule(self) -> FeeSchedule:
-        """The fee schedule in force."""
+        """Return the current fee schedule."""
         found = await self.read_one("schedule")
         token, workflow_fee, pricer, phase_fee, recipient, bps, max_gas_price, bounty, gas_rate = found
         return FeeSchedule(
@@ -124,7 +124,7 @@ class FeeVault(DeployedContract):
         )  # fmt: skip
 
     def charging(self, schedule: FeeSchedule) -> CallContract:
-        """Set the fees of new executions; for a fee manager."""
+        """Build a call that sets the fee schedule for new executions. Requires the fee manager role."""
         fields = (
             schedule.token or ZERO_ADDRESS,
             schedule.workflow_fee,
@@ -141,26 +141,28 @@ class FeeVault(DeployedContract):
     async def quote(
         self, workflow: WorkflowId, initiator: Address, payload: bytes, phase_count: int
     ) -> Price:
-        """The price of an execution that starts now. A price contract may refuse it: RevertedError."""
+        """Return the price of an execution that starts now. Raises RevertedError if the pricing contract rejects it."""
         token, total = await self.read("quote", workflow, initiator, payload, phase_count)
         return Price(_some(token), total)
 
     async def tokens(self) -> tuple[Address | None, ...]:
-        """Ether, and every token that any fee schedule has charged."""
+        """Return every token that a fee schedule has ever used, starting with None for ether."""
         found: dict[Address | None, None] = {None: None}
         for number in range(await self.read_one("scheduleCount")):
             token, *_ = await self.read_one("scheduleAt", number)
             found[_some(token)] = None
         return tuple(found)
 
-    # ── What it keeps and owes ────────────────────────────────────────────────────────────────────────
+    # ── Balances and rewards ──────────────────────────────────────────────────────────────────────────
 
     async def credit(self, token: Address | None, account: Address) -> int:
-        """The amount that the account may withdraw."""
+        """Return the amount that the account may withdraw from the vault."""
         return int(await self.read_one("creditOf", token or ZERO_ADDRESS, account))
 
     async def allowance(self, account: Address, spender: Address) -> Allowance | None:
-        """None if the vault is of an older release, which has no allowances."""
+        """Return how much of the account's credit `spender` may use, or None if the vault is too old to have
+        allowances.
+        """
         try:
             per_day, available = await self.read("allowanceOf", account, spender)
         except RevertedError:
@@ -168,12 +170,12 @@ class FeeVault(DeployedContract):
         return Allowance(per_day, available)
 
     async def escrow(self, execution: ExecutionId) -> Escrow | None:
-        """None if the execution has paid nothing here."""
+        """Return an execution's escrow, or None if the execution paid no fee into this vault."""
         payer, token, _schedule, remaining, per_phase, amount = await self.read_one("escrowOf", execution)
         return Escrow(payer, _some(token), remaining, amount) if per_phase else None
 
     async def pool(self, execution: ExecutionId, phase: PhaseIndex) -> Pool | None:
-        """None until the phase is settled."""
+        """Return a phase's reward pool, or None if the phase is not settled."""
         settled, token, avs, number, timestamp, amount, paid, signed_weight = await self.read_one(
             "poolOf", execution, phase
         )
@@ -182,15 +184,14 @@ class FeeVault(DeployedContract):
         return Pool(_some(token), OperatorSetId(avs, number), timestamp, amount, paid, signed_weight)
 
     async def signed(self, execution: ExecutionId, phase: PhaseIndex, operator_index: int) -> bool:
-        """Did the operator with this index in a settled phase's table sign the result?"""
+        """Return True if the operator at this index in the operator table signed the settled phase's result."""
         return not await self.read_one("isNonSigner", execution, phase, operator_index)
 
     async def signers(self, execution: ExecutionId, phase: PhaseIndex) -> tuple[Address, ...]:
-        """Addresses of the keys that signed a settled phase of an ECDSA set, in rising order; empty for any other
-        phase."""
+        """Return the signing addresses of a settled ECDSA phase in ascending order. Empty for any other phase."""
         topics = (self.contract.topic("PhaseSigned"), execution, phase.to_bytes(WORD_BYTES, "big"))
         view, head = await self.chain.phase(execution, phase), await self.chain.head()
-        # State machines of older releases do not tell in which block a phase started.
+        # Older state machines do not record the block in which a phase started.
         first = view.started_block if view and view.started_block else await self.chain.start_block()
         read = partial(self.chain.logs_matching, self.address, topics)
         async for _, logs in in_ranges(read, first, head.number, size=RangeSize(FIRST_RANGE, WIDEST_RANGE)):
@@ -200,7 +201,7 @@ class FeeVault(DeployedContract):
         return ()
 
     async def has_claimed(self, execution: ExecutionId, phase: PhaseIndex, operator_index: int) -> bool:
-        """Was its share credited?"""
+        """Return True if the operator's share of the phase's reward has been claimed."""
         return bool(await self.read_one("hasClaimed", execution, phase, operator_index))
 
     # ── Calls ─────────────────────────────────────────────────────────────────────────────────────────
@@ -208,7 +209,7 @@ class FeeVault(DeployedContract):
     def claim(
         self, execution: ExecutionId, phase: PhaseIndex, table: OperatorTable, operator_index: int
     ) -> CallContract:
-        """Credit an operator's share of a phase's reward, with the proof of its row in the table."""
+        """Build a call that credits an operator's share of a phase's reward, with a Merkle proof of its table entry."""
         info = table.operators[operator_index].info
         row = ((info.pubkey.x, info.pubkey.y), info.weights)
         proof = table.proof(operator_index)
@@ -217,24 +218,26 @@ class FeeVault(DeployedContract):
     def claim_as_signer(
         self, execution: ExecutionId, phase: PhaseIndex, operator_index: int, signers: tuple[Address, ...]
     ) -> CallContract:
-        """The same for ECDSA operator sets: the vault stores a hash of the signers."""
+        """Build a reward claim for an ECDSA operator set. It needs the signer list, of which the vault stores only a
+        hash.
+        """
         return self.call("claimAsSigner", execution, phase, operator_index, signers)
 
     def withdraw(self, token: Address | None, to: Address | None) -> CallContract:
-        """Pay the sender's whole credit to itself or to another account."""
+        """Build a call that withdraws the sender's entire credit, to the sender or to the account `to`."""
         if to is None:
             return self.call("withdraw", token or ZERO_ADDRESS)
         return self.call("withdrawTo", token or ZERO_ADDRESS, to)
 
     def deposit(self, amount_wei: int, account: Address) -> CallContract:
-        """Add ether to an account's credit."""
+        """Build a call that deposits ether into an account's credit."""
         return self.call("depositTo", account, value_wei=amount_wei)
 
     def allow(self, spender: Address, wei_per_day: int) -> CallContract:
-        """Let a contract spend this much of the sender's ether credit per day; 0 ends the allowance."""
+        """Build a call that lets `spender` use this much of the sender's ether credit per day. 0 revokes the allowance."""
         return self.call("allow", spender, wei_per_day)
 
 
 def _some(address: Address) -> Address | None:
-    """None for the zero address."""
+    """Return the address, or None if it is the zero address."""
     return None if address == ZERO_ADDRESS else address

@@ -15,33 +15,36 @@ from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import WORD_BYTES, OperatorSetId, ReferenceTimestamp
 
 COEFFICIENT_BYTES = 16
-"""128 bits: a wrong key passes the combined check with a chance of 2⁻¹²⁸."""
+"""Size of each random coefficient. With 128 bits, a wrong key passes the batched check with probability 2⁻¹²⁸."""
 
 Ask = Callable[[bytes], Awaitable[bytes]]
-"""Sends calldata to the verifier, and returns its answer."""
+"""A function that calls the verifier with the given calldata and returns the return data."""
 
 
 @dataclass(frozen=True, slots=True)
 class Verifier:
-    """The views of a certificate verifier."""
+    """Calls the view functions of a certificate verifier."""
 
     ask: Ask
     abi: Contract
     name: str
-    """What errors call it."""
+    """The verifier's name in error messages."""
 
     async def read(self, function: str, *arguments: Any) -> Any:
-        """The return value. Raises ChainError."""
+        """Call a view function and return its first return value. Raises ChainError."""
         answer = await self.ask(self.abi.call(function, *arguments))
         try:
             return self.abi.answer(function, answer)[0]
         except ValueError as error:
-            detail = f"{self.name} gave an invalid answer to {function}."
+            detail = f"{self.name} returned an invalid response to {function}."
             raise ChainError(Reason.TABLE_UNAVAILABLE, detail) from error
 
 
 async def read_table(ask: Ask, operator_set: OperatorSetId, timestamp: ReferenceTimestamp) -> OperatorTable:
-    """The table of a verifier that keeps its rows, checked. Raises ChainError(TABLE_UNAVAILABLE | TABLE_MISMATCH)."""
+    """Read and verify an operator table from a verifier that stores full tables.
+
+    Raises ChainError with reason TABLE_UNAVAILABLE or TABLE_MISMATCH.
+    """
     verifier = Verifier(ask, load_contract("OperatorTable"), f"{operator_set} at {timestamp}: the verifier")
     entries = await verifier.read("getOperatorTable", operator_set, timestamp)
     info = await verifier.read("getOperatorSetInfo", operator_set, timestamp)
@@ -69,16 +72,17 @@ def check_table(table: OperatorTable, info: Any) -> None:
         detail = f"{table.operator_set} at {table.reference_timestamp}: the verifier's root differs, 0x{root.hex()}."
         raise ChainError(Reason.TABLE_MISMATCH, detail)
     if not _halves_match(table):
-        detail = (
-            f"{table.operator_set} at {table.reference_timestamp}: a key's G1 and G2 halves do not match."
-        )
+        detail = f"{table.operator_set} at {table.reference_timestamp}: an operator's G1 and G2 public keys do not match."
         raise ChainError(Reason.TABLE_MISMATCH, detail)
 
 
 def _halves_match(table: OperatorTable) -> bool:
-    """e(Σ cᵢ·g1ᵢ, G2) = e(G1, Σ cᵢ·g2ᵢ). The verifier's root covers only the keys in G1. Without this check an
-    endpoint could invent those in G2, and honest signers would be blamed. The coefficients depend on all keys, so no
-    key can be chosen to fit them."""
+    """Check that every operator's G1 and G2 public keys match, with one pairing check: e(Σ cᵢ·g1ᵢ, G2) = e(G1, Σ
+    cᵢ·g2ᵢ).
+
+    The verifier's root commits only to the G1 keys. Without this check, an endpoint could forge G2 keys and honest
+    signatures would appear invalid. The coefficients are derived from all keys, so no key can be chosen to fit them.
+    """
     keys = [(operator.pubkey_g1, operator.pubkey_g2) for operator in table.operators]
     seed = keccak(b"".join(g1.to_bytes() + g2.to_bytes() for g1, g2 in keys))
     coefficients = [

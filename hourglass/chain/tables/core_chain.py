@@ -1,4 +1,4 @@
-"""Detects EigenLayer's verifier, and connects to the chain of its core contracts, from which tables are rebuilt."""
+"""Detects EigenLayer's verifier, and connects to EigenLayer's core contracts to rebuild operator tables."""
 
 from contextlib import AsyncExitStack
 from dataclasses import replace
@@ -16,7 +16,7 @@ from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import ZERO_ADDRESS, Address, BlockNumber, ChainId, ReferenceTimestamp
 
 UNKNOWN_CHAIN = 1
-"""The settings name no chain ID for the core contracts, and a single endpoint needs none."""
+"""Placeholder chain ID. The settings have no chain ID for the core contracts, and a single endpoint needs none."""
 SETTING_ADVICE = (
     "Set `chain.eigenlayer.rpc_url` to an archive endpoint of Ethereum, or of Sepolia for a test network. "
     "For a private deployment of EigenLayer, set `key_registrar` and `cross_chain_registry` in `chain.eigenlayer`."
@@ -45,7 +45,7 @@ async def uses_eigenlayer(calls: ContractCalls) -> bool:
 
 
 def default_tables(calls: ContractCalls) -> EigenLayerTables:
-    """Return the tables for settings without `chain.eigenlayer`.
+    """Return the operator table reader to use when `chain.eigenlayer` is not set.
 
     Raises:
         ChainError: TABLE_UNAVAILABLE, if EigenLayer's core contracts are not on the state machine's chain.
@@ -62,7 +62,7 @@ def default_tables(calls: ContractCalls) -> EigenLayerTables:
 
 
 async def require_table_source(calls: ContractCalls) -> None:
-    """Check settings without `chain.eigenlayer`. Raises ConfigError if no table can be read, and ChainError."""
+    """Raise ConfigError if operator tables cannot be read without `chain.eigenlayer`. May also raise ChainError."""
     if await uses_eigenlayer(calls):
         try:
             default_tables(calls)
@@ -85,7 +85,7 @@ async def open_core_endpoint(
 
 
 async def _first_chain_id(connection: ConnectionConfig) -> ChainId:
-    """Return the chain ID of the first endpoint that responds. Opening them all then checks that they agree."""
+    """Return the chain ID of the first endpoint that responds. The other endpoints are checked against it later."""
     failures = []
     for endpoint in connection.endpoints:
         async with open_endpoint(endpoint, connection.request_timeout_s) as rpc:
@@ -99,25 +99,29 @@ async def _first_chain_id(connection: ConnectionConfig) -> ChainId:
 async def configured_tables(
     config: EigenLayerConfig, calls: ContractCalls, timeout_s: float, stack: AsyncExitStack
 ) -> EigenLayerTables:
-    """Return the tables that `chain.eigenlayer` describes. Raises ConfigError, ChainError."""
+    """Return the operator table reader configured by `chain.eigenlayer`. Raises ConfigError or ChainError."""
     core = replace(calls, rpc=await open_core_endpoint(config, timeout_s, stack) or calls.rpc)
     return open_tables(config, await chain_id_of(core.rpc), partial(_call_core, core))
 
 
 def _core_advice(reason: Reason) -> str:
     if reason is Reason.RATE_LIMITED:
-        return "Raise the limit with the provider of `chain.eigenlayer.rpc_url`, or use another one."
+        return (
+            "Raise the rate limit with the provider of `chain.eigenlayer.rpc_url`, or use another provider."
+        )
     return reason.advice.replace("`chain.rpc_url`", "`chain.eigenlayer.rpc_url`")
 
 
 async def _call_core(core: ContractCalls, to: Address, data: bytes, block: BlockNumber | None) -> bytes:
-    """Call a core contract. The endpoint may have no state of an older block."""
+    """Call an EigenLayer core contract. Raises ChainError(TABLE_UNAVAILABLE) if the endpoint lacks the block's state."""
     try:
         return await core.call(to, data, block)
     except ChainError as cause:
         if cause.reason is not Reason.ENDPOINT_REFUSED:
             raise
-        detail = f"{cause.detail}; it has no state of block {block}: an archive endpoint has."
+        detail = (
+            f"{cause.detail}; the endpoint has no state of block {block}, so an archive endpoint is needed."
+        )
         error = ChainError(Reason.TABLE_UNAVAILABLE, detail)
         error.advice = ARCHIVE_ADVICE
         raise error from cause

@@ -1,5 +1,4 @@
-"""Tables of operator sets that sign on ECDSA, read from the verifier. It holds every row itself, so the check
-compares totals instead of a root."""
+"""Reads ECDSA operator tables. The verifier stores every entry, so tables are checked by total stake, not by root."""
 
 from collections.abc import Awaitable, Callable
 
@@ -15,16 +14,17 @@ HolderOf = Callable[[OperatorSetId, Address], Awaitable[Address]]
 
 
 async def has_ecdsa_table(ask: Ask, operator_set: OperatorSetId, timestamp: ReferenceTimestamp) -> bool:
-    """Does a table exist? Raises ChainError."""
+    """Return True if the ECDSA verifier has a table for the operator set at this timestamp. Raises ChainError."""
     return bool(await _verifier(ask).read("isReferenceTimestampSet", operator_set, timestamp))
 
 
 async def read_ecdsa_table(
     ask: Ask, operator_set: OperatorSetId, timestamp: ReferenceTimestamp, holder_of: HolderOf | None
 ) -> EcdsaOperatorTable:
-    """The table, checked. `holder_of` finds a key's operator where the verifier stores only keys, as EigenLayer's does.
+    """Read and verify an ECDSA operator table.
 
-    Raises ChainError(TABLE_UNAVAILABLE | TABLE_MISMATCH).
+    `holder_of` maps a key to its operator, for verifiers that store only keys, as EigenLayer's does. Raises ChainError
+    with reason TABLE_UNAVAILABLE or TABLE_MISMATCH.
     """
     verifier = _verifier(ask)
     if holder_of is None:

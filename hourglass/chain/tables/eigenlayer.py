@@ -1,11 +1,14 @@
-"""BN254 operator tables rebuilt from EigenLayer's contracts, and accepted only if they match the verifier's root.
+"""Rebuilds BN254 operator tables from EigenLayer's contracts, and checks them against the verifier's root.
 
-    verifier (where phases run)  reference timestamp ─▶ table updater ─▶ reference block, root still valid?
-    core (where stake lives)     at that block: calculator ─▶ members, weights; key registrar ─▶ their keys
-    here                         those without a key left out, the rest numbered ─▶ table ─▶ the verifier's root?
+1. On the verifier's chain, the table updater maps the reference timestamp to a reference block, and reports whether the
+   root is still valid.
+2. On the chain that holds the stake, at that block, the table calculator returns the members and their weights, and the
+   key registrar returns their keys.
+3. Members without a key are dropped, the rest are indexed in order, and the resulting root is compared with the
+   verifier's.
 
-An index counts only operators that the calculator lists *and* that have a key: a member without a key shifts all later
-indices. Everything is read as of one block, so later changes of stake, keys or members have no effect.
+A member without a key therefore shifts all later indices. Everything is read at one block, so later changes to stake,
+keys or membership have no effect.
 """
 
 import asyncio
@@ -32,21 +35,22 @@ from hourglass.workflow.identifiers import (
 )
 
 AskAt = Callable[[Address, bytes, BlockNumber | None], Awaitable[bytes]]
-"""A contract's answer to calldata as of one block; None: the newest."""
+"""A function that calls a contract at a given block, or at the latest block if None, and returns the return data."""
 
 GENERATOR_REFERENCE_TIMESTAMP = 1
-"""The bootstrap table of EigenLayer's own transporters, which belongs to no operator set."""
+"""Reference timestamp of EigenLayer's bootstrap (generator) table, which is not an AVS's operator table."""
 READS_AT_ONCE = 32
-"""Each key takes a request; more at once would exceed an endpoint's rate limit."""
+"""Maximum number of concurrent key lookups. Each takes one request, and more would exceed endpoints' rate limits."""
 PAUSE_S = 1.0
 PATIENCE_S = 30.0
-"""How long to retry one key at a failing endpoint. It may answer fewer requests per second than a set has members:
-if each failure restarted the table, the read would never finish."""
+"""How long to retry one key lookup at a failing endpoint. Retrying per key is necessary under rate limits: if each
+failure restarted the whole table, the read might never finish.
+"""
 
 
 @dataclass(frozen=True, slots=True)
 class CoreContracts:
-    """The contracts that tables are rebuilt from."""
+    """Addresses of the EigenLayer core contracts from which operator tables are rebuilt."""
 
     key_registrar: Address
     cross_chain_registry: Address
@@ -79,20 +83,23 @@ class EigenLayerTables:
     contracts: CoreContracts
     core: Contract
     verifier: Contract
-    """Includes the table updater's functions."""
+    """The verifier's ABI, including the table updater's functions."""
     ask_core: AskAt
     _turns: asyncio.Semaphore = field(default_factory=lambda: asyncio.Semaphore(READS_AT_ONCE))
 
     async def read(
         self, ask: Ask, ask_updater: AskAt, operator_set: OperatorSetId, timestamp: ReferenceTimestamp
     ) -> OperatorTable:
-        """The table, checked. `ask` calls the verifier; `ask_updater` calls other contracts on its chain.
+        """Rebuild and verify an operator table. `ask` calls the verifier, and `ask_updater` other contracts on its
+        chain.
 
-        Raises ChainError(TABLE_UNAVAILABLE | TABLE_DISABLED | TABLE_MISMATCH).
+        Raises ChainError with reason TABLE_UNAVAILABLE, TABLE_DISABLED or TABLE_MISMATCH.
         """
         where = f"{operator_set} at {timestamp}"
         if timestamp == GENERATOR_REFERENCE_TIMESTAMP:
-            raise ChainError(Reason.TABLE_UNAVAILABLE, f"{where}: that is the transporters' bootstrap table.")
+            raise ChainError(
+                Reason.TABLE_UNAVAILABLE, f"{where}: this timestamp belongs to EigenLayer's bootstrap table."
+            )
         verifier = Verifier(ask, self.verifier, "The verifier")
         info = await verifier.read("getOperatorSetInfo", operator_set, timestamp)
         staleness = await verifier.read("maxOperatorTableStaleness", operator_set)
@@ -110,10 +117,9 @@ class EigenLayerTables:
         return table
 
     async def holder_of(self, operator_set: OperatorSetId, key: Address) -> Address:
-        """The operator with this secp256k1 key, from the key registrar. Keys never change their owner, so any block
-        will do.
+        """Return the operator that registered this secp256k1 key. Raises ChainError(TABLE_MISMATCH) if there is none.
 
-        Raises ChainError(TABLE_MISMATCH) for an unregistered key.
+        Keys never change owner, so the lookup uses the latest block.
         """
         registrar = _View(self.ask_core, self.core, self.contracts.key_registrar, None)
         operator: Address
@@ -147,8 +153,11 @@ class EigenLayerTables:
         member: Address,
         weights: tuple[StakeWeight, ...],
     ) -> Operator | None:
-        """None for a member without a key, which the table leaves out. EigenLayer's calculators list no members
-        without weight; an AVS's own may, and then they are in the table."""
+        """Build a member's table entry. Returns None for a member without a key, which the table omits.
+
+        EigenLayer's calculators omit members with zero weight. A custom calculator may list them, and then they are
+        kept.
+        """
         (x1, y1), (x2, y2) = await self._key(registrar, "getBN254Key", operator_set, member)
         if (x1, y1) == (0, 0):
             return None
@@ -160,7 +169,7 @@ class EigenLayerTables:
             raise ChainError(Reason.TABLE_MISMATCH, f"{member}'s key: {error.detail}") from error
 
     async def _key(self, registrar: "_View", function: str, *arguments: Any) -> tuple[Any, ...]:
-        """The key registrar's answer, within the limit on concurrent reads. Raises ChainError."""
+        """Call the key registrar, with a concurrency limit and retries. Raises ChainError."""
         clock = asyncio.get_running_loop().time
         async with self._turns:
             until = clock() + PATIENCE_S
@@ -170,13 +179,13 @@ class EigenLayerTables:
                 except ChainError as error:
                     if error.reason not in UNANSWERED or clock() >= until:
                         raise
-                # Retry inside the limit, so that no more requests are sent than answered.
+                # Hold the semaphore while waiting, so that retries do not increase the load on the endpoint.
                 await asyncio.sleep(PAUSE_S)
 
 
 @dataclass(frozen=True, slots=True)
 class _View:
-    """One contract's views, as of one block."""
+    """Calls one contract's view functions at a fixed block."""
 
     ask: AskAt
     abi: Contract
@@ -184,28 +193,26 @@ class _View:
     block: BlockNumber | None
 
     async def one(self, function: str, *arguments: Any) -> Any:
-        """The single return value. Raises ChainError."""
+        """Call a view function and return its first return value. Raises ChainError."""
         return (await self.all(function, *arguments))[0]
 
     async def all(self, function: str, *arguments: Any) -> tuple[Any, ...]:
-        """All return values. Raises ChainError."""
+        """Call a view function and return all its return values. Raises ChainError."""
         where = "" if self.block is None else f" at block {self.block}"
         try:
             answer = await self.ask(self.address, self.abi.call(function, *arguments), self.block)
         except RevertedError as error:
-            detail = f"{self.address} refuses {function}{where}: {error.error_name}."
+            detail = f"{self.address} reverted on {function}{where}: {error.error_name}."
             raise ChainError(Reason.TABLE_UNAVAILABLE, detail) from error
         try:
             return self.abi.answer(function, answer)
         except ValueError as error:
-            detail = (
-                f"{self.address} gave an invalid answer to {function}{where}. Is it EigenLayer's contract?"
-            )
+            detail = f"{self.address} returned an invalid response to {function}{where}. Is it EigenLayer's contract?"
             raise ChainError(Reason.TABLE_UNAVAILABLE, detail) from error
 
 
 async def _reference_block(updater: _View, timestamp: ReferenceTimestamp, where: str) -> BlockNumber:
-    """The table's reference block. Raises ChainError if its root has been disabled, or there is none."""
+    """Return the table's reference block. Raises ChainError if the table's root is disabled or missing."""
     if not await updater.one("isRootValidByTimestamp", timestamp):
         raise ChainError(Reason.TABLE_DISABLED, f"{where}.")
     block = await updater.one("getReferenceBlockNumberByTimestamp", timestamp)
@@ -215,9 +222,9 @@ async def _reference_block(updater: _View, timestamp: ReferenceTimestamp, where:
 
 
 def open_tables(config: EigenLayerConfig, chain_id: ChainId, ask_core: AskAt) -> EigenLayerTables:
-    """The tables of the configured contracts, or of the known ones of `chain_id`, the chain where stake lives.
+    """Create an operator table reader from the configured addresses, or from the known addresses on `chain_id`.
 
-    Raises ConfigError(INVALID_CONFIG) if they are unknown.
+    `chain_id` is the chain that holds the stake. Raises ConfigError(INVALID_CONFIG) if the addresses are unknown.
     """
     known = CORE_CONTRACTS.get(chain_id)
     registrar, registry = config.key_registrar, config.cross_chain_registry

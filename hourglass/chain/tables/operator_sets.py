@@ -1,4 +1,4 @@
-"""The present state of operator sets at the verifier, for checks before an execution."""
+"""Reads the current state of operator sets from the certificate verifier, for checks before an execution."""
 
 from typing import TYPE_CHECKING
 
@@ -16,12 +16,13 @@ if TYPE_CHECKING:
     from hourglass.workflow.definition import RegisteredWorkflow
 
 TABLES_EVERY_S = {1: 7 * DAY_S, 8_453: 7 * DAY_S, 11_155_111: DAY_S, 84_532: DAY_S}
-"""How often EigenLayer publishes stake tables, by chain: Ethereum, Base and their test networks. Changes of an operator
-set or of its stake by slashing bring others in between."""
+"""How often EigenLayer publishes operator tables, by chain ID: Ethereum, Base and their testnets. Membership changes
+and slashing cause additional updates.
+"""
 
 
 async def operator_set_state(chain: "EvmChain", operator_set: OperatorSetId) -> "OperatorSetState":
-    """The set's newest table and its lifetime. Raises ChainError, also for a table that does not match the verifier."""
+    """Return an operator set's latest table and its validity limits. Raises ChainError, including on a table mismatch."""
     from hourglass.certificate.operator_set_checks import OperatorSetState
 
     contract = load_contract("OperatorTable")
@@ -46,18 +47,19 @@ async def operator_set_state(chain: "EvmChain", operator_set: OperatorSetId) -> 
 
 
 async def require_valid_tables(chain: "EvmChain", workflow: "RegisteredWorkflow") -> None:
-    """Raises ChainError(TABLE_DISABLED) if a phase that starts at once could not be certified. The state machine does
-    not ask, and would start it."""
+    """Raise ChainError(TABLE_DISABLED) if an initial phase would use an operator table whose root is disabled.
+
+    The state machine does not check this, so it would start a phase that can never be certified.
+    """
     for which in {workflow.operator_set(phase) for phase in workflow.definition.first_phases}:
         verifier, newest, _ = await _newest(chain, which)
         timestamp = ReferenceTimestamp(newest)
         if newest and await root_is_disabled(chain, verifier, timestamp):
-            raise ChainError(Reason.TABLE_DISABLED, f"{which} at {newest}, which is its newest.")
+            raise ChainError(Reason.TABLE_DISABLED, f"{which} at {newest}, which is its latest table.")
 
 
 async def bn254_end(chain: "EvmChain") -> ChainTime | None:
-    """The last second at which BN254 signatures are accepted; None if there is no end, or the contract is of an
-    earlier release."""
+    """Return the last timestamp at which BN254 signatures are accepted, or None if no cutoff is set or supported."""
     try:
         (last_second,) = await chain.view(chain.machine, chain.state_machine, "bn254End")
     except RevertedError:
@@ -75,8 +77,7 @@ async def max_table_age(chain: "EvmChain") -> int | None:
 
 
 async def _newest(chain: "EvmChain", operator_set: OperatorSetId) -> tuple[Address, int, bool]:
-    """The verifier that has the set's tables, the newest one's timestamp, 0 without one, and whether the set signs with
-    ECDSA keys."""
+    """Return the set's verifier, the timestamp of its latest table (0 if none), and whether it uses ECDSA keys."""
     (bn254,) = await chain.view(chain.machine, chain.state_machine, "verifier")
     if newest := await _newest_at(chain, bn254, operator_set):
         return bn254, newest, False
@@ -86,7 +87,7 @@ async def _newest(chain: "EvmChain", operator_set: OperatorSetId) -> tuple[Addre
 
 
 async def _newest_at(chain: "EvmChain", verifier: Address, operator_set: OperatorSetId) -> int:
-    """The timestamp of the verifier's newest table for the set; 0 without one. Both verifiers have this function."""
+    """Return the timestamp of the verifier's latest table for the set, or 0. Works with BN254 and ECDSA verifiers."""
     if not any(verifier):
         return 0
     (newest,) = await chain.view(
@@ -98,8 +99,7 @@ async def _newest_at(chain: "EvmChain", verifier: Address, operator_set: Operato
 async def _rows(
     chain: "EvmChain", operator_set: OperatorSetId, timestamp: ReferenceTimestamp
 ) -> "AnyTable | None":
-    """None where the verifier lacks the function, since EigenLayer's stores only the table's root, and for a disabled
-    root."""
+    """Return the full operator table, or None if its entries are unavailable or its root is disabled."""
     try:
         return await chain.operator_table(operator_set, timestamp)
     except RevertedError:

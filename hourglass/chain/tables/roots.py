@@ -18,14 +18,14 @@ class ContractViews(Protocol):
 
 
 async def root_is_disabled(chain: ContractViews, verifier: Address, timestamp: ReferenceTimestamp) -> bool:
-    """Has EigenLayer disabled the root against which the table was proven? Local tables have no roots."""
+    """Return True if EigenLayer has disabled the root of the operator table. Always False for local verifiers."""
     return await root_validity(chain, verifier, timestamp) is False
 
 
 async def root_validity(
     chain: ContractViews, verifier: Address, timestamp: ReferenceTimestamp
 ) -> bool | None:
-    """Return the table updater's verdict on a root, or None for a local verifier, which has no roots."""
+    """Return whether the table updater considers the root valid, or None for a local verifier, which has no roots."""
     tables = load_contract("TransportedTables")
     (updater,) = await chain.view(tables, verifier, "operatorTableUpdater")
     assert isinstance(updater, Address)

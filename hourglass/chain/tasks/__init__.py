@@ -1,1 +1,1 @@
-"""Plain tasks of EigenLayer's `TaskMailbox`, worked as phases of a workflow with one phase."""
+"""Support for EigenLayer `TaskMailbox` tasks, which nodes execute like single-phase workflows."""

@@ -1,6 +1,6 @@
-"""Presents a TaskMailbox task as an IMMEDIATE phase. Pure.
+"""Adapts a TaskMailbox task to an IMMEDIATE phase.
 
-So the code that requests, works, signs and tallies phases also handles tasks. Only the signed message
+This lets the code that requests, executes, signs and tallies phases also handle tasks. Only the signed message
 (`digests.message_hash`) and the receiving contract differ.
 """
 
@@ -26,7 +26,7 @@ from hourglass.workflow.identifiers import (
 from hourglass.workflow.phases import PhaseType
 
 NO_WORKFLOW = WorkflowId(bytes(WORD_BYTES))
-"""Placeholder: tasks have no workflow. The operator's configuration decides whose code runs."""
+"""Placeholder workflow ID for tasks, which have no workflow. The operator's configuration selects the code to run."""
 ANY_STAKE = BasisPoints(0)
 
 _STATUS = {
@@ -38,12 +38,12 @@ _STATUS = {
 
 
 def slot_of(chain_id: ChainId, mailbox: Address, task: TaskCreated) -> ObservationSlot:
-    """The slot in which operators sign its result."""
+    """Return the slot in which operators sign the task's result."""
     return task_slot(chain_id, mailbox, task.task_hash)
 
 
 def started_by(task: TaskCreated) -> PhaseStarted:
-    """The event with which the task would start if it were a phase."""
+    """Convert a `TaskCreated` event to the equivalent `PhaseStarted` event."""
     return PhaseStarted(
         execution_id=task.task_hash,
         phase_index=PhaseIndex(0),
@@ -56,14 +56,14 @@ def started_by(task: TaskCreated) -> PhaseStarted:
 
 
 def definition_of(task: TaskView) -> PhaseDefinition:
-    """The phase definition that corresponds to the task."""
+    """Return the phase definition that corresponds to the task."""
     return task_phase(task.operator_set, task.deadline - task.created_at, task.threshold)
 
 
 def task_phase(
     operator_set: OperatorSetId, timeout_s: int, threshold: BasisPoints | None = None
 ) -> PhaseDefinition:
-    """The same from its parts. `threshold` None: any stake."""
+    """Build a task's phase definition. If `threshold` is None, any amount of stake is enough."""
     return PhaseDefinition(
         name="task",
         phase_type=PhaseType.IMMEDIATE,
@@ -78,7 +78,7 @@ def task_phase(
 
 
 def view_of(task: TaskView) -> PhaseView:
-    """The task's state as an agent judges a request by it. Tasks have no proposals, so it lists no aggregators."""
+    """Convert a task's state to a `PhaseView`. It lists no aggregators, because tasks have no proposals."""
     execution_status, status = _STATUS[task.status]
     return PhaseView(
         as_of=task.as_of,
