@@ -139,10 +139,10 @@ class EvmChain:
 
         A revert clears the cached gas estimates, so that later calls are simulated again.
         """
-        found = await self._submission.receipt(tx_hash)
-        if found is not None and (found.reverted or not found.succeeded):
+        receipt = await self._submission.receipt(tx_hash)
+        if receipt is not None and (receipt.reverted or not receipt.succeeded):
             self._estimates.usual.forget()
-        return found
+        return receipt
 
     def beside(self, state_machine: Address) -> "EvmChain":
         """Return a client for reading another state machine on the same chain."""
@@ -156,15 +156,17 @@ class EvmChain:
 
         Raises ChainError(CONTRACT_MISSING) if the contract is missing or belongs to another state machine.
         """
-        found = Address.parse(address)
-        where = f"`chain.{name.lower()}`: {found} on chain {self.chain_id}"
+        contract_address = Address.parse(address)
+        description = f"`chain.{name.lower()}`: {contract_address} on chain {self.chain_id}"
         try:
-            (machine,) = await self.view(load_contract(name), found, "machine")
+            (machine,) = await self.view(load_contract(name), contract_address, "machine")
         except RevertedError as error:
-            raise ChainError(Reason.CONTRACT_MISSING, f"{where} is not a {name} contract.") from error
+            raise ChainError(Reason.CONTRACT_MISSING, f"{description} is not a {name} contract.") from error
         if machine != self.state_machine:
-            raise ChainError(Reason.CONTRACT_MISSING, f"{where} belongs to another state machine, {machine}.")
-        return found
+            raise ChainError(
+                Reason.CONTRACT_MISSING, f"{description} belongs to another state machine, {machine}."
+            )
+        return contract_address
 
 
 async def _check_machine(calls: ContractCalls) -> None:
@@ -176,10 +178,10 @@ async def _check_machine(calls: ContractCalls) -> None:
     if not await calls.has_code(calls.state_machine):
         detail = f"No contract is deployed at {calls.state_machine} on chain {calls.chain_id}."
         raise ChainError(Reason.CONTRACT_MISSING, detail)
-    begun = 0
+    start_block = 0
     with suppress(RevertedError):
-        (begun,) = await calls.read("startBlock")
-    if not begun:
+        (start_block,) = await calls.read("startBlock")
+    if not start_block:
         problem = "is not a state machine, or was never initialized: use the proxy's address"
         detail = f"{calls.state_machine} on chain {calls.chain_id} {problem}."
         raise ChainError(Reason.CONTRACT_MISSING, detail)

@@ -49,17 +49,17 @@ when blocks are read again.
 """
 
 
-def block(found: Json) -> Block:
+def block(header: Json) -> Block:
     """Decode an `eth_getBlockByNumber` result. Raises ValueError if the number or timestamp exceeds 64 bits."""
-    number, timestamp = int(found["number"], 16), int(found["timestamp"], 16)
+    number, timestamp = int(header["number"], 16), int(header["timestamp"], 16)
     if max(number, timestamp) > MAX_UINT64:
         raise ValueError("a block's number and timestamp must fit in 64 bits")
     return Block(
         BlockNumber(number),
-        _bytes(found["hash"]),
-        _bytes(found["parentHash"]),
+        _bytes(header["hash"]),
+        _bytes(header["parentHash"]),
         ChainTime(timestamp),
-        read_bloom(found.get("logsBloom")),
+        read_bloom(header.get("logsBloom")),
     )
 
 
@@ -126,21 +126,21 @@ def _workflow_event(machine: Contract, name: str, values: Json) -> WorkflowEvent
     return kind(*[values[field_name] for field_name in names])
 
 
-def log(found: Json) -> ChainLog:
+def log(raw_log: Json) -> ChainLog:
     """Decode a JSON-RPC log of any contract into a `ChainLog`."""
     return ChainLog(
-        BlockNumber(int(found["blockNumber"], 16)),
-        Address.parse(found["address"]),
-        tuple(map(_bytes, found["topics"])),
-        _bytes(found["data"]),
-        TxHash(_bytes(found["transactionHash"])),
-        int(found["logIndex"], 16),
+        BlockNumber(int(raw_log["blockNumber"], 16)),
+        Address.parse(raw_log["address"]),
+        tuple(map(_bytes, raw_log["topics"])),
+        _bytes(raw_log["data"]),
+        TxHash(_bytes(raw_log["transactionHash"])),
+        int(raw_log["logIndex"], 16),
     )
 
 
-def logs(found: list[Json]) -> tuple[ChainLog, ...]:
+def logs(raw_logs: list[Json]) -> tuple[ChainLog, ...]:
     """Decode an `eth_getLogs` result, preserving the order of the logs."""
-    return tuple(map(log, found))
+    return tuple(map(log, raw_logs))
 
 
 def workflow(

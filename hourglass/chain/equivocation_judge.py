@@ -55,13 +55,13 @@ class Judge:
 
         Raises RefusedError(EVIDENCE_VOID) if the evidence concerns a TaskMailbox task or another state machine.
         """
-        slot, home = evidence.slot, (self.chain.chain_id, self.chain.state_machine)
+        slot, own_machine = evidence.slot, (self.chain.chain_id, self.chain.state_machine)
         if slot.kind is not ContractKind.PHASE:
             raise RefusedError(
                 Reason.EVIDENCE_VOID,
                 "The evidence is about a TaskMailbox task, but this judge accepts only workflow phases.",
             )
-        if (slot.chain_id, slot.state_machine) != home:
+        if (slot.chain_id, slot.state_machine) != own_machine:
             detail = (
                 f"The evidence is about another state machine, {slot.state_machine} on chain {slot.chain_id}."
             )

@@ -87,9 +87,14 @@ class EventReader:
         self, execution_id: ExecutionId, first: BlockNumber, last: BlockNumber
     ) -> tuple[LoggedEvent, ...]:
         """Return one execution's events in a block range, filtered by the execution ID in the first indexed field."""
-        where = {"fromBlock": hex(first), "toBlock": hex(last), "topics": [None, "0x" + execution_id.hex()]}
+        block_filter = {
+            "fromBlock": hex(first),
+            "toBlock": hex(last),
+            "topics": [None, "0x" + execution_id.hex()],
+        }
         return await self.logs(
-            {"address": str(self.calls.state_machine), **where}, partial(decoding.events, self.calls.machine)
+            {"address": str(self.calls.state_machine), **block_filter},
+            partial(decoding.events, self.calls.machine),
         )
 
     async def events_of(self, block: Block) -> tuple[LoggedEvent, ...]:
@@ -101,8 +106,8 @@ class EventReader:
     ) -> tuple[T, ...]:
         """Return another contract's events in a block range, decoded with `convert`."""
         if contract not in self._others:
-            where = {"address": str(contract), "fromBlock": hex(first), "toBlock": hex(last)}
-            return await self.logs(where, convert)
+            block_filter = {"address": str(contract), "fromBlock": hex(first), "toBlock": hex(last)}
+            return await self.logs(block_filter, convert)
         found = await self._followed_in(first, last)
         return self.calls.understood(convert, found.others.get(contract, []))
 
@@ -117,8 +122,8 @@ class EventReader:
         return self.calls.understood(convert, found.others.get(contract, []))
 
     async def _followed_in(self, first: BlockNumber, last: BlockNumber) -> FollowedEvents:
-        which = first, last, len(self._others)
-        return await self._events.read(which, partial(self._read_events_in, first, last))
+        key = first, last, len(self._others)
+        return await self._events.read(key, partial(self._read_events_in, first, last))
 
     async def _followed_at(self, block: Block) -> FollowedEvents:
         return await self._events.read((block.hash, len(self._others)), partial(self._read_events_of, block))
@@ -127,15 +132,15 @@ class EventReader:
         found = await self._ask_events({"fromBlock": hex(first), "toBlock": hex(last)})
         return self.calls.understood(partial(self._compared, self._sorted), found)
 
-    async def _ask_events(self, where: dict[str, str]) -> Any:
+    async def _ask_events(self, block_filter: dict[str, str]) -> Any:
         followed = [str(self.calls.state_machine), *map(str, self._others)]
         return await self.calls.ask(
-            "eth_getLogs", {"address": followed if self._others else followed[0], **where}
+            "eth_getLogs", {"address": followed if self._others else followed[0], **block_filter}
         )
 
     async def _read_events_of(self, block: Block) -> FollowedEvents:
         followed = (self.calls.state_machine, *self._others)
-        may_have = any(may_have_events(block.log_bloom, one) for one in followed)
+        may_have = any(may_have_events(block.log_bloom, address) for address in followed)
         if self._has_blooms and block.log_bloom and not may_have:
             self._ruled_out.append(hex(block.number))
             return FollowedEvents((), {})

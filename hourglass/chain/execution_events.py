@@ -28,7 +28,7 @@ async def events_of_execution(chain: Chain, execution_id: ExecutionId) -> tuple[
     async def look(first: BlockNumber, last: BlockNumber) -> bool:
         events = await chain.events_about(execution_id, first, last)
         read.add(first, last)
-        found.update({(one.block, one.log_index): one for one in events})
+        found.update({(logged.block, logged.log_index): logged for logged in events})
         return bool(events)
 
     async def read_until_found(first: int, last: int) -> None:
@@ -36,13 +36,13 @@ async def events_of_execution(chain: Chain, execution_id: ExecutionId) -> tuple[
             if is_found:
                 return
 
-    begun = await _start_of(chain, execution, list(phases.values()))
-    await read_until_found(begun, head.number)
+    start_block = await _start_of(chain, execution, list(phases.values()))
+    await read_until_found(start_block, head.number)
     for block in starts(phases.values()):
         if read.next_gap(block, block) is not None:
             await look(block, block)
     while True:
-        events = tuple(found[place] for place in sorted(found))
+        events = tuple(found[position] for position in sorted(found))
         if not events or not isinstance(events[0].event, WorkflowExecutionStarted):
             detail = f"The endpoint does not have the start events of execution 0x{execution_id.hex()}."
             raise ChainError(Reason.ENDPOINT_REFUSED, detail)
@@ -55,9 +55,9 @@ async def events_of_execution(chain: Chain, execution_id: ExecutionId) -> tuple[
 
 async def _start_of(chain: Chain, execution: ExecutionView, phases: list[PhaseView]) -> BlockNumber:
     """Return the block in which the execution started, or a block shortly before it."""
-    together = [one.started_block for one in phases if one.started_at == execution.started_at]
-    if any(together):
-        return min(filter(None, together))
+    initial_blocks = [view.started_block for view in phases if view.started_at == execution.started_at]
+    if any(initial_blocks):
+        return min(filter(None, initial_blocks))
     # All initial phases were retried, or the execution began under a contract version without start blocks.
     return await block_at(chain, execution.started_at)
 

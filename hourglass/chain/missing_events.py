@@ -37,10 +37,13 @@ class ReadBlocks:
 
     def add(self, first: int, last: int) -> None:
         """Mark the blocks from `first` to `last`, inclusive, as read."""
-        apart = [one for one in self.ranges if one[1] < first - 1 or one[0] > last + 1]
-        joined = [one for one in self.ranges if one not in apart]
-        firsts, lasts = [first, *(one[0] for one in joined)], [last, *(one[1] for one in joined)]
-        self.ranges = sorted([*apart, (min(firsts), max(lasts))])
+        disjoint = [span for span in self.ranges if span[1] < first - 1 or span[0] > last + 1]
+        overlapping = [span for span in self.ranges if span not in disjoint]
+        firsts, lasts = (
+            [first, *(span[0] for span in overlapping)],
+            [last, *(span[1] for span in overlapping)],
+        )
+        self.ranges = sorted([*disjoint, (min(firsts), max(lasts))])
 
     def next_gap(self, block: int, end: int) -> tuple[int, int] | None:
         """Return the first unread range from `block` to `end`, or None if all of those blocks were read."""
@@ -53,7 +56,7 @@ class ReadBlocks:
 
 def starts(phases: Iterable[PhaseView]) -> list[BlockNumber]:
     """Return the blocks in which the phases started, in order. These blocks are certain to contain events."""
-    return sorted({one.started_block for one in phases if one.started_block})
+    return sorted({view.started_block for view in phases if view.started_block})
 
 
 def missing_since(
@@ -66,25 +69,31 @@ def missing_since(
 
     `events` must begin with the execution's start event.
     """
-    begun = events[0].block
-    known = [one.event for one in events]
+    start_block = events[0].block
+    known = [event.event for event in events]
     assert isinstance(known[0], WorkflowExecutionStarted)
-    told: list[BlockNumber] = []
-    if execution.status is not ExecutionStatus.RUNNING and not any(isinstance(one, OVER) for one in known):
-        told.append(events[-1].block)
+    missing_from: list[BlockNumber] = []
+    if execution.status is not ExecutionStatus.RUNNING and not any(
+        isinstance(event, OVER) for event in known
+    ):
+        missing_from.append(events[-1].block)
     for index, view in phases.items():
-        mine = [one for one in known if getattr(one, "phase_index", None) == index]
-        attempts = {one.attempt for one in mine if isinstance(one, PhaseStarted | PhaseFailed | PhaseSkipped)}
+        phase_events = [event for event in known if getattr(event, "phase_index", None) == index]
+        attempts = {
+            event.attempt
+            for event in phase_events
+            if isinstance(event, PhaseStarted | PhaseFailed | PhaseSkipped)
+        }
         if len(attempts) < view.attempt:
-            told.append(begun)
-        ended = any(isinstance(one, ENDS) and one.attempt == view.attempt for one in mine)
+            missing_from.append(start_block)
+        ended = any(isinstance(event, ENDS) and event.attempt == view.attempt for event in phase_events)
         if not ended and _has_ended(execution, phases, definition, index):
-            told.append(view.started_block or begun)
+            missing_from.append(view.started_block or start_block)
         by_source = definition.phases[index].options.trigger_mode is TriggerMode.SOURCE
-        triggered = any(isinstance(one, ConditionalTriggerActivated) for one in mine)
+        triggered = any(isinstance(event, ConditionalTriggerActivated) for event in phase_events)
         if by_source and not triggered and view.status in (PhaseStatus.ACTIVE, PhaseStatus.COMPLETED):
-            told.append(begun if view.attempt > 1 else view.started_block or begun)
-    return min(told, default=None)
+            missing_from.append(start_block if view.attempt > 1 else view.started_block or start_block)
+    return min(missing_from, default=None)
 
 
 def _has_ended(

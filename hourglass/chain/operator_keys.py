@@ -83,14 +83,14 @@ class OperatorKeys:
 
     async def read(self) -> OperatorKeyState:
         """Return the operator's current key and membership. Raises ConfigError if the set does not use BN254 keys."""
-        who = self.operator, self.operator_set
+        operator_and_set = self.operator, self.operator_set
         if await self._ask(self.registrar, "getOperatorSetCurveType", self.operator_set) != BN254:
             raise ConfigError(Reason.INVALID_CONFIG, f"{self.operator_set} has no keys on BN254.")
         x, y = await self._ask(self.registrar, "getBN254Key", self.operator_set, self.operator)
         return OperatorKeyState(
             G1Point(x, y) if (x, y) != (0, 0) else None,
-            await self._ask(self.manager, "isMemberOfOperatorSet", *who),
-            await self._ask(self.manager, "isOperatorSlashable", *who),
+            await self._ask(self.manager, "isMemberOfOperatorSet", *operator_and_set),
+            await self._ask(self.manager, "isOperatorSlashable", *operator_and_set),
         )
 
     async def was_registered(self, key: G1Point) -> bool:
@@ -117,17 +117,17 @@ class OperatorKeys:
 
     def leaving(self) -> CallContract:
         """Build the call that deregisters the operator from the operator set."""
-        which = self.operator, self.operator_set.avs, [self.operator_set.number]
-        return CallContract(self.manager, CORE.call("deregisterFromOperatorSets", which))
+        parameters = self.operator, self.operator_set.avs, [self.operator_set.number]
+        return CallContract(self.manager, CORE.call("deregisterFromOperatorSets", parameters))
 
     async def exchanging(
         self, state: OperatorKeyState, new: KeyRegistration, key: G1Point
     ) -> Sequence[CallContract]:
         """Build the remaining calls that deregister the old key, register the new key and rejoin the operator set."""
         calls = []
-        who = self.operator, self.operator_set
+        operator_and_set = self.operator, self.operator_set
         if state.key not in (None, key):
-            calls.append(CallContract(self.registrar, CORE.call("deregisterKey", *who)))
+            calls.append(CallContract(self.registrar, CORE.call("deregisterKey", *operator_and_set)))
         if state.key != key:
             calls.append(CallContract(self.registrar, new.calldata))
         if state.is_member:

@@ -47,7 +47,7 @@ def other_error(data: bytes) -> tuple[str, tuple[Any, ...]]:
 
 @cache
 def _of_eigenlayer() -> dict[bytes, FunctionSignature]:
-    return {one.selector: one for one in map(function, EIGENLAYER.split())}
+    return {signature.selector: signature for signature in map(function, EIGENLAYER.split())}
 
 
 @cache
@@ -58,7 +58,9 @@ def _of_project(here: Path) -> tuple[Contract, ...]:
     found = []
     try:
         for path in sorted(foundry_output(folder)[0].glob("**/*.sol/*.json")):
-            errors = [one for one in json.loads(path.read_text("utf-8"))["abi"] if one["type"] == "error"]
+            errors = [
+                entry for entry in json.loads(path.read_text("utf-8"))["abi"] if entry["type"] == "error"
+            ]
             found += [Contract(errors, b"")] if errors else []
     except (ConfigError, OSError, ValueError, LookupError, TypeError):
         pass  # The caller then shows the raw revert data.

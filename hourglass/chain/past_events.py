@@ -56,20 +56,25 @@ class AllEvents:
 
     async def events(self, first: BlockNumber, last: BlockNumber) -> tuple[Any, ...]:
         """Return the events of all followed contracts in a block range, in chain order."""
-        return _in_order(await all_of([one.events(first, last) for one in (self.chain, *self.others)]))
+        return _in_order(
+            await all_of([contract.events(first, last) for contract in (self.chain, *self.others)])
+        )
 
     async def events_of(self, block: Block) -> tuple[Any, ...]:
         """Return the events of all followed contracts in one block, in chain order."""
         self.new_block(block)
-        return _in_order(await all_of([one.events_of(block) for one in (self.chain, *self.others)]))
+        return _in_order(await all_of([contract.events_of(block) for contract in (self.chain, *self.others)]))
 
 
 def _in_order(found: list[tuple[Any, ...]]) -> tuple[Any, ...]:
-    told = [events for events in found if events]
-    if len(told) < 2:
-        return told[0] if told else ()
+    non_empty = [events for events in found if events]
+    if len(non_empty) < 2:
+        return non_empty[0] if non_empty else ()
     return tuple(
-        sorted((one for events in told for one in events), key=lambda one: (one.block, one.log_index))
+        sorted(
+            (event for events in non_empty for event in events),
+            key=lambda event: (event.block, event.log_index),
+        )
     )
 
 
@@ -130,13 +135,13 @@ async def watch_from_now(
     slowly. Raises RewindError if a reorg may have replaced blocks before `first`, in which case the caller must
     restart.
     """
-    async with aclosing(watch(chain, first, poll_interval_s, confirmations, heads)) as ahead:
-        async for one in ahead:
-            yield one
-            if isinstance(one, HeadAdvanced):
+    async with aclosing(watch(chain, first, poll_interval_s, confirmations, heads)) as live:
+        async for item in live:
+            yield item
+            if isinstance(item, HeadAdvanced):
                 break
-        behind = read_back(chain, earliest, BlockNumber(first - 1), poll_interval_s)
-        async with aclosing(behind), aclosing(_merged(ahead, behind)) as merged:
+        backfill = read_back(chain, earliest, BlockNumber(first - 1), poll_interval_s)
+        async with aclosing(backfill), aclosing(_merged(live, backfill)) as merged:
             async for seen in merged:
                 if isinstance(seen, Reorged) and seen.first_removed <= first and first > earliest:
                     raise RewindError(f"block {seen.first_removed} was replaced, perhaps with some before it")
@@ -150,7 +155,7 @@ async def read_back(
     poll_interval_s: float,
 ) -> AsyncGenerator[Earlier[E], None]:
     """Yield past events in batches, from block `last` back to block `first`. Endpoint errors are retried indefinitely."""
-    size, pause, is_old = RangeSize(), poll_interval_s, False
+    size, backoff, is_old = RangeSize(), poll_interval_s, False
     horizon: Horizon | None = None
     while first <= last:
         start = BlockNumber(max(first, last - size.blocks + 1))
@@ -170,11 +175,13 @@ async def read_back(
             log.info(
                 "earlier events will be read later", reason=error.reason.code, detail=error.detail, last=last
             )
-            await asyncio.sleep(pause)
-            pause = min(2 * pause, MISSING_PAUSE_S if is_refused else max(RETRY_CEILING_S, poll_interval_s))
+            await asyncio.sleep(backoff)
+            backoff = min(
+                2 * backoff, MISSING_PAUSE_S if is_refused else max(RETRY_CEILING_S, poll_interval_s)
+            )
             continue
         size.answered()
-        pause = poll_interval_s
+        backoff = poll_interval_s
         yield Earlier(start, events, is_old or start == first, start == first)
         if start == first:
             return
@@ -195,26 +202,26 @@ async def _block(chain: Followed[E], number: BlockNumber) -> Block:
 
 
 async def _merged(
-    ahead: AsyncGenerator[E | Reorged | HeadAdvanced, None], behind: AsyncGenerator[Earlier[E], None]
+    live: AsyncGenerator[E | Reorged | HeadAdvanced, None], backfill: AsyncGenerator[Earlier[E], None]
 ) -> AsyncGenerator[E | Reorged | HeadAdvanced | Earlier[E], None]:
     """Interleave the live stream with the backfill, then continue with the live stream alone."""
-    following = asyncio.ensure_future(anext(ahead))
-    reading = asyncio.ensure_future(anext(behind, None))
+    following = asyncio.ensure_future(anext(live))
+    reading = asyncio.ensure_future(anext(backfill, None))
     try:
         while True:
             await asyncio.wait((following, reading), return_when=asyncio.FIRST_COMPLETED)
             if following.done():
                 yield following.result()
-                following = asyncio.ensure_future(anext(ahead))
+                following = asyncio.ensure_future(anext(live))
             if reading.done():
                 earlier = reading.result()
                 if earlier is None:
                     break
                 yield earlier
-                reading = asyncio.ensure_future(anext(behind, None))
+                reading = asyncio.ensure_future(anext(backfill, None))
         yield await following
-        async for one in ahead:
-            yield one
+        async for item in live:
+            yield item
     finally:
         following.cancel()
         reading.cancel()

@@ -32,8 +32,8 @@ async def dependency_results(
     """Return the results of the phase's dependencies, in the form of `Execution.results`. Raises ChainError."""
     return tuple(
         [
-            (one, await _result(chain, execution.execution_id, definition, one))
-            for one in definition.phases[index].dependencies
+            (dependency, await _result(chain, execution.execution_id, definition, dependency))
+            for dependency in definition.phases[index].dependencies
         ]
     )
 

@@ -10,48 +10,50 @@ from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address, BlockNumber, TxHash
 
 
-def receipt_of(machine: Contract, address: Address, found: dict[str, Any]) -> Receipt:
+def receipt_of(machine: Contract, address: Address, raw_receipt: dict[str, Any]) -> Receipt:
     """Decode an `eth_getTransactionReceipt` result. Logs from contracts other than the state machine are ignored."""
-    ours = [log for log in found["logs"] if Address.parse(log["address"]) == address]
+    machine_logs = [log for log in raw_receipt["logs"] if Address.parse(log["address"]) == address]
     reverted = "0x" + machine.topic("BatchedCallReverted").hex()
     return Receipt(
-        TxHash(bytes.fromhex(found["transactionHash"][2:])),
-        BlockNumber(int(found["blockNumber"], 16)),
-        int(found["status"], 16) == 1,
-        int(found["gasUsed"], 16),
-        int(found.get("effectiveGasPrice", "0x0"), 16),
-        events(machine, ours),
-        rollup_fee(found),
-        reverted=tuple(_reverted_call(machine, log) for log in ours if log["topics"][:1] == [reverted]),
+        TxHash(bytes.fromhex(raw_receipt["transactionHash"][2:])),
+        BlockNumber(int(raw_receipt["blockNumber"], 16)),
+        int(raw_receipt["status"], 16) == 1,
+        int(raw_receipt["gasUsed"], 16),
+        int(raw_receipt.get("effectiveGasPrice", "0x0"), 16),
+        events(machine, machine_logs),
+        rollup_fee(raw_receipt),
+        reverted=tuple(
+            _reverted_call(machine, log) for log in machine_logs if log["topics"][:1] == [reverted]
+        ),
     )
 
 
-def rollup_fee(found: dict[str, Any]) -> int:
+def rollup_fee(raw_receipt: dict[str, Any]) -> int:
     """Return the rollup fees charged in addition to gas, in wei. Raises TypeError or ValueError for malformed fields."""
-    return _quantity(found, "l1Fee") + _operator_fee(found)
+    return _quantity(raw_receipt, "l1Fee") + _operator_fee(raw_receipt)
 
 
-def _operator_fee(found: dict[str, Any]) -> int:
+def _operator_fee(raw_receipt: dict[str, Any]) -> int:
     """Return the OP Stack's operator fee in wei. Receipts have its parameters, but not the amount.
 
     The Jovian upgrade changed Isthmus's formula, and added `daFootprintGasScalar` to receipts
     (ethereum-optimism/specs, `exec-engine.md` of both upgrades).
     """
-    scaled = _quantity(found, "gasUsed") * _quantity(found, "operatorFeeScalar")
-    is_jovian = found.get("daFootprintGasScalar") is not None
-    return (scaled * 100 if is_jovian else scaled // 10**6) + _quantity(found, "operatorFeeConstant")
+    scaled = _quantity(raw_receipt, "gasUsed") * _quantity(raw_receipt, "operatorFeeScalar")
+    is_jovian = raw_receipt.get("daFootprintGasScalar") is not None
+    return (scaled * 100 if is_jovian else scaled // 10**6) + _quantity(raw_receipt, "operatorFeeConstant")
 
 
-def _quantity(found: dict[str, Any], name: str) -> int:
-    value = int(found.get(name) or "0x0", 16)
+def _quantity(raw_receipt: dict[str, Any], name: str) -> int:
+    value = int(raw_receipt.get(name) or "0x0", 16)
     if value < 0:
         raise ValueError(f"The receipt's {name} is negative: {value}.")
     return value
 
 
 def _reverted_call(machine: Contract, log: dict[str, Any]) -> RevertedCall:
-    _, told = named(machine, log) or ("", {})
-    index, data = told["index"], told["reason"]
+    _, event_fields = named(machine, log) or ("", {})
+    index, data = event_fields["index"], event_fields["reason"]
     name, fields = machine.error(data)
     if not name:
         return RevertedCall(

@@ -40,7 +40,7 @@ async def register(
     if definition.hash_only_phases and await sender.chain.hash_only_phases(NO_WORKFLOW) is None:
         definition = definition.with_hash_only(frozenset())
     receipt = await sender.send(RegisterWorkflow(definition, triggers, value_wei))
-    (event,) = (one.event for one in receipt.events if isinstance(one.event, WorkflowRegistered))
+    (event,) = (logged.event for logged in receipt.events if isinstance(logged.event, WorkflowRegistered))
     if not definition.hash_only_phases:
         return RegisteredVersion(event, receipt.gas_used)
     try:

@@ -18,7 +18,7 @@ async def result_of(
         return view.result
     # The contract stores only the hash of a long result, so read the bytes from the event.
     async for _, events in in_ranges(chain.events, view.started_block, view.block):
-        for event in (one.event for one in events):
+        for event in (logged.event for logged in events):
             if (
                 isinstance(event, PhaseCompleted)
                 and (event.execution_id, event.phase_index) == (execution_id, index)

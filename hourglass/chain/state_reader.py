@@ -87,12 +87,12 @@ class StateReader:
     async def hash_only_phases(self, workflow_id: WorkflowId) -> frozenset[PhaseIndex] | None:
         """Return the phases selected with `storeHashesOnly`, or None if the state machine lacks that function."""
         try:
-            answer = await self.calls.read_known("hashOnlyPhases", workflow_id)
+            result = await self.calls.read_known("hashOnlyPhases", workflow_id)
         except RevertedError as error:
             if error.error_name == UNNAMED:
                 return None
             raise
-        return frozenset() if answer is None else decoding.phases_in(answer[0], MAX_PHASES)
+        return frozenset() if result is None else decoding.phases_in(result[0], MAX_PHASES)
 
     async def execution(self, execution_id: ExecutionId) -> ExecutionView | None:
         """Return an execution's state, or None if the execution is unknown."""
@@ -101,10 +101,10 @@ class StateReader:
 
     async def phase(self, execution_id: ExecutionId, phase_index: PhaseIndex) -> PhaseView | None:
         """Return a phase's state, read in one call, or None if the execution or phase is unknown."""
-        answer = await self.calls.read_known("getPhase", execution_id, phase_index)
-        if answer is None:
+        result = await self.calls.read_known("getPhase", execution_id, phase_index)
+        if result is None:
             return None
-        view = self.calls.understood(decoding.phase, answer[0])
+        view = self.calls.understood(decoding.phase, result[0])
         known = self._workflows.get(view.workflow_id)
         if known is not None and known.definition_hash != view.definition_hash:
             # The ID covers the name and version but not the definition, so a reorg can replace the definition.
@@ -120,9 +120,11 @@ class StateReader:
     ) -> tuple[PhaseView, ...] | None:
         """Return the phases' state after simulating the results, or None if unsupported. See `Chain.phases_after`."""
         machine = self.calls.machine
-        submitted = [machine.call("submitPhaseResult", execution_id, *one) for one in certified]
+        submitted = [
+            machine.call("submitPhaseResult", execution_id, *certificate) for certificate in certified
+        ]
         first, last = (
-            [machine.call("getPhase", execution_id, index) for index in some] for some in (before, indices)
+            [machine.call("getPhase", execution_id, index) for index in group] for group in (before, indices)
         )
         to = str(self.calls.state_machine)
         inputs = *first, *submitted, machine.call("FIRST_ROUND_AHEAD"), *last
@@ -130,9 +132,9 @@ class StateReader:
         outcomes = await simulate_block(self.calls.rpc, calls)
         if outcomes is None:
             return None
-        takes_ahead, *views = outcomes[len(first) + len(submitted) :]
+        speculation_probe, *views = outcomes[len(first) + len(submitted) :]
         views = outcomes[: len(first)] + views
-        if not int(takes_ahead["status"], 16):
+        if not int(speculation_probe["status"], 16):
             return None
         return self.calls.understood(lambda found: tuple(map(self._phase_in, found)), views)
 
@@ -152,11 +154,11 @@ class StateReader:
         self, operator_set: OperatorSetId, reference_timestamp: ReferenceTimestamp
     ) -> "AnyTable":
         """Return an operator table, rebuilt and verified against its certificate verifier. Tables are cached."""
-        which = (operator_set, reference_timestamp)
+        table_id = (operator_set, reference_timestamp)
         for known in self._tables.values():
-            if which in known:
-                return known[which]
-        return await self._reading.read(which, partial(self._read_and_keep, which))
+            if table_id in known:
+                return known[table_id]
+        return await self._reading.read(table_id, partial(self._read_and_keep, table_id))
 
     async def stored_non_signers(
         self, operator_set: OperatorSetId, timestamp: ReferenceTimestamp, indices: Collection[int]
@@ -167,16 +169,20 @@ class StateReader:
         is_cached = partial(
             self.calls.view, load_contract("OperatorTable"), self._verifier, "isNonsignerCached"
         )
-        asked = sorted(indices)
-        answers = await asyncio.gather(*(is_cached(operator_set, timestamp, index) for index in asked))
-        return frozenset(index for index, (is_stored,) in zip(asked, answers, strict=True) if is_stored)
+        sorted_indices = sorted(indices)
+        results = await asyncio.gather(
+            *(is_cached(operator_set, timestamp, index) for index in sorted_indices)
+        )
+        return frozenset(
+            index for index, (is_stored,) in zip(sorted_indices, results, strict=True) if is_stored
+        )
 
-    async def _read_and_keep(self, which: TableId) -> "AnyTable":
-        table = await self._read_table(which)
-        self._tables.setdefault(table.curve, BoundedCache(MAX_TABLES))[which] = table
+    async def _read_and_keep(self, table_id: TableId) -> "AnyTable":
+        table = await self._read_table(table_id)
+        self._tables.setdefault(table.curve, BoundedCache(MAX_TABLES))[table_id] = table
         return table
 
-    async def _read_table(self, which: TableId) -> "AnyTable":
+    async def _read_table(self, table_id: TableId) -> "AnyTable":
         """Read an operator table from the right verifier. A set uses one curve, so the ECDSA verifier is checked first."""
         from hourglass.chain.tables.core_chain import default_tables, is_eigenlayer_verifier
         from hourglass.chain.tables.ecdsa import has_ecdsa_table
@@ -184,33 +190,33 @@ class StateReader:
         (verifier,), (ecdsa_verifier,) = await asyncio.gather(
             self.calls.read("verifier"), self.calls.read("ecdsaVerifier")
         )
-        ask_ecdsa = partial(self.calls.call, ecdsa_verifier)
-        is_ecdsa = ecdsa_verifier != ZERO_ADDRESS and await has_ecdsa_table(ask_ecdsa, *which)
+        call_ecdsa_verifier = partial(self.calls.call, ecdsa_verifier)
+        is_ecdsa = ecdsa_verifier != ZERO_ADDRESS and await has_ecdsa_table(call_ecdsa_verifier, *table_id)
         verifier = ecdsa_verifier if is_ecdsa else verifier
         is_detected = self.eigenlayer is not None
         try:
-            return await self._read_from(verifier, is_ecdsa, which)
+            return await self._read_from(verifier, is_ecdsa, table_id)
         except ChainError as error:
             # Probe for EigenLayer's verifier only after a failed read, to save requests on local networks.
             lacks_rows = isinstance(error, RevertedError) or error.reason is Reason.TABLE_UNAVAILABLE
             if is_detected or not lacks_rows or not await is_eigenlayer_verifier(self.calls, verifier):
                 raise
         self.eigenlayer = default_tables(self.calls)
-        return await self._read_from(verifier, is_ecdsa, which)
+        return await self._read_from(verifier, is_ecdsa, table_id)
 
-    async def _read_from(self, verifier: Address, is_ecdsa: bool, which: TableId) -> "AnyTable":
+    async def _read_from(self, verifier: Address, is_ecdsa: bool, table_id: TableId) -> "AnyTable":
         from hourglass.chain.tables.bn254 import read_table
         from hourglass.chain.tables.ecdsa import read_ecdsa_table
         from hourglass.chain.tables.roots import root_is_disabled
 
-        ask = partial(self.calls.call, verifier)
+        call_verifier = partial(self.calls.call, verifier)
         if is_ecdsa:
             holder_of = None
             if self.eigenlayer is not None:
                 holder_of = self.eigenlayer.holder_of
-                if await root_is_disabled(self.calls, verifier, which[1]):
-                    raise ChainError(Reason.TABLE_DISABLED, f"{which[0]} at {which[1]}.")
-            return await read_ecdsa_table(ask, *which, holder_of)
+                if await root_is_disabled(self.calls, verifier, table_id[1]):
+                    raise ChainError(Reason.TABLE_DISABLED, f"{table_id[0]} at {table_id[1]}.")
+            return await read_ecdsa_table(call_verifier, *table_id, holder_of)
         if self.eigenlayer is not None:
-            return await self.eigenlayer.read(ask, self.calls.call, *which)
-        return await read_table(ask, *which)
+            return await self.eigenlayer.read(call_verifier, self.calls.call, *table_id)
+        return await read_table(call_verifier, *table_id)

@@ -31,7 +31,7 @@ class Vote(Generic[V]):
 
 
 def decided(
-    votes: Sequence[Vote[V]], quorum: int, question: str
+    votes: Sequence[Vote[V]], quorum: int, request_description: str
 ) -> tuple[tuple[Vote[V], ...], tuple[Vote[V], ...]]:
     """Split the votes into those that form the quorum and those that dissent.
 
@@ -43,24 +43,24 @@ def decided(
     agreed = [side for side in sides.values() if len(side) >= quorum]
     if len(agreed) != 1:
         summary = " against ".join(" and ".join(vote.name for vote in side) for side in sides.values())
-        raise ChainError(Reason.ENDPOINTS_DISAGREE, f"{summary}, on {question}.")
+        raise ChainError(Reason.ENDPOINTS_DISAGREE, f"{summary}, on {request_description}.")
     (winners,) = agreed
     return tuple(winners), tuple(vote for vote in votes if vote.ballot != winners[0].ballot)
 
 
-def ballot_for(answer: Any, voted: Callable[[Any], Any]) -> tuple[str, Any]:
+def ballot_for(response: Any, voted: Callable[[Any], Any]) -> tuple[str, Any]:
     """Return a response's canonical form for comparison (its ballot), and the response to use if that ballot wins.
 
     `voted` extracts the fields that all clients agree on. These normalized fields replace the endpoint's own, so that
     the caller acts on values that the whole quorum confirmed. A malformed response never matches a valid response.
     """
     try:
-        fields = None if answer is None else voted(answer)
+        fields = None if response is None else voted(response)
     except (AttributeError, LookupError, TypeError, ValueError):
-        return f"{MALFORMED} {json.dumps(answer, sort_keys=True)}", answer
+        return f"{MALFORMED} {json.dumps(response, sort_keys=True)}", response
     if isinstance(fields, tuple):
-        return json.dumps(fields), answer
-    return json.dumps(fields), (answer | fields) if isinstance(fields, dict) else fields
+        return json.dumps(fields), response
+    return json.dumps(fields), (response | fields) if isinstance(fields, dict) else fields
 
 
 def voted_logs(logs: Any) -> list[dict[str, Any]]:

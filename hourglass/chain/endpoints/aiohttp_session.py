@@ -91,11 +91,11 @@ def _plain_errors() -> Iterator[None]:
         raise LibraryError(type(error).__name__) from None
 
 
-async def body_of(response: aiohttp.ClientResponse, most: int) -> bytes | None:
+async def body_of(response: aiohttp.ClientResponse, max_bytes: int) -> bytes | None:
     """Read the response body. Stops reading and returns None if the body exceeds the size limit in bytes."""
     body = bytearray()
     async for part in response.content.iter_any():
         body += part
-        if len(body) > most:
+        if len(body) > max_bytes:
             return None
     return bytes(body)

@@ -65,9 +65,9 @@ class JointRequests:
             return None
         if not self._next:
             loop.call_soon(self._send_all)
-        answer: asyncio.Future[Any] = loop.create_future()
-        self._next.append((request, answer))
-        return await answer
+        future: asyncio.Future[Any] = loop.create_future()
+        self._next.append((request, future))
+        return await future
 
     def close(self) -> None:
         """Cancel all batches in flight."""
@@ -87,22 +87,26 @@ class JointRequests:
 
     async def _send(self, batch: Sequence[Requested]) -> None:
         responses: dict[Any, Any] = {}
-        late: TimeoutError | None = None
+        timeout_error: TimeoutError | None = None
         try:
             async with asyncio.timeout(self.timeout_s):
-                asked = [{**request, "id": number} for number, (request, _) in enumerate(batch)]
-                told = await self.post(json.dumps(asked).encode("ascii"))
-            responses = {one["id"]: one for one in json.loads(told.body or b"") if "result" in one}
+                requests = [{**request, "id": number} for number, (request, _) in enumerate(batch)]
+                http_response = await self.post(json.dumps(requests).encode("ascii"))
+            responses = {
+                response["id"]: response
+                for response in json.loads(http_response.body or b"")
+                if "result" in response
+            }
             if not responses:
                 raise ValueError("the batch response contains no results")
         except (OSError, ValueError, LookupError, TypeError, RecursionError) as error:
             self._again_at = loop_time() + PAUSE_S
-            late = error if isinstance(error, TimeoutError) else None
+            timeout_error = error if isinstance(error, TimeoutError) else None
         finally:
-            for number, (_, answer) in enumerate(batch):
-                if answer.done():
+            for number, (_, future) in enumerate(batch):
+                if future.done():
                     continue
-                if late is None:
-                    answer.set_result(responses.get(number))
+                if timeout_error is None:
+                    future.set_result(responses.get(number))
                 else:
-                    answer.set_exception(late)
+                    future.set_exception(timeout_error)

@@ -68,15 +68,19 @@ class Rpc:
         payload = {"jsonrpc": "2.0", "id": REQUEST_ID, "method": method, "params": parameters}
         try:
             if self._joint is not None and is_quick(method, parameters):
-                found = await self._joint.ask(payload)
-                if found is not None:
-                    return answered(method, found["result"])
+                batched = await self._joint.ask(payload)
+                if batched is not None:
+                    return answered(method, batched["result"])
             async with asyncio.timeout(self.timeout_s):
-                told = await self._post(method, json.dumps(payload).encode("ascii"))
-            if told.body is None:
+                http_response = await self._post(method, json.dumps(payload).encode("ascii"))
+            if http_response.body is None:
                 raise RpcRefusedError({"message": f"the response is longer than {MAX_ANSWER_BYTES} bytes"})
-            is_error = told.status >= FIRST_REDIRECT
-            answer = _refusal_in(told.status, told.body) if is_error else json.loads(told.body)
+            is_error = http_response.status >= FIRST_REDIRECT
+            response = (
+                _refusal_in(http_response.status, http_response.body)
+                if is_error
+                else json.loads(http_response.body)
+            )
         except ChainError:
             raise
         except (OSError, TimeoutError, ValueError, RecursionError) as error:
@@ -84,16 +88,16 @@ class Rpc:
             name = str(error) if isinstance(error, LibraryError) else type(error).__name__
             detail = f"{masked(self.url)}: {name} on {method}."
             raise ChainError(Reason.CHAIN_UNREACHABLE, detail) from None
-        match answer:
-            case {"error": dict(refusal)}:
-                raise refusal_of(self.url, method, refusal, self.session.headers)
+        match response:
+            case {"error": dict(rpc_error)}:
+                raise refusal_of(self.url, method, rpc_error, self.session.headers)
             case {"result": result}:
                 return answered(method, result)
             case None if is_error:
-                words = said_by(self.url, _words_in(told.body), self.session.headers.values())
-                detail = f"{masked(self.url)}: HTTP {told.status} on {method}{words and f': {words}'}."
-                if told.status == TOO_MANY_REQUESTS:
-                    raise RateLimitedError(detail, seconds_in(told.retry_after))
+                message = said_by(self.url, _words_in(http_response.body), self.session.headers.values())
+                detail = f"{masked(self.url)}: HTTP {http_response.status} on {method}{message and f': {message}'}."
+                if http_response.status == TOO_MANY_REQUESTS:
+                    raise RateLimitedError(detail, seconds_in(http_response.retry_after))
                 raise ChainError(Reason.CHAIN_UNREACHABLE, detail)
             case _:
                 detail = f"{masked(self.url)} did not return valid JSON-RPC for {method}."
@@ -133,14 +137,14 @@ def _refusal_in(status: int, body: bytes) -> dict[str, Any] | None:
     """Extract the JSON-RPC error from an HTTP error body. Returns None unless the error concerns the request itself."""
     is_access_or_server_error = status in WHO_ASKS or status >= FIRST_OF_SERVERS
     try:
-        answer = json.loads(body)
+        response = json.loads(body)
     except (ValueError, RecursionError):
         return None
-    match answer:
-        case {"error": dict(refusal)} if (
-            not is_access_or_server_error or refusal.get("code") in ABOUT_THE_QUESTION
+    match response:
+        case {"error": dict(rpc_error)} if (
+            not is_access_or_server_error or rpc_error.get("code") in ABOUT_THE_QUESTION
         ):
-            return {"error": refusal}
+            return {"error": rpc_error}
         case _:
             return None
 
@@ -153,9 +157,12 @@ def _words_in(body: bytes) -> str:
         response = body.decode("utf-8", errors="replace")
     match response:
         case (
-            {"error": {"message": str(words)}} | {"error": str(words)} | {"message": str(words)} | str(words)
+            {"error": {"message": str(message)}}
+            | {"error": str(message)}
+            | {"message": str(message)}
+            | str(message)
         ):
-            plain = words.strip().rstrip(".")
+            plain = message.strip().rstrip(".")
             return "" if plain.startswith("<") else truncate(plain, MAX_WORDS)
         case _:
             return ""

@@ -82,12 +82,12 @@ class MonotonicReads:
         match parameters:
             case () if method == "eth_blockNumber":
                 return hex((await self._looking.read()).number)
-            case (asked, "latest") if method in BY_HASH:
+            case (argument, "latest") if method in BY_HASH:
                 return await self._as_of_newest(
-                    lambda newest: (method, asked, {"blockHash": newest.hash, "requireCanonical": True})
+                    lambda newest: (method, argument, {"blockHash": newest.hash, "requireCanonical": True})
                 )
-            case (asked, "latest") if method in BY_NUMBER:
-                return await self._as_of_newest(lambda newest: (method, asked, hex(newest.number)))
+            case (argument, "latest") if method in BY_NUMBER:
+                return await self._as_of_newest(lambda newest: (method, argument, hex(newest.number)))
             case ("latest", is_full) if method == "eth_getBlockByNumber":
                 found = await self._patiently(method, LATEST, is_full)
                 if self._see(found, "number", "hash"):
@@ -95,14 +95,14 @@ class MonotonicReads:
                 return await self._as_of_newest(lambda newest: (method, hex(newest.number), is_full))
             case (tx_hash,) if method == RECEIPT and tx_hash in self._mined:
                 return await self._as_of_newest(lambda _: (method, tx_hash))
-            case (asked, dict() | str() as block) if method in BY_HASH | BY_NUMBER and block != PENDING:
-                return await self._as_of_newest(lambda _: (method, asked, block))
+            case (argument, dict() | str() as block) if method in BY_HASH | BY_NUMBER and block != PENDING:
+                return await self._as_of_newest(lambda _: (method, argument, block))
             case _:
                 return await self._patiently(method, *parameters)
 
-    async def _as_of_newest(self, question: Callable[[SeenBlock], tuple[Any, ...]]) -> Any:
+    async def _as_of_newest(self, build_request: Callable[[SeenBlock], tuple[Any, ...]]) -> Any:
         """Retry a request until a node that has the head block responds. Raises the same errors as `Requests.request`."""
-        give_up, pause = loop_time() + 2 * LAG_S, FIRST_PAUSE_S
+        deadline, backoff = loop_time() + 2 * LAG_S, FIRST_PAUSE_S
         tries = 0
         while True:
             if tries % TRIES == 0:
@@ -110,14 +110,14 @@ class MonotonicReads:
                 # would get all the head requests and the other all the reads.
                 newest = await self._looking.read()
             try:
-                answer = await self._patiently(*question(newest))
-                if answer is not None or loop_time() > give_up:
-                    return answer
+                response = await self._patiently(*build_request(newest))
+                if response is not None or loop_time() > deadline:
+                    return response
             except RpcRefusedError as error:
-                if error.is_revert or not lacks_block(str(error)) or loop_time() > give_up:
+                if error.is_revert or not lacks_block(str(error)) or loop_time() > deadline:
                     raise
-            await asyncio.sleep(pause)
-            pause, tries = min(2 * pause, LONGEST_PAUSE_S), tries + 1
+            await asyncio.sleep(backoff)
+            backoff, tries = min(2 * backoff, LONGEST_PAUSE_S), tries + 1
 
     async def _look(self) -> SeenBlock:
         # Poll several times at first, because one node may not have seen an earlier command's transaction yet.
@@ -128,12 +128,12 @@ class MonotonicReads:
         assert self._newest is not None
         return self._newest
 
-    def _see(self, answer: Any, number: str, block_hash: str) -> bool:
+    def _see(self, response: Any, number: str, block_hash: str) -> bool:
         """Record the block in a response, and return True if it is the new head. Raises ChainError if there is no
         block.
         """
         try:
-            found = SeenBlock(int(answer[number], 16), answer[block_hash])
+            found = SeenBlock(int(response[number], 16), response[block_hash])
         except (TypeError, ValueError, LookupError) as error:
             detail = f"{masked(self.url)} returned a response without a block."
             raise ChainError(Reason.CHAIN_UNREACHABLE, detail) from error
@@ -149,25 +149,25 @@ class MonotonicReads:
         idempotent.
         """
         self._has_sent = self._has_sent or method == "eth_sendRawTransaction"
-        give_up, pause = loop_time() + PATIENCE_S, FIRST_PAUSE_S
+        deadline, backoff = loop_time() + PATIENCE_S, FIRST_PAUSE_S
         while True:
-            while (rest := self._rests_until - loop_time()) > 0:
-                await asyncio.sleep(rest)
+            while (remaining := self._rests_until - loop_time()) > 0:
+                await asyncio.sleep(remaining)
             try:
-                answer = await self.rpc.request(method, *parameters)
+                response = await self.rpc.request(method, *parameters)
                 break
             except ChainError as error:
                 is_down = error.reason is Reason.CHAIN_UNREACHABLE
-                wait, may_pass = pause, is_down and self._has_sent and self.bridges_outages
+                wait, is_retryable = backoff, is_down and self._has_sent and self.bridges_outages
                 if isinstance(error, RateLimitedError):
-                    wait, may_pass = max(pause, error.retry_after_s), True
-                if not may_pass or loop_time() + wait > give_up:
+                    wait, is_retryable = max(backoff, error.retry_after_s), True
+                if not is_retryable or loop_time() + wait > deadline:
                     raise
                 log.info("the endpoint is asked again", seconds=wait, detail=error.detail)
                 self._rests_until = loop_time() + wait
-                pause = min(2 * pause, LONGEST_PAUSE_S)
-        if method == RECEIPT and answer is not None:
+                backoff = min(2 * backoff, LONGEST_PAUSE_S)
+        if method == RECEIPT and response is not None:
             self._mined.add(parameters[0])
-            self._see(answer, "blockNumber", "blockHash")
+            self._see(response, "blockNumber", "blockHash")
             self._looking.forget()
-        return answer
+        return response

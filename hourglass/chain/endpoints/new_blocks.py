@@ -72,10 +72,10 @@ class Heads:
         if not self.subscriptions:
             await _until(until)
             return
-        news = self._news
+        wake_event = self._news
         with suppress(TimeoutError):
             async with asyncio.timeout_at(until):
-                await news.wait()
+                await wake_event.wait()
 
     async def close(self) -> None:
         """Cancel the subscription to new blocks."""

@@ -93,12 +93,12 @@ def heads_of(config: ConnectionConfig) -> Heads:
     )
 
 
-def require_web3(what: str) -> None:
+def require_web3(needed_by: str) -> None:
     """Raise ConfigError(INVALID_CONFIG), with installation instructions, if web3.py is not installed."""
     try:
         import hourglass.chain.endpoints.web3_provider  # noqa: F401
     except ImportError as error:
-        detail = f"{error}. {what} needs web3.py: pip install 'hourglass-workflow[client]'"
+        detail = f"{error}. {needed_by} needs web3.py: pip install 'hourglass-workflow[client]'"
         raise ConfigError(Reason.INVALID_CONFIG, detail) from error
 
 

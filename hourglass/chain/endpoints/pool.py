@@ -140,8 +140,8 @@ class Endpoints:
                 if block == "pending":
                     return await self._in_turn(method, parameters)
                 return await self._agreed_state(method, parameters)
-            case "eth_simulateV1", (question, "latest") if self.quorum > 1:
-                return await self._agreed_at_head(partial(_simulation_at, question), voted_simulation)
+            case "eth_simulateV1", (simulation, "latest") if self.quorum > 1:
+                return await self._agreed_at_head(partial(_simulation_at, simulation), voted_simulation)
             case "eth_getTransactionReceipt", _ if self.quorum > 1:
                 return await self._agreed_if_known((method, *parameters), voted_receipt)
             case "eth_getBlockByNumber", (str(number), _) if self.quorum > 1 and number.startswith("0x"):
@@ -267,7 +267,7 @@ class Endpoints:
         refusals: list[RpcRefusedError] = []
         failures: list[ChainError] = []
 
-        async def ask(endpoint: Endpoint) -> tuple[Any] | None:
+        async def fetch(endpoint: Endpoint) -> tuple[Any] | None:
             try:
                 return (await self._ask(endpoint, method, *parameters),)
             except RpcRefusedError as error:
@@ -276,7 +276,7 @@ class Endpoints:
                 failures.append(error)
             return None
 
-        for taken in await self._some(self._order(), ask, enough=1):
+        for taken in await self._some(self._order(), fetch, enough=1):
             return taken[0]
         for refusal in refusals:
             if holds_it_already(str(refusal)):
@@ -333,17 +333,17 @@ class Endpoints:
         others = [other.endpoint for other in heads if other.block != head.block]
         return agreeing + len(await self._some(others, agrees, self.quorum - agreeing))
 
-    async def _agreed_if_known(self, asked: tuple[Any, ...], voted: Voted) -> Any:
+    async def _agreed_if_known(self, request: tuple[Any, ...], voted: Voted) -> Any:
         """Return the receipt or block that a quorum agrees on, or None if fewer than a quorum have it.
 
         These need a quorum because agents take starting events from receipts, and read state at the block hash returned
         for a block number.
         """
-        votes = await self._at_least(self.quorum, partial(self._vote, asked, voted=voted))
+        votes = await self._at_least(self.quorum, partial(self._vote, request, voted=voted))
         known = [vote for vote in votes if vote.answer is not None]
         if len(known) < self.quorum:
             return None
-        agreed = self._counted(known, f"{asked[0]} of {asked[1]}")
+        agreed = self._counted(known, f"{request[0]} of {request[1]}")
         return with_median_fees(agreed, known) if voted is voted_receipt else agreed
 
     async def _agreed_state(self, method: str, parameters: Sequence[Any]) -> Any:
@@ -352,40 +352,40 @@ class Endpoints:
         return self._counted(votes, f"{method} at block {parameters[-1]}")
 
     async def _agreed_logs(self, query: Any, last: str) -> Any:
-        async def ask(endpoint: Endpoint) -> Vote[Endpoint]:
+        async def fetch(endpoint: Endpoint) -> Vote[Endpoint]:
             await self._require_block(endpoint, last)
             found = await self._ask(endpoint, "eth_getLogs", query)
             return Vote(endpoint, endpoint.name, *ballot_for(found, voted_logs))
 
-        votes = await self._at_least(self.quorum, ask)
+        votes = await self._at_least(self.quorum, fetch)
         return self._counted(votes, f"eth_getLogs up to block {int(last, 16)}")
 
     async def _agreed_finalized(self, parameters: Sequence[Any]) -> Any:
         """Return the highest block that a quorum reports as finalized. Only the block numbers are compared."""
 
-        async def ask(endpoint: Endpoint) -> tuple[int, Any] | None:
+        async def fetch(endpoint: Endpoint) -> tuple[int, Any] | None:
             block = await self._ask(endpoint, "eth_getBlockByNumber", *parameters)
             return (int(str(block.get("number")), 16), block) if isinstance(block, dict) else None
 
-        responses: list[Any] = await self._at_least(self.quorum, ask)
+        responses: list[Any] = await self._at_least(self.quorum, fetch)
         return sorted(responses, key=lambda response: response[0])[-self.quorum][1]
 
     async def _middle(self, method: str) -> str:
         """Return the lower median of the endpoints' gas prices, so that a single endpoint cannot inflate the fee."""
 
-        async def ask(endpoint: Endpoint) -> int:
+        async def fetch(endpoint: Endpoint) -> int:
             return int(str(await self._ask(endpoint, method)), 16)
 
-        advised = await self._at_least(1, ask)
+        advised = await self._at_least(1, fetch)
         return hex(sorted(advised)[(len(advised) - 1) // 2])
 
-    async def _at_least(self, count: int, ask: Callable[[Endpoint], Awaitable[T]]) -> list[T]:
+    async def _at_least(self, count: int, fetch: Callable[[Endpoint], Awaitable[T]]) -> list[T]:
         """Collect at least `count` responses from the voting endpoints.
 
         If there are too few, an endpoint's JSON-RPC error is raised in preference, so the caller can try a smaller
         range.
         """
-        responses, refusals = await self._votes(self._jury(), ask)
+        responses, refusals = await self._votes(self._jury(), fetch)
         if len(responses) < count:
             raise refusals[0] if refusals else self._too_few(len(responses))
         return responses
@@ -397,15 +397,13 @@ class Endpoints:
             return healthy
         return [member for member in self.members if member in healthy or member.reason in UNANSWERED]
 
-    async def _vote(
-        self, question: tuple[Any, ...], endpoint: Endpoint, voted: Voted = str
-    ) -> Vote[Endpoint]:
+    async def _vote(self, request: tuple[Any, ...], endpoint: Endpoint, voted: Voted = str) -> Vote[Endpoint]:
         """Return an endpoint's vote, which is either its response or a revert.
 
         Raises RpcRefusedError if the endpoint rejects the request, for example because it lacks the block.
         """
         try:
-            response = await self._ask(endpoint, *question)
+            response = await self._ask(endpoint, *request)
         except RpcRefusedError as error:
             if error.is_revert:
                 return Vote(endpoint, endpoint.name, f"revert {error.data.hex()}", None, error)
@@ -415,7 +413,7 @@ class Endpoints:
         return Vote(endpoint, endpoint.name, *ballot_for(response, voted))
 
     async def _votes(
-        self, endpoints: Sequence[Endpoint], ask: Callable[[Endpoint], Awaitable[T]]
+        self, endpoints: Sequence[Endpoint], fetch: Callable[[Endpoint], Awaitable[T]]
     ) -> tuple[list[T], list[RpcRefusedError]]:
         """Query the endpoints until a quorum responds. Returns the responses and the JSON-RPC errors."""
         refusals: list[RpcRefusedError] = []
@@ -423,7 +421,7 @@ class Endpoints:
         async def vote(endpoint: Endpoint) -> T | None:
             with suppress(ChainError, ValueError):
                 try:
-                    return await ask(endpoint)
+                    return await fetch(endpoint)
                 except RpcRefusedError as error:
                     refusals.append(error)
             return None
@@ -431,13 +429,13 @@ class Endpoints:
         return await self._some(endpoints, vote, self.quorum), refusals
 
     async def _some(
-        self, endpoints: Sequence[Endpoint], ask: Callable[[Endpoint], Awaitable[T | None]], enough: int
+        self, endpoints: Sequence[Endpoint], fetch: Callable[[Endpoint], Awaitable[T | None]], enough: int
     ) -> list[T]:
         """Query the endpoints in parallel, and return the responses in endpoint order.
 
         Once `enough` have responded, the others are marked unhealthy unless they respond within a short grace period.
         """
-        tasks = {asyncio.ensure_future(ask(member)): member for member in endpoints}
+        tasks = {asyncio.ensure_future(fetch(member)): member for member in endpoints}
         waiting = set(tasks)
         try:
             while waiting and sum(task.result() is not None for task in tasks if task.done()) < enough:
@@ -454,14 +452,14 @@ class Endpoints:
         responses = (task.result() for task in tasks if task not in waiting)
         return [response for response in responses if response is not None]
 
-    def _counted(self, votes: Sequence[Vote[Endpoint]], question: str) -> Any:
+    def _counted(self, votes: Sequence[Vote[Endpoint]], request_description: str) -> Any:
         """Return the quorum's response and mark dissenting endpoints unhealthy. May raise
         ChainError(ENDPOINTS_DISAGREE).
         """
-        agreed, dissenting = decided(votes, self.quorum, question)
+        agreed, dissenting = decided(votes, self.quorum, request_description)
         against = " and ".join(vote.name for vote in agreed)
         for vote in dissenting:
-            detail = f"{vote.name} against {against}, on {question}."
+            detail = f"{vote.name} against {against}, on {request_description}."
             self._set_aside(vote.voter, Reason.ENDPOINTS_DISAGREE, detail)
         if agreed[0].refusal is not None:
             raise agreed[0].refusal
@@ -554,10 +552,10 @@ def _read_at(method: str, parameters: Sequence[Any], head: Head) -> tuple[Any, .
     return method, *parameters, {"blockHash": head.hash} if by_hash else hex(head.number)
 
 
-def _simulation_at(question: Any, head: Head) -> tuple[Any, ...]:
+def _simulation_at(simulation: Any, head: Head) -> tuple[Any, ...]:
     """Build a simulation request with explicit timestamps. Clients choose different defaults, which changes results."""
     blocks = [
         {**block, "blockOverrides": {"time": hex(head.timestamp + number)}}
-        for number, block in enumerate(question["blockStateCalls"], start=1)
+        for number, block in enumerate(simulation["blockStateCalls"], start=1)
     ]
-    return "eth_simulateV1", {**question, "blockStateCalls": blocks}, {"blockHash": head.hash}
+    return "eth_simulateV1", {**simulation, "blockStateCalls": blocks}, {"blockHash": head.hash}

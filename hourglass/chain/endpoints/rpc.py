@@ -66,9 +66,11 @@ def refusal_of(
     The values of `headers` are secrets, and are redacted from the message.
     """
     message = said_by(url, error.get("message", ""), (headers or {}).values())
-    refused = RpcRefusedError({**error, "message": message})
-    if refused.code != TOO_MANY_REQUESTS and (refused.is_revert or not _tells(refused, ASKED_TOO_OFTEN)):
-        return refused
+    rpc_error = RpcRefusedError({**error, "message": message})
+    if rpc_error.code != TOO_MANY_REQUESTS and (
+        rpc_error.is_revert or not _tells(rpc_error, ASKED_TOO_OFTEN)
+    ):
+        return rpc_error
     return RateLimitedError(f"{masked(url)} on {method}: {message}")
 
 
@@ -81,16 +83,16 @@ def seconds_in(retry_after: str) -> float:
     return 0.0
 
 
-def answered(method: str, found: Any) -> Any:
+def answered(method: str, result: Any) -> Any:
     """Return an RPC result unchanged. Raises RpcRefusedError if the result is a null that indicates a missing block."""
-    if found is None and method in ABOUT_STATE:
+    if result is None and method in ABOUT_STATE:
         raise RpcRefusedError({"message": "header not found: the endpoint returned null"})
-    return found
+    return result
 
 
-def _tells(refusal: RpcRefusedError, words: Iterable[str]) -> bool:
+def _tells(refusal: RpcRefusedError, fragments: Iterable[str]) -> bool:
     message = str(refusal).lower()
-    return any(known in message for known in words)
+    return any(fragment in message for fragment in fragments)
 
 
 def _bytes(data: object) -> bytes:

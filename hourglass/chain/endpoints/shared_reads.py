@@ -41,14 +41,14 @@ class JointReads(Generic[K, T]):
     """
     _under_way: dict[K, _Reading[T]] = field(default_factory=dict)
 
-    async def read(self, which: K, read: Callable[[], Awaitable[T]]) -> T:
+    async def read(self, key: K, read: Callable[[], Awaitable[T]]) -> T:
         """Join the in-flight read for this key, or start one. If the read fails, every caller gets the exception.
 
         The read is cancelled only when all its callers have been cancelled.
         """
-        reading = self._under_way.get(which)
+        reading = self._under_way.get(key)
         if reading is None or (self.is_current and reading.has_begun):
-            reading = self._under_way[which] = _Reading(read)
+            reading = self._under_way[key] = _Reading(read)
         reading.waiters += 1
         try:
             return await asyncio.shield(reading.task)
@@ -56,8 +56,8 @@ class JointReads(Generic[K, T]):
             reading.waiters -= 1
             if reading.task.done() or not reading.waiters:
                 reading.task.cancel()
-                if self._under_way.get(which) is reading:
-                    del self._under_way[which]
+                if self._under_way.get(key) is reading:
+                    del self._under_way[key]
 
 
 @dataclass(slots=True)

@@ -58,6 +58,6 @@ def said_by(url: str, message: object, headers: Iterable[str] = ()) -> str:
         # Replace the whole value first, otherwise a part of it would remain.
         text = text.replace(value, "…")
         keys += value.split()
-    for secret in filter(None, (parts.password, *(one for one in keys if len(one) >= LEAST_SECRET))):
+    for secret in filter(None, (parts.password, *(key for key in keys if len(key) >= LEAST_SECRET))):
         text = text.replace(secret, "…").replace(unquote(secret), "…")
     return "".join(letter if letter.isprintable() else " " for letter in text)

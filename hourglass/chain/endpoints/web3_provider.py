@@ -81,7 +81,7 @@ class Web3Requests:
     @property
     def manager(self) -> RequestManager:
         """A request manager that applies only the caller's custom middleware."""
-        own = [one for one in self.w3.middleware_onion.middleware if one[0] not in DEFAULT_MIDDLEWARE]
+        own = [entry for entry in self.w3.middleware_onion.middleware if entry[0] not in DEFAULT_MIDDLEWARE]
         manager = RequestManager(self.w3, self.w3.provider, own)
         manager.logger = self.w3.manager.logger
         return manager
@@ -99,8 +99,8 @@ class Web3Requests:
                 pass
         try:
             async with asyncio.timeout(self.timeout_s):
-                found = as_json(await self._answer_or_again(RPCEndpoint(method), list(parameters)))
-            return answered(method, found)
+                result = as_json(await self._answer_or_again(RPCEndpoint(method), list(parameters)))
+            return answered(method, result)
         except Web3RPCError as error:
             refusal = (error.rpc_response or {}).get("error")
             if self._is_closed or not isinstance(refusal, Mapping):
@@ -164,29 +164,29 @@ class Web3Requests:
 
     def _unreachable(self, method: str, error: Exception) -> ChainError:
         # The error is not chained, because provider errors contain the full URL and possibly an API key.
-        named = _named(error)
-        detail = f"{masked(self.url)}: {named} on {method}."
-        if named == f"HTTP {TOO_MANY_REQUESTS}":
+        description = _named(error)
+        detail = f"{masked(self.url)}: {description} on {method}."
+        if description == f"HTTP {TOO_MANY_REQUESTS}":
             headers = getattr(error, "headers", None) or {}
             return RateLimitedError(detail, seconds_in(headers.get("Retry-After", "")))
         return ChainError(Reason.CHAIN_UNREACHABLE, detail)
 
 
-def as_json(found: Any) -> Any:
+def as_json(result: Any) -> Any:
     """Convert web3.py result types (custom mappings, bytes and integers) back to plain JSON-RPC values."""
-    match found:
+    match result:
         case bool() | str() | None:
-            return found
+            return result
         case int():
-            return hex(found)
+            return hex(result)
         case bytes():
-            return "0x" + bytes(found).hex()
+            return "0x" + bytes(result).hex()
         case Mapping():
-            return {str(name): as_json(value) for name, value in found.items()}
+            return {str(name): as_json(value) for name, value in result.items()}
         case list() | tuple():
-            return [as_json(one) for one in found]
+            return [as_json(item) for item in result]
         case _:
-            return found
+            return result
 
 
 def _is_too_long(error: Exception) -> bool:
@@ -280,9 +280,9 @@ async def new_heads(
             async with asyncio.timeout(timeout_s):
                 await w3.provider.connect()
                 await w3.eth.subscribe("newHeads")
-            async for told in w3.socket.process_subscriptions():
+            async for notification in w3.socket.process_subscriptions():
                 # web3.py leaves the number in hexadecimal if it does not recognize enough of the header's fields.
-                yield BlockNumber(int(as_json(told["result"]["number"]), 16))
+                yield BlockNumber(int(as_json(notification["result"]["number"]), 16))
         except (*LOST, LookupError, TypeError) as error:
             detail = f"{masked(url)}: {_named(error)} on eth_subscribe."
             raise ChainError(Reason.CHAIN_UNREACHABLE, detail) from None
@@ -293,8 +293,8 @@ class _Sleeping(PersistentConnectionProvider):
 
     logger = UNHEARD
 
-    def __init__(self, *where: Any, **settings: Any) -> None:
-        super().__init__(*where, **settings)
+    def __init__(self, *args: Any, **settings: Any) -> None:
+        super().__init__(*args, **settings)
         self._arrival = asyncio.Event()
 
     async def _provider_specific_socket_reader(self) -> RPCResponse:
@@ -310,8 +310,8 @@ class _Sleeping(PersistentConnectionProvider):
         request_id: Any,
         timeout: float | None = None,  # noqa: ASYNC109  # matches web3.py's signature
     ) -> RPCResponse:
-        answers, key = self._request_processor._request_response_cache, generate_cache_key(request_id)
-        while key not in answers:
+        responses, key = self._request_processor._request_response_cache, generate_cache_key(request_id)
+        while key not in responses:
             self._handle_listener_task_exceptions()
             if self._message_listener_task is None or self._message_listener_task.done():
                 raise ProviderConnectionError("The connection was closed.")
@@ -368,14 +368,14 @@ class Web3Account:
 
         fields = fields_of(transaction)
         numbers = {name: hex(value) for name, value in fields.items() if isinstance(value, int)}
-        asked = fields | numbers | {"from": str(self.address), "data": "0x" + transaction.data.hex()}
-        del asked["accessList"]
+        request = fields | numbers | {"from": str(self.address), "data": "0x" + transaction.data.hex()}
+        del request["accessList"]
         try:
             # Intercept the signed transaction at the end of the caller's middleware stack, before it is sent.
             middleware: Any = self.requests.manager.middleware_onion.as_tuple_of_middleware()
             signed = await async_combine_middleware(middleware, self.requests.w3, self._caught)
-            answer = await signed(RPCEndpoint("eth_sendTransaction"), [asked])
-            raw = bytes.fromhex(str(answer["result"]).removeprefix("0x"))
+            response = await signed(RPCEndpoint("eth_sendTransaction"), [request])
+            raw = bytes.fromhex(str(response["result"]).removeprefix("0x"))
             if sender_of(raw, transaction) != self.address:
                 raise ValueError("the transaction was signed by another account")
         except RpcRefusedError as error:
@@ -392,8 +392,8 @@ class Web3Account:
         if method == "eth_sendRawTransaction":
             signed = parameters[0]
         elif method == "eth_sendTransaction":
-            answer = await self.requests.request("eth_signTransaction", as_json(parameters[0]))
-            signed = answer["raw"] if isinstance(answer, dict) else answer
+            response = await self.requests.request("eth_signTransaction", as_json(parameters[0]))
+            signed = response["raw"] if isinstance(response, dict) else response
         else:
             return {"jsonrpc": "2.0", "id": 0, "result": await self.requests.request(method, *parameters)}
         return {"jsonrpc": "2.0", "id": 0, "result": signed}

@@ -24,10 +24,10 @@ async def credited_wei(
         return 0
     if not {Address.parse(log["address"]) for log in logs} <= vaults:
         vaults.add(await find_vault())
-    believed = [named(vault, log) for log in logs if Address.parse(log["address"]) in vaults]
-    credits = [fields for _, fields in filter(None, believed)]
+    vault_events = [named(vault, log) for log in logs if Address.parse(log["address"]) in vaults]
+    credits = [fields for _, fields in filter(None, vault_events)]
     return sum(
-        one["amount"]
-        for one in credits
-        if one["token"] == ZERO_ADDRESS and one["account"] == Address.parse(receipt["from"])
+        credit["amount"]
+        for credit in credits
+        if credit["token"] == ZERO_ADDRESS and credit["account"] == Address.parse(receipt["from"])
     )

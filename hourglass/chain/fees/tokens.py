@@ -18,7 +18,7 @@ def _view(name: str, inputs: tuple[str, ...], output: str) -> dict[str, object]:
     return {
         "type": "function",
         "name": name,
-        "inputs": [{"name": "", "type": one} for one in inputs],
+        "inputs": [{"name": "", "type": abi_type} for abi_type in inputs],
         "outputs": [{"name": "", "type": output}],
     }
 
@@ -51,14 +51,14 @@ class Currency:
         decimals = f".{rest:0{self.decimals}d}".rstrip("0") if rest else ""
         return f"{whole}{decimals} {self.symbol}"
 
-    def parsed(self, text: str, what: str = "") -> int:
+    def parsed(self, text: str, label: str = "") -> int:
         """Parse a decimal amount in whole units into the smallest unit. Raises ConfigError(INVALID_CONFIG) if invalid."""
         matched = AMOUNT.fullmatch(text)
         whole, rest = (matched[1], matched[2] or "") if matched else ("", "")
         if matched is None or len(rest) > self.decimals:
-            named = f"{what}: " if what else ""
+            prefix = f"{label}: " if label else ""
             detail = (
-                f"{named}{text!r} is not an amount with at most {self.decimals} decimals ({self.symbol})."
+                f"{prefix}{text!r} is not an amount with at most {self.decimals} decimals ({self.symbol})."
             )
             raise ConfigError(Reason.INVALID_CONFIG, detail)
         return int(whole + rest.ljust(self.decimals, "0"))

@@ -32,9 +32,9 @@ class Verifier:
 
     async def read(self, function: str, *arguments: Any) -> Any:
         """Call a view function and return its first return value. Raises ChainError."""
-        answer = await self.ask(self.abi.call(function, *arguments))
+        return_data = await self.ask(self.abi.call(function, *arguments))
         try:
-            return self.abi.answer(function, answer)[0]
+            return self.abi.answer(function, return_data)[0]
         except ValueError as error:
             detail = f"{self.name} returned an invalid response to {function}."
             raise ChainError(Reason.TABLE_UNAVAILABLE, detail) from error

@@ -32,7 +32,7 @@ async def read_ecdsa_table(
     else:
         infos = await verifier.read("getOperatorInfos", operator_set, timestamp)
         holders = await all_of(holder_of(operator_set, key) for key, _ in infos)
-        rows = [(who, *info) for who, info in zip(holders, infos, strict=True)]
+        rows = [(holder, *info) for holder, info in zip(holders, infos, strict=True)]
     totals = await verifier.read("getTotalStakeWeights", operator_set, timestamp)
     staleness = await verifier.read("maxOperatorTableStaleness", operator_set)
     separator = await verifier.read("domainSeparator")

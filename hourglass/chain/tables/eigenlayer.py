@@ -144,7 +144,7 @@ class EigenLayerTables:
             self._operator(registrar, operator_set, member, row)
             for member, row in zip(members, rows, strict=True)
         )
-        return tuple(one for one in operators if one is not None)
+        return tuple(operator for operator in operators if operator is not None)
 
     async def _operator(
         self,
@@ -200,12 +200,12 @@ class _View:
         """Call a view function and return all its return values. Raises ChainError."""
         where = "" if self.block is None else f" at block {self.block}"
         try:
-            answer = await self.ask(self.address, self.abi.call(function, *arguments), self.block)
+            return_data = await self.ask(self.address, self.abi.call(function, *arguments), self.block)
         except RevertedError as error:
             detail = f"{self.address} reverted on {function}{where}: {error.error_name}."
             raise ChainError(Reason.TABLE_UNAVAILABLE, detail) from error
         try:
-            return self.abi.answer(function, answer)
+            return self.abi.answer(function, return_data)
         except ValueError as error:
             detail = f"{self.address} returned an invalid response to {function}{where}. Is it EigenLayer's contract?"
             raise ChainError(Reason.TABLE_UNAVAILABLE, detail) from error

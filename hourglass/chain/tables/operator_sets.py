@@ -51,11 +51,11 @@ async def require_valid_tables(chain: "EvmChain", workflow: "RegisteredWorkflow"
 
     The state machine does not check this, so it would start a phase that can never be certified.
     """
-    for which in {workflow.operator_set(phase) for phase in workflow.definition.first_phases}:
-        verifier, newest, _ = await _newest(chain, which)
+    for operator_set in {workflow.operator_set(phase) for phase in workflow.definition.first_phases}:
+        verifier, newest, _ = await _newest(chain, operator_set)
         timestamp = ReferenceTimestamp(newest)
         if newest and await root_is_disabled(chain, verifier, timestamp):
-            raise ChainError(Reason.TABLE_DISABLED, f"{which} at {newest}, which is its latest table.")
+            raise ChainError(Reason.TABLE_DISABLED, f"{operator_set} at {newest}, which is its latest table.")
 
 
 async def bn254_end(chain: "EvmChain") -> ChainTime | None:
