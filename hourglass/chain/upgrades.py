@@ -1,4 +1,4 @@
-"""The code behind a state machine's proxy: which one is there, what may follow it, and who may replace it."""
+"""Inspects and plans upgrades of the state machine's proxy: its implementation, compatible versions and upgraders."""
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
@@ -17,25 +17,25 @@ from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import ADDRESS_BYTES, WORD_BYTES, ZERO_ADDRESS, Address, BlockNumber
 
 SLOT = int.from_bytes(keccak(b"eip1967.proxy.implementation"), "big") - 1
-"""Where the proxy keeps the implementation's address (ERC-1967)."""
+"""The proxy's storage slot for the implementation address (ERC-1967)."""
 MACHINE, PARTS = "WorkflowStateMachine", ("WorkflowRegistry", "TriggerConditions")
-"""The implementation, and the contracts that it calls."""
+"""Names of the implementation contract and of the helper contracts that it calls."""
 TRUE = (1).to_bytes(WORD_BYTES, "big")
 VERSIONS = ("0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0")
-"""All that `version()` has ever answered. Each reads what those before it have stored, not the reverse."""
+"""All released contract versions. Each can read the storage of earlier versions, but not necessarily of later ones."""
 STORED_AS = {"0.5.0": "0.4.0", "0.6.0": "0.4.0"}
-"""Versions that store everything as an earlier one did, so that both read each other's."""
+"""Maps a version to an earlier version with the same storage layout. Such versions can read each other's storage."""
 WITH_NUMBERED_VAULTS = "0.4.0"
-"""From this version on, `setFeeVault` gives a vault a number, which saves each execution storage."""
+"""The first version in which `setFeeVault` assigns the vault a number, which reduces each execution's storage."""
 GAS_OF_CREATION, GAS_OF_BYTE, GAS_OF_UPGRADE = 60_000, 20, 100_000
-"""Deploying a contract costs the second for each byte of creation code, besides storing it."""
+"""Approximate gas per deployment, per byte of creation code (excluding code storage), and for the upgrade call."""
 READ_ALIKE = ("Upgraded", "Initialized", "Paused", "Unpaused", "RoleGranted", "RoleRevoked")
-"""Events about storage that all versions have in common."""
+"""Events for storage changes that all versions interpret in the same way."""
 
 
 @dataclass(frozen=True, slots=True)
 class Implementation:
-    """An implementation with what its `version()` answers."""
+    """An implementation contract's address and version."""
 
     address: Address
     version: str
@@ -43,43 +43,43 @@ class Implementation:
 
 @dataclass(frozen=True, slots=True)
 class UpgradeHistory:
-    """What the state machine's events say about upgrades."""
+    """The state machine's upgrade history and upgraders, reconstructed from its events."""
 
     upgraders: tuple[Address, ...]
     """The accounts with UPGRADER_ROLE."""
     implementations: tuple[Address, ...]
-    """All implementations so far, the present one last."""
+    """All implementations so far, with the current one last."""
     latest: BlockNumber
     """The block of the latest upgrade."""
 
 
 @dataclass(frozen=True, slots=True)
 class UpgradePlan:
-    """An upgrade to do."""
+    """A planned upgrade of the state machine's implementation."""
 
     now: Implementation
     then: Implementation | None
-    """None: the state machine has it already."""
+    """The target implementation, or None if the state machine already uses it."""
     former: Implementation | None
-    """The one before the present one."""
+    """The implementation that preceded the current one, if any."""
     upgraders: tuple[Address, ...]
     missing: Mapping[str, bytes]
-    """Contracts to deploy first, by name: their creation code."""
+    """The creation code of the contracts that must be deployed first, by name."""
     obstacle: str
-    """Why it must not be done; empty if it may."""
+    """The reason why the upgrade must not proceed, or an empty string if it may."""
 
     @property
     def is_one_way(self) -> bool:
-        """Can the present version not read what the new one stores?"""
+        """True if the current version cannot read the new version's storage, which prevents a later rollback."""
         return self.then is not None and is_older(self.now, self.then.version)
 
     async def gas(self, chain: EvmChain) -> int:
-        """About what all transactions use."""
+        """Estimate the total gas of the deployments and the upgrade call."""
         of_byte = GAS_OF_BYTE + (await guess_storage_prices(chain.rpc)).code_byte
         return GAS_OF_UPGRADE + sum(GAS_OF_CREATION + of_byte * len(code) for code in self.missing.values())
 
     async def call(self, chain: EvmChain, by: Address) -> CallContract:
-        """The call that replaces the implementation; with it the fee vault gets its number, if `by` may do that."""
+        """Build the upgrade call. If needed and if `by` is an admin, the call also assigns the fee vault its number."""
         assert self.then is not None
         data = b""
         if is_older(self.now, WITH_NUMBERED_VAULTS) and not is_older(self.then, WITH_NUMBERED_VAULTS):
@@ -93,7 +93,7 @@ class UpgradePlan:
 
 
 async def plan_upgrade(chain: EvmChain, to: Address | None) -> UpgradePlan:
-    """Plan the upgrade to a deployed implementation, or to this release's. Raises ChainError."""
+    """Plan an upgrade to the implementation at `to`, or to this release's if `to` is None. Raises ChainError."""
     newest = await chain.head()
     now = await present_implementation(chain, newest)
     history = await read_history(chain, newest)
@@ -126,23 +126,23 @@ async def _obstacle(
 
 
 def is_older(one: Implementation, version: str) -> bool:
-    """Does its storage come from before this version?"""
+    """Return True if the implementation's storage layout is older than that of `version`."""
     then, now = (VERSIONS.index(STORED_AS.get(each, each)) for each in (one.version, version))
     return then < now
 
 
-# ── What is there ─────────────────────────────────────────────────────────────────────────────────────
+# ── Deployed code ─────────────────────────────────────────────────────────────────────────────────────
 
 
 def released_contracts() -> dict[str, bytes]:
-    """This release's implementation and what it calls, as creation code in the order of deployment."""
+    """Return the creation code of this release's implementation and helper contracts, in deployment order."""
     parts = {name: load_contract(name).creation() for name in PARTS}
     addresses = (str(address_of_creation(code)) for code in parts.values())
     return parts | {MACHINE: load_contract(MACHINE).creation(*addresses)}
 
 
 async def present_implementation(chain: EvmChain, block: Block) -> Implementation:
-    """The implementation as of exactly this block. Raises ChainError(CONTRACT_MISSING) if there is no proxy."""
+    """Return the proxy's implementation at this block. Raises ChainError(CONTRACT_MISSING) if it is not a proxy."""
     address = Address((await chain.word_at(chain.state_machine, SLOT, block))[-ADDRESS_BYTES:])
     if address == ZERO_ADDRESS:
         raise ChainError(Reason.CONTRACT_MISSING, f"{chain.state_machine} is not an ERC-1967 proxy.")
@@ -151,7 +151,7 @@ async def present_implementation(chain: EvmChain, block: Block) -> Implementatio
 
 
 async def implementation_at(chain: EvmChain, address: Address) -> Implementation:
-    """The implementation at this address. Raises ChainError(CONTRACT_MISSING) if it is something else."""
+    """Read the implementation at this address. Raises ChainError(CONTRACT_MISSING) if it is another contract."""
     try:
         await chain.view(chain.machine, address, "proxiableUUID")
         (version,) = await chain.view(chain.machine, address, "version")
@@ -164,12 +164,12 @@ async def implementation_at(chain: EvmChain, address: Address) -> Implementation
 
 
 async def is_this_release(chain: EvmChain, implementation: Address) -> bool:
-    """Does it consist of this release's code, whoever has deployed it?"""
+    """Return True if the implementation and its helper contracts have this release's bytecode."""
     (registry,) = await chain.view(chain.machine, implementation, "registry")
     (conditions,) = await chain.view(chain.machine, implementation, "triggerConditions")
     parts = dict(zip(PARTS, map(Address.parse, (registry, conditions)), strict=True))
     there = {MACHINE: implementation} | parts
-    # The creation code has zeros in place of the values that a constructor sets: these addresses, and a flag.
+    # The creation code has zeros in place of immutables, which are these addresses and a flag.
     values = [TRUE, *map(bytes, there.values())]
     for name, address in there.items():
         code = await chain.code(address)
@@ -180,11 +180,11 @@ async def is_this_release(chain: EvmChain, implementation: Address) -> bool:
     return True
 
 
-# ── What has happened ─────────────────────────────────────────────────────────────────────────────────
+# ── History ───────────────────────────────────────────────────────────────────────────────────────────
 
 
 async def read_history(chain: EvmChain, newest: Block) -> UpgradeHistory:
-    """Read the state machine's events about roles and upgrades, since its beginning."""
+    """Read the state machine's role and upgrade events since its deployment."""
     topics = {name: chain.machine.topic(name) for name in ("RoleGranted", "RoleRevoked", "Upgraded")}
     (role,) = await chain.view(chain.machine, chain.state_machine, "UPGRADER_ROLE")
     upgraders: dict[Address, None] = {}
@@ -216,7 +216,7 @@ async def _has_stored_since(chain: EvmChain, first: BlockNumber, newest: Block) 
 async def _logs(
     chain: EvmChain, first: BlockNumber, last: BlockNumber, topics: Iterable[bytes] = ()
 ) -> tuple[ChainLog, ...]:
-    """The state machine's events in these blocks, with one of these first topics if any are given."""
+    """Return the state machine's logs in a block range, filtered by event signature if `topics` is given."""
     query = {"address": str(chain.state_machine), "fromBlock": hex(first), "toBlock": hex(last)}
     wanted = {"topics": [["0x" + one.hex() for one in topics]]} if topics else {}
     return await chain.logs(query | wanted, decoding.logs)

@@ -1,4 +1,4 @@
-"""Calls contract functions that change nothing, and turns an endpoint's answers and errors into this project's."""
+"""Makes read-only contract calls, and converts RPC responses and errors to this package's types."""
 
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -38,16 +38,16 @@ BESIDE = (
     "LocalCore",
     "StreamFeed",
 )
-"""Other contracts that accounts call, whose errors have names, too."""
+"""Other bundled contracts whose ABIs are used to decode custom errors."""
 UNKNOWN = frozenset({"UnknownWorkflow", "UnknownExecution", "UnknownPhase"})
-"""The contract's errors for ids that it does not know: an answer, not a failure."""
+"""The state machine's errors for unknown IDs. They are treated as "not found" and not as failures."""
 UNNAMED = "unknown"
-"""Stands for a custom error's name where a contract refuses without one, as for a function that it does not have."""
+"""The error name used for a revert without a known custom error, as when calling a function that does not exist."""
 
 
 @dataclass
 class ContractCalls:
-    """Calls one state machine and the contracts around it, through one endpoint."""
+    """Makes read-only calls to one state machine and other contracts on its chain."""
 
     rpc: Requests
     chain_id: ChainId
@@ -55,15 +55,15 @@ class ContractCalls:
     machine: Contract
 
     async def call_at(self, to: Address, data: bytes, block: Block) -> bytes:
-        """What any contract answers as of exactly this block (EIP-1898)."""
+        """Call a contract at exactly this block (EIP-1898) and return its return data."""
         return await self._call_any(to, data, exactly(block))
 
     async def call_latest(self, to: Address, data: bytes) -> bytes:
-        """Like `call_at`, at the latest block."""
+        """Call a contract at the latest block and return its return data."""
         return await self._call_any(to, data, "latest")
 
     async def _call_any(self, to: Address, data: bytes, block: dict[str, Any] | str) -> bytes:
-        # Endpoints differ in how much gas they give a call that names none.
+        # Set the gas explicitly, because endpoints have different defaults.
         question = {"to": str(to), "data": "0x" + data.hex(), "gas": hex(GAS_CAP)}
         try:
             answer = await self.rpc.request("eth_call", question, block)
@@ -71,7 +71,7 @@ class ContractCalls:
             if error.is_revert:
                 from hourglass.workflow.abi_signatures import revert_in
 
-                # The endpoint's own words differ from client to client.
+                # Derive the message from the revert data, because the endpoint's own text differs between clients.
                 words = revert_in(error.data)
                 raise RevertedError(Reason.CALL_REFUSED, UNNAMED, words, error.data) from error
             raise self.refused("eth_call", error) from error
@@ -80,7 +80,7 @@ class ContractCalls:
     async def accepts_approval(
         self, digest: Digest, account: Address, signature: bytes, block: Block | None = None
     ) -> bool:
-        """Have the deployed `TriggerConditions` judge the approval, so that caller and gas are those of a trigger."""
+        """Check an ERC-1271 approval through `TriggerConditions`, so that the caller and gas match a real trigger."""
         (address,) = await self.read("triggerConditions")
         conditions = load_contract("TriggerConditions")
         call = conditions.call(
@@ -98,7 +98,7 @@ class ContractCalls:
         return answer == abi.encode(["bool"], [True])
 
     async def schedule_since(self, account: Address, block: Block) -> BlockNumber | None:
-        """The block from which on this schedule counts events; None if it is another account."""
+        """Return the first block whose events the schedule accepts, or None if the account is not an event schedule."""
         contract = load_contract("EventSchedule")
         try:
             (since,) = contract.answer("since", await self.call_at(account, contract.call("since"), block))
@@ -112,47 +112,47 @@ class ContractCalls:
         return BlockNumber(since)
 
     async def balance_at(self, account: Address, block: Block) -> int:
-        """The account's ether as of exactly this block, in wei."""
+        """Return the account's balance in wei at exactly this block."""
         return await self.answer(as_number, "eth_getBalance", str(account), exactly(block))
 
     async def check_id(self) -> None:
-        """Raises ChainError(WRONG_CHAIN) if the endpoint serves another chain by now."""
+        """Raise ChainError(WRONG_CHAIN) if the endpoint does not serve the configured chain."""
         found = await self.answer(as_number, "eth_chainId")
         if found != self.chain_id:
             detail = f"{masked(self.rpc.url)} is chain {found}, not {self.chain_id}."
             raise ChainError(Reason.WRONG_CHAIN, detail)
 
     async def balance(self, account: Address) -> int:
-        """The account's ether, in wei."""
+        """Return the account's balance in wei."""
         return await self.answer(as_number, "eth_getBalance", str(account), "latest")
 
     async def word_at(self, account: Address, slot: int, block: Block) -> bytes:
-        """The word in this slot of a contract's storage as of exactly this block."""
+        """Return the value of a contract's storage slot at exactly this block."""
         return await self.answer(as_bytes, "eth_getStorageAt", str(account), hex(slot), exactly(block))
 
     async def code(self, address: Address) -> bytes:
-        """The contract's code; empty for any other account."""
+        """Return the runtime code at an address, which is empty if there is no contract."""
         return await self.answer(as_bytes, "eth_getCode", str(address), "latest")
 
     async def has_code(self, address: Address) -> bool:
-        """Is there a contract?"""
+        """Return True if a contract is deployed at the address."""
         return bool(await self.code(address))
 
     async def view(self, contract: Contract, to: Address, function: str, *arguments: Any) -> tuple[Any, ...]:
-        """What a view function of any contract answers. Raises ChainError(CONTRACT_MISSING) if it is another one."""
+        """Call a view function and decode the result. Raises ChainError(CONTRACT_MISSING) if it does not match the ABI."""
         data = await self.call(to, contract.call(function, *arguments))
         try:
             return contract.answer(function, data)
         except ValueError as error:
-            detail = f"{to} does not answer {function} as it should."
+            detail = f"{to} returned an invalid response to {function}."
             raise ChainError(Reason.CONTRACT_MISSING, detail) from error
 
     async def read(self, function: str, *arguments: Any) -> tuple[Any, ...]:
-        """What a view function of the state machine answers."""
+        """Call a view function of the state machine and return the decoded values."""
         return await self.view(self.machine, self.state_machine, function, *arguments)
 
     async def read_known(self, function: str, *arguments: Any) -> tuple[Any, ...] | None:
-        """The same; None if the state machine does not know the id."""
+        """Call a view function of the state machine. Returns None if it reverts because an ID is unknown."""
         try:
             return await self.read(function, *arguments)
         except RevertedError as error:
@@ -161,59 +161,59 @@ class ContractCalls:
             raise
 
     async def call(self, to: Address, data: bytes, block: BlockNumber | None = None) -> bytes:
-        """What any contract answers as of this block, or the newest."""
+        """Call a contract at the given block, by default the latest, and return its return data."""
         at = "latest" if block is None else hex(block)
         return await self.answer(as_bytes, "eth_call", {"to": str(to), "data": "0x" + data.hex()}, at)
 
     async def answer(self, convert: Callable[[Any], T], method: str, *parameters: Any) -> T:
-        """The endpoint's answer to a request, converted. Raises ChainError, or RevertedError if a contract refuses."""
+        """Send an RPC request and decode the result. Raises ChainError, or RevertedError if a contract reverts."""
         return self.understood(convert, await self.ask(method, *parameters))
 
     async def ask(self, method: str, *parameters: Any) -> Any:
-        """The same, as it is."""
+        """Send an RPC request and return the raw result. Raises ChainError, or RevertedError if a contract reverts."""
         try:
             return await self.rpc.request(method, *parameters)
         except RpcRefusedError as error:
             raise self.refused(method, error) from error
 
     def understood(self, convert: Callable[[Any], T], found: Any) -> T:
-        """An answer, converted. Raises ChainError: what cannot be read is as good as no answer."""
+        """Decode an RPC result with `convert`. Raises ChainError(CHAIN_UNREACHABLE) if the result is malformed."""
         try:
             return convert(found)
         except decoding.NOT_UNDERSTOOD as error:
-            detail = f"{masked(self.rpc.url)} answers in no form that is known: {type(error).__name__}."
+            detail = f"{masked(self.rpc.url)} returned a malformed response: {type(error).__name__}."
             raise ChainError(Reason.CHAIN_UNREACHABLE, detail) from error
 
     def refused(self, method: str, error: RpcRefusedError) -> ChainError:
-        """The exception for what the endpoint, or a contract, has refused."""
+        """Convert a JSON-RPC error to a RevertedError if a contract reverted, and otherwise to a ChainError."""
         lacks_state = any(words in str(error).lower() for words in BLOCK_MISSING)
         simulated = method == "eth_estimateGas" and error.code in SIMULATION_CODES and not lacks_state
         if error.is_revert or simulated:
             name, fields = self._error(error.data)
             reason = reason_of(name, fields)
             if not error.is_revert and pool_refusal(str(error)) is Reason.INSUFFICIENT_FUNDS:
-                # The contract was not even asked: the sender has less than it would be paid.
+                # The contract was never called: the sender's balance is less than the value to send.
                 reason = Reason.INSUFFICIENT_FUNDS
             return RevertedError(reason, name or UNNAMED, decoding.in_words(name or str(error), fields))
         reason = pool_refusal(str(error)) if method.startswith("eth_send") else Reason.ENDPOINT_REFUSED
         return ChainError(reason, f"{masked(self.rpc.url)} on {method}: {error}")
 
     def _error(self, data: bytes) -> tuple[str, tuple[Any, ...]]:
-        """A custom error's name and fields: of the state machine and what it calls, or of a contract beside it."""
+        """Decode revert data with the state machine's ABI, then other bundled ABIs, then external contracts' errors."""
         name, fields = self.machine.error(data)
         return (name, fields) if name else error_among(BESIDE, data) or other_error(data)
 
 
 def exactly(block: Block) -> dict[str, Any]:
-    """A block as a parameter, by its hash (EIP-1898)."""
+    """Return a JSON-RPC block parameter that selects this canonical block by hash (EIP-1898)."""
     return {"blockHash": "0x" + block.hash.hex(), "requireCanonical": True}
 
 
 def as_number(text: str) -> int:
-    """An endpoint's hexadecimal quantity."""
+    """Parse a hexadecimal JSON-RPC quantity."""
     return int(text, 16)
 
 
 def as_bytes(text: str) -> bytes:
-    """An endpoint's hexadecimal bytes."""
+    """Parse hexadecimal JSON-RPC data into bytes."""
     return bytes.fromhex(text[2:])

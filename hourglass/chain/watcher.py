@@ -1,6 +1,7 @@
-"""Follows one contract's events: none skipped, none repeated, a reorg told as an event of its own.
+"""Streams a contract's events in order, without gaps or duplicates, and reports reorgs as `Reorged` events.
 
-`FollowedBlocks` decides what to ask for next; this asks, retries while the endpoint fails, and hands on what came.
+`FollowedBlocks` decides what to read next. This module makes the requests, retries on endpoint failures and yields the
+events.
 """
 
 import asyncio
@@ -31,66 +32,68 @@ from hourglass.workflow.events import LoggedEvent
 from hourglass.workflow.identifiers import BlockNumber, ChainTime
 
 RETRY_CEILING_S = 5.0
-"""An endpoint that is down is asked this often at least, so that work resumes soon after it is back."""
+"""Maximum backoff after endpoint failures, so that work resumes soon after the endpoint recovers."""
 
 READ_TWICE = 16
-"""So many blocks at once are read a second time when as many stand on them: some endpoints show a new block before they
-know its events, and say that it has none. On a fast chain, a range of blocks counts as one."""
+"""Number of blocks that are read a second time once as many newer blocks follow. Some endpoints publish a block before
+indexing its logs, and report no events. On a fast chain, a range of blocks counts as one.
+"""
 MOST_READ_ONCE = 8 * READ_TWICE
-"""Blocks that wait to be read a second time while the endpoint fails to. Older ones are given up."""
+"""Maximum backlog of blocks awaiting their second read while the endpoint fails. Older blocks are not read again."""
 UNCHECKED_S = 6
-"""On a fast chain, hashes are checked this often while there are no events."""
+"""Seconds between block hash checks on a fast chain while there are no events."""
 BUSY_S = 60
-"""For this long after an event they are checked at every poll, so that a reorg that removes the event shows at once."""
+"""Seconds after an event during which block hashes are checked at every poll, to detect a reorg of that event quickly.
+"""
 MIN_POLL_GAP_S = 0.4
-"""On a fast chain, announced blocks are read together at this interval."""
+"""Minimum seconds between reads on a fast chain. Blocks announced in between are read together."""
 
 log = Logger()
 
 
 @dataclass(frozen=True, slots=True)
 class Reorged:
-    """Every event delivered from this block on never happened, or not all were told. What stands instead follows."""
+    """Retracts all events from block `first_removed` onward, after a reorg or missed logs. The correct events follow."""
 
     first_removed: BlockNumber
 
 
 @dataclass(frozen=True, slots=True)
 class HeadAdvanced:
-    """Every event up to this block, the newest wanted one, has been delivered."""
+    """Signals that all events up to this block, the latest with enough confirmations, have been yielded."""
 
     block: Block
     now: ChainTime
-    """The chain's time, which waits for no confirmations: by it ticks are due and deadlines pass."""
+    """The head block's timestamp, regardless of confirmations. It determines when ticks are due and deadlines pass."""
     block_s: float
-    """How long a block takes, by the latest; 0 until that is known."""
+    """The recent block time in seconds, or 0 if it is not known yet."""
 
 
 E = TypeVar("E")
-"""An event and where it stands, of whichever contract."""
+"""An event of any contract, with its position in the chain."""
 Logged = TypeVar("Logged", covariant=True)
 
 WatchEvent = LoggedEvent | Reorged | HeadAdvanced
-"""What is told of a state machine."""
+"""Anything that `watch` yields for a state machine."""
 
 
 class Followed(Protocol[Logged]):
-    """A contract's events, block by block: a `port.Chain`'s state machine, or a mailbox. See there."""
+    """A source of blocks and events for `watch`, such as a `port.Chain` or a TaskMailbox."""
 
     async def head(self) -> Block:
-        """The newest block."""
+        """Return the head block."""
         ...
 
     async def block(self, number: BlockNumber) -> Block | None:
-        """A block by its number."""
+        """Return the block with this number, or None if the endpoint does not have it."""
         ...
 
     async def events(self, first: BlockNumber, last: BlockNumber) -> tuple[Logged, ...]:
-        """In these blocks, both included."""
+        """Return the events from block `first` to block `last`, inclusive."""
         ...
 
     async def events_of(self, block: Block) -> tuple[Logged, ...]:
-        """In exactly this block."""
+        """Return the events in the block with this exact hash."""
         ...
 
 
@@ -101,11 +104,11 @@ async def watch(
     confirmations: int = 0,
     heads: Heads | None = None,
 ) -> AsyncGenerator[E | Reorged | HeadAdvanced, None]:
-    """Everything from block `first` on, for ever; blocks count once `confirmations` more stand on them.
+    """Yield all events from block `first` onward, indefinitely, once their blocks have enough confirmations.
 
-    It polls at this interval, except between the slots of a steady chain, and as soon as `heads` announces a block.
-    Never raises for a failing endpoint: it retries with backoff. A reorg deeper than is remembered removes
-    everything, from `first` on.
+    The watcher polls every `poll_interval_s`, except between the slots of a regular chain, and whenever `heads`
+    announces a block. Endpoint failures are retried with backoff and never raised. A reorg deeper than the recorded
+    history retracts all events from `first` onward.
     """
     followed = FollowedBlocks(first, poll_interval_s=poll_interval_s)
     watcher = _Watcher(chain, followed, PollSchedule(poll_interval_s), confirmations, heads)
@@ -128,7 +131,7 @@ async def watch(
 
 
 class _ReadOnce(NamedTuple):
-    """Recent blocks that were read in one request, and the number of their events."""
+    """A range of recent blocks that awaits its second read, with the number of events found in the first read."""
 
     first: BlockNumber
     last: Block
@@ -143,33 +146,32 @@ class _Watcher(Generic[E]):
     confirmations: int
     heads: Heads | None = None
     head: Block | None = None
-    """The head that is being caught up with; None once that is done."""
+    """The head block that the watcher is catching up to, or None once it has caught up."""
     seen: BlockNumber = BlockNumber(0)
-    """The latest head's number."""
+    """The number of the latest head block."""
     announced_before: int = 0
-    """The count of `heads` when that head was asked for."""
+    """The notification count of `heads` at the time the head was requested."""
     announced: Block | None = None
     together: int = MOST_TOGETHER
-    """Blocks near the head that are read at the same moment: one after the endpoint has failed, which may limit
-    requests."""
+    """Number of blocks near the head to read concurrently. Drops to one after a failure, which may be a rate limit."""
     polled_at: float = 0.0
     busy_until: int = 0
     """The block timestamp up to which hashes are checked at every poll."""
     read_once: list[_ReadOnce] = field(default_factory=list)
     read_again_at: int = 2 * READ_TWICE
-    """So many of them, and the oldest are read again; later if the endpoint has just failed to."""
+    """The length of `read_once` at which the oldest entries are read again. Raised after a failed second read."""
 
     @property
     def caught_up(self) -> bool:
         return self.head is None
 
     def give_up_step(self, is_refused: bool) -> None:
-        """The endpoint failed: look at its head anew, and ask for less at once."""
+        """Handle an endpoint failure: fetch the head again, and request fewer blocks at a time."""
         self.head, self.together = None, 1
         (self.followed.range_size.refused if is_refused else self.followed.range_size.failed)()
 
     async def rest(self, poll_interval_s: float) -> None:
-        """Until there may be another head."""
+        """Wait until a new head block may exist."""
         now = loop_time()
         poll_at = self.polls.next_poll(now)
         if self.heads is None:
@@ -180,7 +182,7 @@ class _Watcher(Generic[E]):
         await self.heads.wait(self.announced_before, self.seen, poll_interval_s, poll_at)
 
     async def advance(self) -> tuple[E | Reorged | HeadAdvanced, ...]:
-        """One step towards the head. Changes nothing if it raises ChainError."""
+        """Take one step toward the head and return its events. No events are lost if ChainError is raised."""
         if self.head is None:
             self.announced_before = 0 if self.heads is None else self.heads.count
             self.polled_at = loop_time()
@@ -224,7 +226,7 @@ class _Watcher(Generic[E]):
             blocks.append(head)
         if not self.followed.follows(blocks[0]):
             return await self._look_back(head)
-        # After a reorg between two answers, the next step looks back.
+        # If a reorg happened between two responses, keep only the linked blocks. The next step handles the reorg.
         linked = takewhile(lambda pair: pair[1].parent_hash == pair[0].hash, pairwise(blocks))
         blocks = [blocks[0], *(block for _, block in linked)]
         found = await all_of([self.chain.events_of(block) for block in blocks])
@@ -240,7 +242,7 @@ class _Watcher(Generic[E]):
         followed, size, count = self.followed, self.followed.range_size, last - first + 1
         tip, unchecked, is_full = followed.tip, followed.unchecked, count == size.blocks
         assert tip is not None
-        # The header comes before the events: if a reorg falls between the two, a later check of this hash fails.
+        # Read the header before the events, so that a reorg between the two makes a later hash check fail.
         end = head if last == head.number else await self._block(last)
         try:
             events: tuple[Any, ...] = await self.chain.events(first, last)
@@ -272,11 +274,11 @@ class _Watcher(Generic[E]):
             self.busy_until = last.timestamp + BUSY_S
 
     async def _has_left_out(self) -> bool:
-        """Does the endpoint know of more events in the oldest blocks that were read once? If not, that will do."""
+        """Read the oldest unverified blocks a second time, and return True if the first read missed events."""
         again, rest = self.read_once[:-READ_TWICE], self.read_once[-READ_TWICE:]
         first, last = again[0].first, again[-1].last
         try:
-            # Some endpoints give the events of 5 or 10 blocks at once, and no more.
+            # Some endpoints limit log queries to 5 or 10 blocks.
             ranges = in_ranges(self.chain.events, first, last.number)
             known = sum([len(events) async for _, events in ranges])
             has_more = known > sum(read.events for read in again)
@@ -294,7 +296,7 @@ class _Watcher(Generic[E]):
         return False
 
     def _cut_before(self, number: BlockNumber) -> Reorged:
-        """Deliver this block and all that follow once more."""
+        """Rewind so that this block and all later blocks are processed again."""
         return self._cut(next(self.followed.kept_until(BlockNumber(number - 1)), None))
 
     def _cut(self, ancestor: Block | None) -> Reorged:
@@ -310,7 +312,7 @@ class _Watcher(Generic[E]):
                 ancestor = kept
                 break
         if tip is None or ancestor == next(self.followed.kept_until(head.number), None):
-            # Nothing of what the head can tell contradicts us; it may have moved meanwhile, so look anew.
+            # No processed block up to the head was replaced. The head may have moved, so fetch it again.
             self.head = None
             return ()
         return (self._cut(ancestor),)
@@ -318,7 +320,10 @@ class _Watcher(Generic[E]):
     async def _block(self, number: BlockNumber) -> Block:
         block = await self.chain.block(number)
         if block is None:
-            raise ChainError(Reason.CHAIN_UNREACHABLE, f"It shows a later head, but not block {number}.")
+            raise ChainError(
+                Reason.CHAIN_UNREACHABLE,
+                f"The endpoint reports a later head block, but does not have block {number}.",
+            )
         return block
 
     def _announce(self, now: ChainTime) -> tuple[E | Reorged | HeadAdvanced, ...]:

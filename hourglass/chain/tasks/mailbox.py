@@ -1,4 +1,4 @@
-"""A TaskMailbox on the real chain, through the same endpoint as the state machine."""
+"""The JSON-RPC client for a TaskMailbox. It uses the same endpoint as the state machine's client."""
 
 from dataclasses import dataclass, field
 from functools import partial
@@ -39,36 +39,36 @@ from hourglass.workflow.identifiers import (
 )
 
 PROBE = (b"\x0f" * WORD_BYTES, b"which form of the message hash is it?")
-"""An invented task hash and result."""
+"""A dummy task hash and result, used to detect how the mailbox computes message hashes."""
 VERIFIER = "OperatorTable"
-"""The ABI that has the types of EigenLayer's BN254 verifier."""
+"""Name of the bundled ABI that is compatible with EigenLayer's BN254 certificate verifier."""
 NO_CONSENSUS = 0
-"""`ConsensusType.NONE`."""
+"""The value of the mailbox's `ConsensusType.NONE`."""
 
 
 @dataclass(slots=True)
 class EvmTaskMailbox(FollowedContract[LoggedTaskEvent]):
-    """A `port.TaskMailbox`."""
+    """Implements `port.TaskMailbox` for a deployed TaskMailbox contract."""
 
     contract: Contract = field(default_factory=partial(load_contract, "TaskMailbox"))
     _looking: JointReads[Address, Block] = field(default_factory=partial(JointReads, is_current=True))
-    """Reads of the newest block in progress."""
+    """In-flight reads of the head block."""
 
     @property
     def chain_id(self) -> ChainId:
-        """The id of the mailbox's chain."""
+        """The ID of the mailbox's chain."""
         return self.chain.chain_id
 
     async def head(self) -> Block:
-        """The newest block."""
+        """Return the head block."""
         return await self.chain.head()
 
     async def block(self, number: BlockNumber) -> Block | None:
-        """A block by its number."""
+        """Return the block with this number, or None if the endpoint does not have it."""
         return await self.chain.block(number)
 
     async def start_block(self) -> BlockNumber:
-        """The first block of the last seven days: older tasks have expired."""
+        """Return the first block of the last seven days. Tasks created before it have expired."""
         head = await self.head()
         oldest = head.timestamp - MAX_TASK_SLA_S
 
@@ -78,7 +78,7 @@ class EvmTaskMailbox(FollowedContract[LoggedTaskEvent]):
 
         low = high = int(head.number)
         step = 1
-        # Search backwards from the head instead of bisecting: many nodes have discarded the oldest blocks.
+        # Search backward from the head before bisecting, because many nodes have pruned the oldest blocks.
         while low and not await is_older(low):
             low, high, step = max(0, low - step), low, 2 * step
         while low < high:
@@ -90,22 +90,22 @@ class EvmTaskMailbox(FollowedContract[LoggedTaskEvent]):
         return BlockNumber(low)
 
     def logged(self, log: Json, name: str, f: Json) -> LoggedTaskEvent | None:
-        """A task that was created or answered."""
+        """Decode a `TaskCreated` or `TaskVerified` log. Returns None for other events."""
         event = task_event(name, f)
         return None if event is None else LoggedTaskEvent(*standing(log), event)
 
     async def task(self, task_hash: TaskHash) -> TaskView | None:
-        """The task by the newest state; `as_of` and `block` are those of the head, which may be a block earlier."""
+        """Return a task's latest state. `as_of` and `block` come from the head block, which may be one block older."""
         head = await self._looking.read(self.address, self.head)
         found = await self.read_one("getTaskInfo", task_hash)
         try:
             return _view(head, task_hash, found)
         except NOT_UNDERSTOOD as error:
-            detail = f"{self.address} gave an invalid answer to getTaskInfo: {type(error).__name__}."
+            detail = f"{self.address} returned an invalid response to getTaskInfo: {type(error).__name__}."
             raise ChainError(Reason.CONTRACT_MISSING, detail) from error
 
     async def stored(self, task_hash: TaskHash, certificate: Certificate) -> frozenset[int]:
-        """Asks the verifier about each absent operator."""
+        """Return the indices of the certificate's non-signers that the verifier has already cached."""
         operator_set, verifier = await self._verifier(task_hash)
         abi, at = load_contract(VERIFIER), certificate.reference_timestamp
         absent = sorted(certificate.absent)
@@ -115,13 +115,13 @@ class EvmTaskMailbox(FollowedContract[LoggedTaskEvent]):
         return frozenset(index for index, (is_stored,) in zip(absent, answers, strict=True) if is_stored)
 
     async def storing(self, task_hash: TaskHash, certificate: Certificate) -> StoreAbsent:
-        """The call uses as much gas as the same certificate of a phase."""
+        """Build a `verifyCertificate` call that makes the verifier cache the certificate's non-signers."""
         operator_set, verifier = await self._verifier(task_hash)
         data = load_contract(VERIFIER).call("verifyCertificate", operator_set, certificate.as_tuple())
         return StoreAbsent(verifier, data)
 
     async def _verifier(self, task_hash: TaskHash) -> tuple[OperatorSetId, Address]:
-        """The task's operator set, and the mailbox's BN254 verifier."""
+        """Return the task's operator set and the address of the mailbox's BN254 verifier."""
         task = await self.task(task_hash)
         if task is None:
             raise ChainError(Reason.TASK_UNKNOWN, "The endpoint no longer has this task.")
@@ -129,11 +129,11 @@ class EvmTaskMailbox(FollowedContract[LoggedTaskEvent]):
 
 
 async def open_mailbox(chain: EvmChain, config: ChainConfig) -> EvmTaskMailbox | None:
-    """The mailbox named in the settings; None without one.
+    """Open the TaskMailbox in the settings, or return None if none is configured.
 
-    Raises ChainError(CONTRACT_MISSING) if there is none at the address. Raises ChainError(MAILBOX_UNSUITED) if its
-    operators sign another message than this release does. EigenLayer's before v1.8.1 did: the result alone, without the
-    task. It lacks `getMessageHash`, and is recognised by its `MAX_TASK_SLA`.
+    Raises ChainError(CONTRACT_MISSING) if there is no mailbox at the address, and ChainError(MAILBOX_UNSUITED) if the
+    mailbox expects a different signed message than this release produces. Mailboxes before EigenLayer v1.8.1 expect a
+    signature over the result alone. They lack `getMessageHash`, and are recognized by `MAX_TASK_SLA`.
     """
     if config.task_mailbox is None:
         return None
@@ -155,7 +155,7 @@ async def open_mailbox(chain: EvmChain, config: ChainConfig) -> EvmTaskMailbox |
 
 
 def task_event(name: str, f: dict[str, Any]) -> TaskEvent | None:
-    """A mailbox's event by its name and fields; None for an event that is not used."""
+    """Build a mailbox event from its name and decoded fields. Returns None for unused events."""
     match name:
         case "TaskCreated":
             return TaskCreated(
@@ -188,7 +188,7 @@ def _view(head: Block, task_hash: TaskHash, found: Any) -> TaskView | None:
     if told is TaskStatus.NONE:
         return None
     deadline = ChainTime(created_at + sla_s)
-    # Computed from the clock, since the endpoint's state may be of another block.
+    # Derive expiry from the head's timestamp, because the task may have been read at a different block.
     expired = told is TaskStatus.CREATED and head.timestamp > deadline
     return TaskView(
         as_of=head.timestamp,

@@ -1,4 +1,4 @@
-"""All tasks of a mailbox that may still take a result, with enough history to undo a reorg. Pure."""
+"""Tracks a mailbox's open tasks, with enough history to undo a reorg. Performs no I/O."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
@@ -11,22 +11,22 @@ from hourglass.workflow.identifiers import BlockNumber, ChainTime
 
 @dataclass(slots=True)
 class TaskBook:
-    """Collects a mailbox's events. Finished tasks are dropped once no reorg can bring them back."""
+    """An index of a mailbox's tasks, built from its events. Finished tasks are dropped once they are safe from reorgs."""
 
     rewind_blocks: int = field(default=MAX_REWIND_BLOCKS, kw_only=True)
-    """The depth of reorgs that can be undone."""
+    """The maximum reorg depth that can be undone, in blocks."""
     _created: dict[TaskHash, tuple[BlockNumber, TaskCreated]] = field(default_factory=dict)
     _verified: dict[TaskHash, BlockNumber] = field(default_factory=dict)
     _expired: dict[TaskHash, BlockNumber] = field(default_factory=dict)
-    """Tasks past their deadline, with the newest block at the first such observation."""
+    """Tasks past their deadline, mapped to the latest block at the time they were first seen to be expired."""
     _newest: BlockNumber = BlockNumber(0)
     _forgotten_through: BlockNumber = BlockNumber(-1)
-    """The last block with dropped events."""
+    """The highest block whose events have been dropped."""
     is_whole: bool = True
-    """Are all earlier events known? If not, there may be answers to tasks whose creation has not been read."""
+    """True if all earlier events are known. If False, a task's result may be seen before its creation."""
 
     def add(self, block: BlockNumber, event: TaskEvent) -> None:
-        """Add one event. Answers to tasks created before the first block are ignored."""
+        """Apply one event. Once the history is complete, results for unknown tasks are ignored."""
         self._newest = block
         match event:
             case TaskCreated():
@@ -36,7 +36,7 @@ class TaskBook:
                     self._verified[event.task_hash] = block
 
     def add_earlier(self, events: Sequence[tuple[BlockNumber, TaskEvent]], is_last: bool = False) -> None:
-        """Add events right before the known ones, in order. `is_last`: earlier events do not matter."""
+        """Prepend backfilled events, given in chain order. `is_last` marks the end of the backfill."""
         created = {
             event.task_hash: (block, event) for block, event in events if isinstance(event, TaskCreated)
         }
@@ -49,7 +49,7 @@ class TaskBook:
             self._verified = {key: block for key, block in self._verified.items() if key in self._created}
 
     def rewind(self, first_removed: BlockNumber) -> None:
-        """Undo everything from this block on. Raises RewindError if that is further back than the history reaches."""
+        """Undo all events from this block onward. Raises RewindError if the retained history is too short."""
         if first_removed <= self._forgotten_through:
             raise RewindError(f"block {first_removed} is more than {self.rewind_blocks} blocks back")
         for task_hash in [one for one, block in self._verified.items() if block >= first_removed]:
@@ -58,23 +58,23 @@ class TaskBook:
             del self._created[task_hash]
 
     def open_tasks(self, chain_time: ChainTime) -> tuple[TaskCreated, ...]:
-        """Tasks that take a result now: created, not answered, and in time. In the order of their creation."""
+        """Return the tasks that have no result and have not expired, in order of creation."""
         self._forget(chain_time)
         return tuple(task for task in self.unanswered if chain_time <= task.deadline)
 
     @property
     def unanswered(self) -> tuple[TaskCreated, ...]:
-        """In time or not, in the order of their creation."""
+        """All tasks without a result, including expired ones, in order of creation."""
         return tuple(task for _, task in self._created.values() if task.task_hash not in self._verified)
 
     def known(self, task_hash: TaskHash) -> bool:
-        """Is the task remembered, open or not?"""
+        """Return True if the task is in the index, whether or not it is open."""
         return task_hash in self._created
 
     def _forget(self, chain_time: ChainTime) -> None:
         settled_by = self._newest - self.rewind_blocks
-        # Not at once: an endpoint may have reported a wrong time, and the next block may show that the task is still
-        # open.
+        # Keep expired tasks for a while: an endpoint may have reported a wrong time, and the next block may show that
+        # the task is still open.
         self._expired = {
             task_hash: self._expired.get(task_hash, self._newest)
             for task_hash, (_, task) in self._created.items()

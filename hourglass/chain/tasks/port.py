@@ -1,4 +1,4 @@
-"""A TaskMailbox as the rest of the system sees it. The caveats of `port.Chain` apply here, too."""
+"""The interface through which the rest of the system accesses a TaskMailbox. The caveats of `port.Chain` apply."""
 
 from dataclasses import dataclass
 from typing import Protocol
@@ -23,51 +23,50 @@ class LoggedTaskEvent:
 
 @dataclass(frozen=True, slots=True)
 class StoreAbsent(CallContract):
-    """`verifyCertificate` of the BN254 verifier: it stores the operators that the certificate proves absent."""
+    """A `verifyCertificate` call to the BN254 verifier, sent so that the verifier caches a certificate's non-signers."""
 
 
 class TaskMailbox(Protocol):
-    """One mailbox on one chain. Its transactions are `calls.Call`s and go through the same sender as all others."""
+    """Read access to one TaskMailbox. Transactions to the mailbox go through the regular transaction sender."""
 
     @property
     def chain_id(self) -> ChainId:
-        """The id of the mailbox's chain."""
+        """The ID of the mailbox's chain."""
         ...
 
     @property
     def address(self) -> Address:
-        """The mailbox's own address."""
+        """The address of the mailbox contract."""
         ...
 
     async def start_block(self) -> BlockNumber:
-        """All tasks created before this block have expired. Raises ChainError."""
+        """Return a block before which all created tasks have expired. Raises ChainError."""
         ...
 
     async def head(self) -> Block:
-        """The newest block. Raises ChainError."""
+        """Return the head block. Raises ChainError."""
         ...
 
     async def block(self, number: BlockNumber) -> Block | None:
-        """A block by its number; None beyond the head. Raises ChainError."""
+        """Return the block with this number, or None if it is beyond the head. Raises ChainError."""
         ...
 
     async def events(self, first: BlockNumber, last: BlockNumber) -> tuple[LoggedTaskEvent, ...]:
-        """`TaskCreated` and `TaskVerified` in these blocks, both included, in order. Raises ChainError."""
+        """Return the `TaskCreated` and `TaskVerified` events in an inclusive block range, in order."""
         ...
 
     async def events_of(self, block: Block) -> tuple[LoggedTaskEvent, ...]:
-        """The same in exactly this block, by its hash. Raises ChainError if the endpoint does not hold it."""
+        """Return the task events in the block with this hash. Raises ChainError if the endpoint lacks the block."""
         ...
 
     async def task(self, task_hash: TaskHash) -> TaskView | None:
-        """The task as of one block; None for an unknown hash. Raises ChainError."""
+        """Return a task's state, or None if the hash is unknown. Raises ChainError."""
         ...
 
     async def stored(self, task_hash: TaskHash, certificate: Certificate) -> frozenset[int]:
-        """The absent operators that the task's verifier has stored, and for which the certificate needs no proof.
-        Raises ChainError."""
+        """Return the certificate's non-signers that the verifier has cached, which need no proof. Raises ChainError."""
         ...
 
     async def storing(self, task_hash: TaskHash, certificate: Certificate) -> StoreAbsent:
-        """The call that makes the verifier store all absent operators. Raises ChainError."""
+        """Build the call that makes the verifier cache all of the certificate's non-signers. Raises ChainError."""
         ...

@@ -1,6 +1,6 @@
-"""TaskMailbox tasks as plain values: the contract's events and state. Pure.
+"""Value types for the events and state of TaskMailbox tasks.
 
-They follow EigenLayer's `ITaskMailbox`. A task is worked as an IMMEDIATE phase, which `task_phase` defines.
+The types mirror EigenLayer's `ITaskMailbox`. A task is executed as an IMMEDIATE phase, defined by `task_phase`.
 """
 
 from dataclasses import dataclass
@@ -21,13 +21,13 @@ if TYPE_CHECKING:
     from hourglass.certificate.operator_table import CurveType
 
 TaskHash = ExecutionId
-"""A task's id; in a slot it takes the place of an execution's id."""
+"""A task's ID. In a signing slot, it takes the place of the execution ID."""
 MAX_TASK_SLA_S = 7 * 24 * 3_600
-"""The mailbox's own limit (half of EigenLayer's DEALLOCATION_DELAY): an older task takes no result."""
+"""The mailbox's maximum task lifetime: half of EigenLayer's DEALLOCATION_DELAY."""
 
 
 class TaskStatus(IntEnum):
-    """Numbered as in the mailbox. EXPIRED is never stored: it follows from the clock."""
+    """A task's status, numbered as in the mailbox. EXPIRED is not stored but derived from the deadline."""
 
     NONE = 0
     CREATED = 1
@@ -37,7 +37,7 @@ class TaskStatus(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class TaskCreated:
-    """A task was created. `deadline`: after it the mailbox takes no result."""
+    """The event for a new task. The mailbox accepts a result until `deadline`."""
 
     creator: Address
     task_hash: TaskHash
@@ -51,10 +51,10 @@ class TaskCreated:
 
 @dataclass(frozen=True, slots=True)
 class TaskVerified:
-    """The mailbox accepted a result."""
+    """The event emitted when the mailbox accepts a task's result."""
 
     aggregator: Address
-    """The account that submitted it."""
+    """The account that submitted the result."""
     task_hash: TaskHash
     operator_set: OperatorSetId
     certificate: bytes
@@ -67,12 +67,12 @@ TaskEvent = TaskCreated | TaskVerified
 
 @dataclass(frozen=True, slots=True)
 class TaskView:
-    """A task as the mailbox holds it, read at one block."""
+    """A task's on-chain state."""
 
     as_of: ChainTime
-    """Timestamp of the block that answered."""
+    """Timestamp of the block at which the state was read."""
     block: BlockNumber
-    """The block that answered."""
+    """Number of the block at which the state was read."""
     task_hash: TaskHash
     status: TaskStatus
     creator: Address
@@ -84,7 +84,8 @@ class TaskView:
     result: bytes
     curve: "CurveType"
     threshold: BasisPoints | None
-    """None where the operator set's tasks need no consensus: any positive stake suffices."""
+    """The required share of stake, or None if the operator set requires no consensus and any positive stake is enough.
+    """
     hook: Address
     fee_token: Address
     avs_fee: int

@@ -1,1 +1,1 @@
-"""An account's transactions: signed, priced, sent, and followed by their nonces until they are mined."""
+"""Transaction handling: pricing, signing, broadcasting, and tracking nonces until each transaction is mined."""

@@ -1,4 +1,4 @@
-"""Where an account's key is: in a file, read once, or with a Web3Signer that never lets it go."""
+"""Loads a signing account from a key file, or connects it to a Web3Signer that holds the key."""
 
 import asyncio
 from collections.abc import Callable
@@ -20,29 +20,33 @@ if TYPE_CHECKING:
 
 
 def load_account(config: KeyConfig) -> SigningAccount:
-    """The account. Raises ConfigError(KEY_UNUSABLE), naming the file and never its content; a Web3Signer is not asked
-    yet."""
+    """Load the configured account, without contacting a Web3Signer.
+
+    Raises ConfigError(KEY_UNUSABLE) if the key cannot be loaded. The error names the file but never its contents.
+    """
     if config.web3signer is not None:
         return _remote(config.web3signer)
     if config.file is None:
-        raise ConfigError(Reason.KEY_UNUSABLE, "The settings of a key name no file.")
+        raise ConfigError(
+            Reason.KEY_UNUSABLE, "The key settings specify no file. Set `file` or `web3signer`."
+        )
     secret = _secret(config.file, partial(read_password, config.password_file, config.password_env))
     remember_key(config.file, secret)
     try:
         return Account(address_of(secret), secret)
     except ValueError as error:
         raise ConfigError(
-            Reason.KEY_UNUSABLE, f"{config.file}: no key of secp256k1 has this value."
+            Reason.KEY_UNUSABLE, f"{config.file}: the value is not a valid secp256k1 private key."
         ) from error
 
 
 async def open_account(config: KeyConfig) -> SigningAccount:
-    """The account of a node, which had better not start without it: a Web3Signer proves that it signs.
+    """Load a node's account at startup. With a Web3Signer, request a test signature so that a node fails early.
 
-    Raises as `load_account`, and SignerError.
+    Raises the same errors as `load_account`, and SignerError.
     """
     if config.web3signer is None:
-        # A keystore may take a minute, by its own parameters.
+        # Use a thread, because decrypting a keystore can take a minute, depending on its KDF parameters.
         return await asyncio.to_thread(load_account, config)
     account = _remote(config.web3signer)
     await account.prove()
@@ -50,14 +54,14 @@ async def open_account(config: KeyConfig) -> SigningAccount:
 
 
 def _remote(config: Web3SignerConfig) -> "Web3SignerAccount":
-    # An HTTP client, which commands with a key in a file do without.
+    # Imported lazily, because commands that use a key file do not need an HTTP client.
     from hourglass.chain.transactions.web3signer import Web3SignerAccount
 
     return Web3SignerAccount.from_config(config)
 
 
 def _secret(file: Path, password: Callable[[], str]) -> bytes:
-    # Ciphers, which commands that only read do without.
+    # Imported lazily, because read-only commands do not need the ciphers.
     from hourglass.keystores.ethereum import read_ethereum_keystore
 
     text = text_in(file, read_sealed(file))
@@ -77,7 +81,7 @@ def _bare(file: Path, text: str) -> bytes:
     try:
         return secret_in(text)
     except (ValueError, OverflowError):
-        # Without the cause: it holds the text.
+        # The exception is not chained, because the cause contains the key text.
         raise ConfigError(
             Reason.KEY_UNUSABLE, f"{file} holds neither a keystore nor {2 * WORD_BYTES} hexadecimal digits."
         ) from None

@@ -1,4 +1,4 @@
-"""The settings of an account that pays for transactions, or of an operator's secp256k1 key."""
+"""Settings for a secp256k1 key: an account that pays for transactions, or an operator's signing key."""
 
 from urllib.parse import urlsplit
 
@@ -8,27 +8,27 @@ from hourglass.settings.types import FilePath, StrictModel, WrittenAddress
 
 
 class Web3SignerConfig(StrictModel):
-    """An account in a Web3Signer."""
+    """An account whose key is held by a Web3Signer."""
 
     url: str
-    """The http or https URL of its service, without credentials."""
+    """The http or https URL of the Web3Signer, without credentials."""
     address: WrittenAddress
-    """The account. Every signature must recover to it."""
+    """The account's address. Every signature must recover to this address."""
     ca_file: FilePath | None = None
-    """PEM certificates of the server's authority. Default: those that this machine trusts."""
+    """PEM file with the CA certificates for verifying the server. Default: the system's trusted certificates."""
     client_certificate_file: FilePath | None = None
-    """This node's PEM certificate, for servers that require one."""
+    """PEM file with this node's client certificate, for servers that require mutual TLS."""
     client_key_file: FilePath | None = None
-    """Its PEM key."""
+    """PEM file with the private key of the client certificate."""
     timeout_s: float = Field(default=5.0, gt=0)
-    """The time limit for one signature."""
+    """Timeout for each request to the Web3Signer, in seconds."""
 
     @field_validator("url")
     @classmethod
     def _is_plain_url(cls, value: str) -> str:
         parts = urlsplit(value)
         if parts.scheme not in ("http", "https") or not parts.hostname:
-            raise ValueError("write an http or https URL")
+            raise ValueError("expected an http or https URL")
         if parts.username or parts.password or parts.query:
             raise ValueError("use a client certificate, not credentials in the URL")
         return value.rstrip("/")
@@ -48,11 +48,13 @@ class KeyConfig(StrictModel):
     Web3Signer."""
 
     file: FilePath | None = None
-    """64 hexadecimal digits, or an Ethereum keystore."""
+    """Path of a file that contains a private key as 64 hexadecimal digits, or an Ethereum keystore."""
     password_file: FilePath | None = None
-    """The keystore's password."""
+    """Path of a file that contains the keystore's password."""
     password_env: str | None = None
-    """An environment variable with the password, instead of a file. No child process inherits it."""
+    """Name of an environment variable that holds the password, as an alternative to `password_file`. Child processes do
+    not inherit the variable.
+    """
     web3signer: Web3SignerConfig | None = None
 
     @model_validator(mode="after")

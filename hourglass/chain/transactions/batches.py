@@ -1,6 +1,6 @@
-"""Several certificates in one transaction: the gas that it needs, and what became of each. Pure.
+"""Batches several result submissions into one transaction: computes gas limits, and splits the receipt per call.
 
-`WorkflowStateMachine.batch` gives each call a gas limit of its own, so that none can use up what the others need.
+`WorkflowStateMachine.batch` gives each call its own gas limit, so that one call cannot consume another's gas.
 """
 
 from collections.abc import Sequence
@@ -14,31 +14,31 @@ from hourglass.chain.transactions.measured_gas import NON_SIGNER_LIMIT
 from hourglass.workflow.events import LoggedEvent, PhaseCompleted
 
 MOST_CALLS = 16
-"""The calls of one transaction: so each has room for a million gas."""
+"""Maximum number of calls in one batch, which leaves about a million gas for each call."""
 LEAST_CALL_GAS = 700_000
-"""Enough for a result of 32 bytes with fees on the Amsterdam fork, if the verifier stores no non-signer."""
+"""Gas for a 32-byte result with fees on the Amsterdam fork, if the verifier does not have to cache a non-signer."""
 TRANSACTION_GAS = 21_000
 BYTE_GAS = 16
-"""The price of a byte of calldata."""
+"""Gas cost per byte of calldata."""
 LEAST_BYTE_GAS = 64
-"""What a transaction's limit must allow for each byte of calldata, whatever the transaction does (EIP-7976)."""
+"""Minimum gas limit per byte of calldata, regardless of what the transaction executes (EIP-7976)."""
 CALL_GAS = 14_000
-"""The gas of each call beside its own: the contract's BATCHED_CALL_GAS, and its words around the calldata."""
+"""Gas overhead per batched call: the contract's BATCHED_CALL_GAS plus the ABI encoding around the calldata."""
 CALL_BYTES = 256
-"""The most that those words take."""
+"""Maximum size in bytes of the ABI encoding around one batched call."""
 
 
 def simulated_limit(calldata: Sequence[bytes]) -> int:
-    """The gas that each of these calls may use when all are simulated at once."""
+    """Return the gas limit per call when all these calls are simulated in one batch."""
     room = GAS_CAP - _base_gas(calldata) - len(calldata) * CALL_GAS
-    # A caller keeps a 64th (EIP-150).
+    # Each calling frame retains 1/64 of its gas (EIP-150).
     return room * 62 // 64 // len(calldata)
 
 
 def limits_for_proofs(calls: Sequence[SubmitPhaseResult], even_limit: int) -> list[int]:
-    """Share the gas of a simulation so that the first call to prove an absent operator has enough to store it.
+    """Distribute a simulation's gas so that the first call to prove a non-signer has enough gas to cache it.
 
-    Later calls find the operator stored. `even_limit`: each call's gas if all get the same.
+    Later calls find the non-signer cached. `even_limit` is each call's gas limit under an equal split.
     """
     proven, new_proofs = set[object](), []
     for certificate in (call.certificate for call in calls):
@@ -55,16 +55,16 @@ def limits_for_proofs(calls: Sequence[SubmitPhaseResult], even_limit: int) -> li
 
 
 def gas_alone(calldata: bytes, used: int) -> int:
-    """What a call needs in a transaction of its own, if it used so much in a simulated batch."""
+    """Return the gas that a call needs as a separate transaction, given the gas it used in a simulated batch."""
     return max(_base_gas([calldata]) + used, TRANSACTION_GAS + LEAST_BYTE_GAS * len(calldata))
 
 
 def batch_of(
     calls: Sequence[SubmitPhaseResult], calldata: Sequence[bytes], used: Sequence[int | None]
 ) -> Batch | None:
-    """The calls that succeed together, as many as fit into a transaction; None for fewer than two.
+    """Build a batch from as many successful calls as fit in one transaction. Returns None if fewer than two do.
 
-    `used`: the gas that each took in a simulation; None: it was refused.
+    `used` holds the gas that each call used in a simulation, or None if the call reverted.
     """
     taken: list[int] = []
     gas = least = TRANSACTION_GAS
@@ -74,25 +74,25 @@ def batch_of(
         more = one * 64 // 63 + CALL_GAS + BYTE_GAS * len(calldata[index])
         least_more = LEAST_BYTE_GAS * (CALL_BYTES + len(calldata[index]))
         if _with_margin(max(gas + more, least + least_more)) > GAS_CAP:
-            # Later calls were simulated after this one, and may depend on its result or on the operators it stored.
+            # Stop here: later calls were simulated after this one, and may depend on its result or its cached
+            # non-signers.
             break
         gas, least = gas + more, least + least_more
         taken.append(index)
     if len(taken) < 2:
         return None
-    # The transaction gets the same margin on top of all its calls, so that it covers their limits.
+    # The same margin is later added to the transaction's gas limit, so that it covers the calls' limits.
     limits = tuple(_with_margin(used[index] or 0) for index in taken)
     return Batch(tuple(calls[index] for index in taken), limits, max(gas, least))
 
 
 def brings(sent: Call | None, call: Call) -> bool:
-    """Does a transaction with `sent` make this call?"""
+    """Return True if `sent` is this call, or a batch that contains this call."""
     return sent == call or (isinstance(sent, Batch) and call in sent.calls)
 
 
 def part_of(receipt: Receipt, sent: Call | None, call: Call) -> Receipt:
-    """The receipt of one call, as if it had had a transaction of its own: its verdict, its events, its share of the
-    cost."""
+    """Extract one call's receipt from a batch's receipt: its status, its events and its share of the cost."""
     if not isinstance(sent, Batch) or sent == call:
         return receipt
     index = sent.calls.index(call)
@@ -111,10 +111,9 @@ def part_of(receipt: Receipt, sent: Call | None, call: Call) -> Receipt:
 
 
 def _events_of(events: Sequence[LoggedEvent], number: int) -> tuple[LoggedEvent, ...]:
-    """The events of the submission with this number among those that succeeded: the first of each tells that its phase
-    has completed.
+    """Return the events of the successful submission at index `number`, or an empty tuple if they are missing.
 
-    None if the endpoint leaves them out.
+    Each submission's events begin with a `PhaseCompleted` event.
     """
     starts = [index for index, one in enumerate(events) if isinstance(one.event, PhaseCompleted)]
     if number >= len(starts):
@@ -123,7 +122,7 @@ def _events_of(events: Sequence[LoggedEvent], number: int) -> tuple[LoggedEvent,
 
 
 def _share(total: int, batch: Batch, index: int) -> int:
-    """What one call has of a total, by the calls' gas limits; all shares add up to it."""
+    """Return one call's share of a total, in proportion to its gas limit. The shares sum exactly to the total."""
     sums = (0, *accumulate(batch.gas_limits))
     return total * sums[index + 1] // sums[-1] - total * sums[index] // sums[-1]
 

@@ -1,4 +1,4 @@
-"""Prices, signs and sends what belongs to one nonce: a call, the same for more, or a cancellation."""
+"""Prices, signs and broadcasts the transactions for a nonce: the original, fee-bumped replacements and cancellations."""
 
 from contextlib import suppress
 from dataclasses import dataclass, replace
@@ -24,14 +24,14 @@ from hourglass.reasons import UNANSWERED, Reason
 from hourglass.workflow.identifiers import TxHash
 
 MAX_SKIPPED = 16
-"""Nonces in a row that turn out to be taken, before a call is given up: more means that an endpoint talks nonsense."""
+"""Maximum number of consecutive nonces to try for one call. More rejections than this indicate a faulty endpoint."""
 
 log = Logger()
 
 
 @dataclass(slots=True)
 class Broadcaster:
-    """Only one task at a time uses it: the one that holds the account's lock."""
+    """Broadcasts one account's transactions. Callers must hold the account's lock when sending."""
 
     chain: Chain
     account: SigningAccount
@@ -39,8 +39,7 @@ class Broadcaster:
     spending: Spending
 
     async def estimate(self, call: Call, after_pool: bool = False) -> int:
-        """The gas that a transaction must offer. Raises RevertedError if the contract would refuse the call, or all
-        calls of a batch."""
+        """Estimate the gas for a call. Raises RevertedError if the call, or every call in a batch, would revert."""
         if isinstance(call, Batch):
             for one in call.calls[:-1]:
                 with suppress(RevertedError):
@@ -52,7 +51,7 @@ class Broadcaster:
         return max(used, call.min_gas)
 
     async def send_new(self, call: Call, gas: int, quote: FeeQuote, cause: Cause) -> TrackedNonce:
-        """Send a call with the next nonce. Raises ChainError if it may not cost so much, or no endpoint takes it."""
+        """Send a call with the next nonce. Raises ChainError if it exceeds a spending limit or is rejected."""
         if call.is_reimbursable:
             quote = as_refunded(quote)
         for _ in range(MAX_SKIPPED):
@@ -66,26 +65,28 @@ class Broadcaster:
                     self.nonces.free(tracked)
                 least = least_tip_wei(error.detail)
                 if offer.max_priority_fee_per_gas_wei < least <= self.spending.max_fee_wei:
-                    # An endpoint may advise less than its own pool takes.
+                    # An endpoint may suggest a lower priority fee than its own mempool accepts.
                     quote = replace(quote, priority_fee_wei=least)
                     continue
                 if error.reason not in (Reason.NONCE_USED, Reason.REPLACEMENT_UNDERPRICED):
                     raise
-                # Another program was faster, or the endpoint does not know the account's latest transaction.
+                # Another program used the nonce first, or the endpoint has not seen the account's latest transaction.
                 self.nonces.pending = tracked.nonce + 1
             else:
                 if len(self.nonces.open) == 1:
-                    # Most are mined before anything could be due.
+                    # Delay the first nonce check, because most transactions are mined before any action is needed.
                     self.nonces.look_at = loop_time() + self.nonces.look_s
                 return tracked
         raise ChainError(
-            Reason.NONCE_USED, f"{MAX_SKIPPED} nonces up to {self.nonces.pending - 1} are refused."
+            Reason.NONCE_USED,
+            f"The endpoint rejected {MAX_SKIPPED} consecutive nonces, up to {self.nonces.pending - 1}.",
         )
 
     async def send_again(self, tracked: TrackedNonce, due: NonceAction) -> None:
-        """Send what the nonce is for once more, for a higher price if the last one was not taken up.
+        """Resend a nonce's transaction if it was dropped, or replace it with higher fees if it is stuck.
 
-        A call that became pointless is abandoned instead: the next look cancels it if anybody waits behind it.
+        A call that would now revert is abandoned instead. A later check cancels the nonce if it blocks other
+        transactions.
         """
         call, gas = tracked.call, await self._gas_for(tracked)
         if gas is None:
@@ -107,9 +108,9 @@ class Broadcaster:
         if offer is None:
             tracked.since = loop_time()
             if last is not None:
-                # Where another's waits with this nonce, nobody can tell whether the pool has ours.
+                # Resend anyway: if another transaction has the same nonce, we cannot tell whether the mempool has ours.
                 await self._send(tracked, last.call, last.plan)
-            detail = f"It is offered at {self.spending.max_fee_gwei:g} gwei already."
+            detail = f"The transaction's fee is already at the limit of {self.spending.max_fee_gwei:g} gwei."
             raise ChainError(Reason.FEE_TOO_LOW, detail)
         more = max(0, worst_cost(offer) - tracked.reserved_wei)
         self.spending.require(quote, more, self.nonces.reserved_wei())
@@ -127,23 +128,26 @@ class Broadcaster:
         await self._send(tracked, call, offer)
 
     async def _gas_for(self, tracked: TrackedNonce) -> int | None:
-        """The gas for what the nonce is for. None if the contract would refuse it by now."""
+        """Estimate the gas for a nonce's call or cancellation. Returns None if the call would now revert."""
         try:
             return await self.estimate(tracked.call or self._cancellation)
         except RevertedError as refusal:
             if tracked.call is None:
                 raise
-            # A later nonce's call may build on an earlier one's, but nothing takes back what is decided.
+            # The call may depend on an earlier pending nonce, so a revert is permanent only for the next nonce or a
+            # final state.
             is_for_good = tracked.nonce == self.nonces.mined or refusal.reason in DECIDED
-            # One that was just mined refuses itself.
+            # The call also reverts if its own transaction has just been mined.
             if is_for_good and await self.chain.mined_nonce(self.account.address) <= tracked.nonce:
                 log.info("a transaction is pointless by now", nonce=tracked.nonce, reason=refusal.reason.code)
                 tracked.call, tracked.outcome = None, Abandoned(refusal)
             return None
 
     async def learn_hashes(self, tracked: TrackedNonce) -> None:
-        """Send again what has no hash yet, since sending was interrupted: the same transaction has the same hash.
-        Raises ChainError if that cannot be done now."""
+        """Resend transactions whose sending was interrupted, to learn their hashes.
+
+        Raises ChainError if the endpoint or the signer is unreachable.
+        """
         for one in tracked.transactions:
             if one.tx_hash is None:
                 try:
@@ -153,7 +157,7 @@ class Broadcaster:
                         raise
 
     async def _send(self, tracked: TrackedNonce, call: Call | None, offer: TransactionPlan) -> None:
-        """Send one transaction, and keep it on record unless an endpoint has said no."""
+        """Send one transaction, and keep it in the nonce's record unless an endpoint rejected it."""
         known = next((one for one in tracked.transactions if (one.call, one.plan) == (call, offer)), None)
         transaction = known or SentTransaction(call, offer)
         if known is None:
@@ -164,17 +168,18 @@ class Broadcaster:
             tx_hash = await self._sign_and_send(call, offer)
         except ChainError as error:
             if error.reason in UNANSWERED:
-                # It may have been taken all the same.
+                # The endpoint may have accepted the transaction without responding.
                 raise
             if error.reason is Reason.REPLACEMENT_UNDERPRICED:
                 if known is not None:
-                    return  # The pool has it, with another signature.
+                    return  # The mempool already has this transaction, with another signature.
                 tracked.is_outbid = True
             if known is None:
                 tracked.transactions.remove(transaction)
             raise
         if transaction.tx_hash not in (None, tx_hash):
-            # Some keepers of keys never sign the same twice, and another pool may still have the one before.
+            # Some signers are not deterministic. Track both hashes, because another mempool may hold the earlier
+            # transaction.
             transaction = replace(transaction)
             tracked.transactions.append(transaction)
         transaction.tx_hash = tx_hash
@@ -185,5 +190,5 @@ class Broadcaster:
 
     @property
     def _cancellation(self) -> Call:
-        """It uses up a nonce and does nothing else."""
+        """An empty call to the account itself, which consumes a nonce and has no other effect."""
         return CallContract(self.account.address, b"")

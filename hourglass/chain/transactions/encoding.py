@@ -1,6 +1,6 @@
-"""Encodes and signs transactions as EIP-1559 and RLP have it.
+"""RLP encoding and signing of EIP-1559 transactions.
 
-eth-account does the same, but takes a third of a node's start to import: a test compares what both sign.
+eth-account does the same, but importing it takes a third of a node's startup time. A test compares the two.
 """
 
 from typing import TypeAlias
@@ -14,12 +14,12 @@ DYNAMIC_FEE = b"\x02"
 """The transaction type of EIP-1559."""
 STRING, LIST = 0x80, 0xC0
 LONGEST_SHORT = 55
-"""Bytes whose number fits into RLP's first byte."""
+"""Maximum payload length that RLP encodes in the first byte."""
 Item: TypeAlias = "int | bytes | tuple[Item, ...]"
 
 
 def rlp(item: Item) -> bytes:
-    """Numbers are big-endian, without leading zeros."""
+    """RLP-encode an item. Integers are encoded big-endian, without leading zeros."""
     if isinstance(item, tuple):
         return _with_length(LIST, b"".join(map(rlp, item)))
     content = _shortest(item) if isinstance(item, int) else bytes(item)
@@ -27,7 +27,7 @@ def rlp(item: Item) -> bytes:
 
 
 def signed_transaction(transaction: Transaction, secret: bytes) -> bytes:
-    """A raw transaction, ready for eth_sendRawTransaction."""
+    """Sign a transaction with a private key, and return the raw bytes for `eth_sendRawTransaction`."""
     plan = transaction.plan
     fields = (
         transaction.chain_id,
@@ -57,5 +57,5 @@ def _shortest(number: int) -> bytes:
 
 
 def create_address(sender: Address, nonce: int) -> Address:
-    """The address of a contract that this account creates with this nonce."""
+    """Return the address of the contract that `sender` deploys with this nonce."""
     return Address(keccak(rlp((bytes(sender), nonce)))[-ADDRESS_BYTES:])

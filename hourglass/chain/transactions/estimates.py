@@ -1,6 +1,6 @@
-"""Asks an endpoint what a transaction would do and how much gas it needs, before anything is sent.
+"""Simulates transactions before they are sent, to estimate gas and detect reverts.
 
-What only a transaction needs is imported with the first one: commands that read start faster without.
+Modules that only transactions need are imported lazily, so that read-only commands start faster.
 """
 
 from collections.abc import Sequence
@@ -21,27 +21,30 @@ if TYPE_CHECKING:
     from hourglass.chain.calls import Batch, Call, SubmitPhaseResult
 
 MAY_LACK_GAS = frozenset({Reason.CALL_REFUSED, Reason.CERTIFICATE_REJECTED})
-"""Reasons that a call may get for a lack of gas: a verifier that could not finish its check says that it failed."""
+"""Reason codes that running out of gas can cause. A verifier that cannot finish its check reports a failed check."""
 
 
 @dataclass
 class GasEstimates:
-    """Simulates calls to one state machine and the contracts around it."""
+    """Estimates gas for calls to one state machine and its related contracts."""
 
     calls: ContractCalls
     _takes_batches: bool | None = field(default=None, init=False)
-    """Whether the state machine has the function; None until it was asked."""
+    """True if the state machine has the `batch` function, or None if that has not been checked yet."""
     usual: UsualGas = field(default_factory=UsualGas, init=False)
 
     async def estimate_gas(self, call: "Call", sender: Address, after_pool: bool = False) -> int:
-        """Gas the call needs now. Raises RevertedError if the contract would refuse it.
+        """Estimate the gas that a call needs. Raises RevertedError if the call would revert.
 
-        eth_estimateGas runs a call ten times over to find the least gas it can do with, which for a certificate is 30
-        ms of pairings. `batch` of the state machine runs it once and tells what it used, eth_createAccessList twice;
-        the plan has a margin anyway. Only a call that fails is asked the long way, for its reason, and once more with
-        as much gas as the chain allows where that may be the reason; and a call of another contract, since a withdrawal
-        clears storage and needs up to a quarter more gas at first than it is charged for in the end (EIP-3529).
-        An endpoint that has no pending state answers by the latest block.
+        `eth_estimateGas` runs a call about ten times to find the minimum, which costs 30 ms of pairings for a
+        certificate. The state machine's `batch` function (one run) or `eth_createAccessList` (two runs) is therefore
+        preferred; the gas limit gets a margin anyway.
+
+        `eth_estimateGas` is still used in three cases. A failed call needs it for the revert reason, and is retried
+        with more gas if it may have run out. A call to another contract may clear storage, and then needs up to a
+        quarter more gas than it is finally charged (EIP-3529). A trigger needs spare gas for contract approvers.
+
+        If the endpoint has no pending state, the latest block is used.
         """
         from hourglass.chain.calldata import calldata, receiver_of, value_of
         from hourglass.chain.calls import CallContract, SubmitPhaseResult, Trigger
@@ -59,7 +62,7 @@ class GasEstimates:
             "gas": hex(GAS_CAP),
         }
         simulated = None
-        # A trigger must have each contract approver's whole gas allowance left, however little that uses.
+        # A trigger needs the full gas allowance of each contract approver to be available, even if little is used.
         if outcomes is None and type(call) not in (CallContract, Trigger):
             with suppress(RpcRefusedError):
                 simulated = await self.calls.rpc.request("eth_createAccessList", transaction, at)
@@ -83,9 +86,10 @@ class GasEstimates:
             return await self._estimated_above_cap(transaction, at, refusal)
 
     async def _estimated_above_cap(self, transaction: dict[str, str], at: str, refusal: ChainError) -> int:
-        """What is refused with GAS_CAP, and why, if more gas helps. Raises the refusal if it does not.
+        """Estimate a call that fails with GAS_CAP by retrying with more gas. Raises `refusal` if gas is not the cause.
 
-        Endpoints estimate only what the chain allows, but simulate a call that changes nothing with more.
+        Endpoints estimate only up to the chain's limit, but allow more for `eth_call`. A call that needs more than the
+        chain allows raises RevertedError(TOO_MUCH_GAS).
         """
         generous = transaction | {"gas": hex(MOST_SIMULATED)}
         try:
@@ -99,13 +103,13 @@ class GasEstimates:
         except RpcRefusedError:
             if not await self._runs_out(generous, at):
                 raise refusal from None
-            detail = f"It runs out of gas even with {MOST_SIMULATED:,}."
+            detail = f"The call runs out of gas even with {MOST_SIMULATED:,}."
         else:
-            detail = f"It succeeds with {MOST_SIMULATED:,}, and fails with what the chain allows."
+            detail = f"The call succeeds with {MOST_SIMULATED:,} gas, but fails with the most that the chain allows."
         raise RevertedError(Reason.TOO_MUCH_GAS, UNNAMED, detail)
 
     async def _runs_out(self, transaction: dict[str, str], at: str) -> bool:
-        """Does a call that fails use up its gas? Not every endpoint tells."""
+        """Return True if a failing call runs out of gas. Returns False if the endpoint does not report the gas used."""
         with suppress(RpcRefusedError):
             match await self.calls.rpc.request("eth_createAccessList", transaction, at):
                 case {"gasUsed": str(used), "error": str()}:
@@ -113,8 +117,10 @@ class GasEstimates:
         return False
 
     async def batch(self, calls: "Sequence[SubmitPhaseResult]", sender: Address) -> "Batch | None":
-        """Those of these calls that would succeed in one transaction, after what waits in the pool if any is
-        contested. Nothing is simulated if others like them were a moment ago."""
+        """Build a batch from the calls that would succeed together, after pending transactions if any is contested.
+
+        The simulation is skipped if recent estimates for similar calls are cached.
+        """
         from hourglass.chain.transactions.batches import batch_of
 
         outcomes: Sequence[int | None] | None = self.usual.known(calls, loop_time())
@@ -126,10 +132,10 @@ class GasEstimates:
     async def _outcomes(
         self, calls: "Sequence[SubmitPhaseResult]", sender: Address, at: str
     ) -> list[int | None] | None:
-        """The gas that each of these calls would use in one transaction, None for one that would be refused.
+        """Simulate the calls as one batch, and return each call's gas, or None for a call that reverts.
 
-        One request simulates all of them: the contract answers how each fared. None if it has no batches, or if the
-        endpoint refuses: some have no pending state, or give less gas.
+        Returns None if the state machine has no `batch` function or the endpoint rejects the request, for example
+        because it has no pending state or a lower gas cap.
         """
         from hourglass.chain.transactions.batches import limits_for_proofs, simulated_limit
 
@@ -142,7 +148,7 @@ class GasEstimates:
         even = [limit] * len(data)
         found = await self._simulate_batch(data, even, sender, at)
         if found is not None and None in found and (uneven := limits_for_proofs(calls, limit)) != even:
-            # Storing the absent operators may have taken more than an equal share of the gas.
+            # Caching non-signers may have needed more than an equal share of the gas.
             again = await self._simulate_batch(data, uneven, sender, at)
             if again is not None and again.count(None) < found.count(None):
                 found = again

@@ -1,10 +1,10 @@
-"""What calls cost that can't be simulated before operators have signed: figures measured on the contract. Pure.
+"""Measured gas costs, for estimating calls that cannot be simulated before operators have signed.
 
-They are a guide, for a result of 32 bytes that everybody signed. Each operator that did not sign and was never seen
-before costs `NON_SIGNER` more, and long results cost their bytes.
+The figures are approximate, and assume a 32-byte result that all operators signed. Each non-signer that the verifier
+has not cached adds `NON_SIGNER`, and longer results cost more per byte.
 
-Each figure is the gas where a new storage slot has its usual price, as in contracts/snapshots/gas.json, and how many
-slots are new, as `hourglass bench gas` counts them.
+Each figure has two parts: the gas at the standard price for new storage slots, from contracts/snapshots/gas.json, and
+the number of new slots, from `hourglass bench gas`.
 """
 
 from typing import NamedTuple
@@ -15,42 +15,47 @@ from hourglass.chain.transactions.storage_costs import AMSTERDAM, StoragePrices
 
 
 class Cost(NamedTuple):
-    """What a call takes, or a part of one."""
+    """The cost of a call or part of a call: gas at standard storage prices, and the number of new storage slots."""
 
     gas: int
     new_slots: int
 
     def at(self, prices: StoragePrices) -> int:
-        """The gas on a chain with these prices."""
+        """Return the gas on a chain with these storage prices."""
         return prices.gas(self.gas, self.new_slots)
 
 
 EXECUTE = Cost(135_947, 2)
-""""executeWorkflow, one root phase, no payload"."""
+"""Cost of starting an execution. Snapshot entry: "executeWorkflow, one root phase, no payload"."""
 SUBMIT = Cost(247_778, 1)
-""""submitPhaseResult, last phase, all signed"."""
+"""Cost of submitting a result. Snapshot entry: "submitPhaseResult, last phase, all signed"."""
 START = Cost(41_468, 1)
-"""Each phase that a submission starts, or an execution beyond its first: "submitPhaseResult, starts 63 others" less
-SUBMIT, by 63."""
+"""Cost of starting one more phase: the snapshot entry "submitPhaseResult, starts 63 others" minus SUBMIT, divided by
+63.
+"""
 NON_SIGNER = Cost(104_738, 4)
-""""submitPhaseResult, last phase, one new non-signer" less SUBMIT."""
+"""Cost of an uncached non-signer: the snapshot entry "submitPhaseResult, last phase, one new non-signer" minus SUBMIT.
+"""
 NON_SIGNER_LIMIT = NON_SIGNER.at(AMSTERDAM) * 11 // 10
-"""Enough for a new non-signer on every chain. The tenth is for the longer Merkle proofs of large tables."""
+"""Enough gas for an uncached non-signer on any chain. The extra 10% covers the longer Merkle proofs of large tables."""
 ECDSA_SIGNATURE_BYTES = 65
 ECDSA_SUBMIT = Cost(95_188, 1)
-"""SUBMIT of an operator set with ECDSA keys, but for its signers."""
+"""Cost of submitting a result for an ECDSA operator set, excluding the cost per signer."""
 ECDSA_SIGNER = 37_500
-"""Each of them. Not from contracts/snapshots/gas.json: EigenLayer's verifier takes more than a local network's."""
+"""Gas per ECDSA signer. Not from contracts/snapshots/gas.json, because EigenLayer's verifier costs more than the local
+one.
+"""
 ECDSA_SEARCH = 470
-"""Each of them, times all members: EigenLayer's verifier looks for every signer among all members."""
+"""Gas per ECDSA signer and set member, because EigenLayer's verifier searches all members for each signer."""
 STORE_HASHES = Cost(40_338, 0)
-""""storeHashesOnly" of `hourglass bench gas`."""
+"""Cost of a `storeHashesOnly` call, as measured by `hourglass bench gas`."""
 SETTLE = Cost(66_200, 1)
-"""The fee vault's part: "submitPhaseResult, a hash, with fees" of `hourglass bench gas`, less the same without fees."""
+"""Cost of settling fees: "submitPhaseResult, a hash, with fees" in `hourglass bench gas`, minus the same without fees.
+"""
 
 
 def non_signer_gas(new_slot_gas: int) -> int:
-    """The gas for an operator that did not sign and was never seen before, where a new storage slot costs so much."""
+    """Return the gas for one uncached non-signer, given the chain's cost of a new storage slot."""
     return NON_SIGNER.at(StoragePrices(new_slot_gas, code_byte=0))
 
 
@@ -66,13 +71,16 @@ def certificate_allowance(certificate: AnyCertificate, members: int) -> int:
 
 
 def submission_gas(prices: StoragePrices, starts: int, settles: bool, ecdsa_signers: int = 0) -> int:
-    """The gas for a result that starts so many other phases, its fee shared out or not, signed by so many ECDSA keys;
-    0: by BLS keys."""
+    """Return the approximate gas for submitting a result.
+
+    `starts` is the number of phases that the result starts, `settles` is True if fees are distributed, and
+    `ecdsa_signers` is the number of ECDSA signers, or 0 for a BLS certificate.
+    """
     searched = ecdsa_signers * (ECDSA_SIGNER + ecdsa_signers * ECDSA_SEARCH)
     verified = ECDSA_SUBMIT.at(prices) + searched if ecdsa_signers else SUBMIT.at(prices)
     return verified + starts * START.at(prices) + (SETTLE.at(prices) if settles else 0)
 
 
 def execution_gas(prices: StoragePrices, roots: int) -> int:
-    """The gas for an execution with so many phases that wait for none."""
+    """Return the approximate gas for starting an execution with `roots` phases that have no dependencies."""
     return EXECUTE.at(prices) + max(0, roots - 1) * START.at(prices)

@@ -1,10 +1,10 @@
-"""The nonces of one account that are not known to be used up, and what is due about each. Pure:
-`receipt_polling.py` asks the chain and acts.
+"""Tracks one account's pending nonces and decides what action each needs. `receipt_polling.py` performs the I/O.
 
-Two things make it safe. A replacement or a cancellation keeps the nonce: of all that was ever sent with it the chain
-takes one. And a call gets a second nonce only once the first is known to be used up by something else. So nothing
-is kept on disk: of what an earlier run of this account left in the pool, the nonces alone are known, and nothing new is
-sent before they are used up or cancelled.
+Two rules prevent a call from being mined twice. A replacement or cancellation reuses its nonce, so at most one of those
+transactions is mined. A call gets a second nonce only after the first is known to be consumed by another transaction.
+
+No state is stored on disk. After a restart, only the nonces of leftover pending transactions are known, and nothing new
+is sent until those nonces are mined or cancelled.
 """
 
 from collections.abc import Hashable, Iterator
@@ -19,27 +19,28 @@ from hourglass.errors import ChainError
 from hourglass.workflow.identifiers import TxHash
 
 MAX_MINED = 256
-"""Transactions remembered after they were mined: a reorg of as many blocks may take them back."""
+"""Number of mined transactions to remember, so that they can be resent if a reorg removes them."""
 MAX_WAITING = 1_024
-"""Nonces that may wait to be mined. No pool takes more of one account, and each that is a gap costs a cancellation."""
+"""Maximum number of pending nonces. Mempools accept no more per account, and each gap costs a cancellation."""
 MAX_TAKEN_BACK = 64
-"""Mined nonces that may at once be said not to be: a reorg seldom takes more of one account, a node that has yet to
-catch up knows of none."""
+"""Maximum drop in the mined nonce that is accepted immediately. A larger drop is more likely an unsynced node than a
+reorg.
+"""
 
 
 @dataclass(slots=True)
 class SentTransaction:
-    """One transaction that was sent, or may have been. A `call` of None cancels: it does nothing."""
+    """A transaction that was, or may have been, sent. If `call` is None, it is a cancellation."""
 
     call: Call | None
     plan: TransactionPlan
     tx_hash: TxHash | None = None
-    """None while no endpoint has said that it took it."""
+    """The transaction's hash, or None until sending has completed."""
 
 
 @dataclass(frozen=True, slots=True)
 class Mined:
-    """The nonce is used by one of the transactions that were sent with it."""
+    """A nonce's outcome: one of our transactions with this nonce was mined."""
 
     transaction: SentTransaction
     receipt: Receipt
@@ -47,13 +48,12 @@ class Mined:
 
 @dataclass(frozen=True, slots=True)
 class Replaced:
-    """The nonce is used, and by none of them: somebody else sends with this key, too."""
+    """A nonce's outcome: a transaction that this process did not send consumed it, so the key is also used elsewhere."""
 
 
 @dataclass(frozen=True, slots=True)
 class Abandoned:
-    """The contract would refuse the call by now, or it may not cost as much as it would. Its transaction may still be
-    mined."""
+    """A nonce's outcome: its call would now revert or exceed a spending limit. The transaction may still be mined."""
 
     refusal: ChainError
 
@@ -63,94 +63,98 @@ Outcome = Mined | Replaced | Abandoned
 
 @dataclass(slots=True)
 class TrackedNonce:
-    """One nonce, and everything that was sent with it."""
+    """A nonce and all transactions that were sent with it."""
 
     nonce: int
     call: Call | None
-    """What is to be mined; None: anything, so that later nonces can."""
+    """The call to be mined, or None if the nonce only has to be consumed to unblock later nonces."""
     since: float
-    """When it got its present price, or was first heard of."""
+    """The time at which the current fees were set, or at which the nonce was first tracked."""
     cause: Cause = Cause.CREATOR
     purposes: frozenset[Hashable] = frozenset()
-    """What its transactions are for: a call is replaced only by one with the same purpose."""
+    """Keys for the effects of this nonce's calls. A call is replaced only by a call with the same purpose."""
     sent_at: float = float("-inf")
-    """When a transaction was last sent."""
+    """The time at which a transaction was last sent with this nonce."""
     transactions: list[SentTransaction] = field(default_factory=list)
     waiters: int = 0
-    """Callers who wait for its outcome."""
+    """Number of callers waiting for this nonce's outcome."""
     outcome: Outcome | None = None
     used_since: float | None = None
-    """Since when the chain says that it is used, while no transaction has a receipt."""
+    """The time since which the chain has reported the nonce as consumed, although we have no receipt."""
     mined_at: float = float("-inf")
-    """When a transaction was first seen to be mined."""
+    """The time at which a transaction with this nonce was first seen mined."""
     reported: Receipt | None = None
-    """What a caller was told when it was mined."""
+    """The receipt that was returned to a caller, if any."""
     last_plan: TransactionPlan | None = None
-    """The highest price that was named, also if no node took it."""
+    """The highest fees tried with this nonce, even if no endpoint accepted them."""
     is_counted: bool = False
-    """Is it among what was spent? Also after a reorg it is paid once, and an endpoint that is a block behind shows the
-    same as a reorg."""
+    """True if the cost has been added to the spending totals. Prevents double counting after a reorg, or after a
+    lagging endpoint looks like one.
+    """
     is_outbid: bool = False
-    """Did the pool call that price too low, for what it has with this nonce?"""
+    """True if the mempool rejected the last fees as too low to replace another transaction with this nonce."""
 
     @property
     def is_over(self) -> bool:
-        """Is it known what has used it up? If its call was abandoned it is not: that may still be mined."""
+        """True if the transaction that consumed the nonce is known. An abandoned call does not count: it may be mined."""
         return isinstance(self.outcome, Mined | Replaced)
 
     @property
     def reserved_wei(self) -> int:
-        """What its gas can cost at most: one of the transactions is mined."""
+        """The maximum gas cost of this nonce in wei, given that only one of its transactions can be mined."""
         return max((worst_cost(one.plan) for one in self.transactions), default=0)
 
 
 class NonceAction(Enum):
-    """What is to be done about a nonce."""
+    """The state of a nonce that requires action."""
 
     USED = auto()
-    """It is used: look for a receipt."""
+    """The nonce is consumed: look for a receipt."""
     SETTLED = auto()
-    """It has been used for long enough without any: it was somebody else."""
+    """The nonce has been consumed for a while: if there is still no receipt, another sender used it."""
     MISSING = auto()
-    """No pool has it: send again what was sent, or fill the gap."""
+    """The nonce is not in the mempool: resend its transaction, or fill the gap."""
     STUCK = auto()
-    """Its price is not taken up: offer more, or cancel."""
+    """The transaction is not being mined: raise its fees, or cancel it."""
 
 
 @dataclass(slots=True, kw_only=True)
 class NonceTracker:
-    """All nonces of one account that are not known to be used up. Times are a clock's that only rises, in seconds."""
+    """Tracks the pending nonces of one account. All times are monotonic, in seconds."""
 
     patience_s: float = 30.0
-    """How long a transaction may wait to be mined before its price is raised."""
+    """Seconds that a transaction may stay pending before its fees are raised."""
     settle_s: float = 12.0
-    """How long a nonce must have been used without a receipt of ours before it counts as somebody else's: one URL may
-    stand for many nodes, one of which is a block ahead."""
+    """Seconds that a nonce must be consumed without a receipt before it is attributed to another sender. The delay
+    allows for a load-balanced endpoint on which one node is a block ahead.
+    """
     look_s: float = 1.0
-    """Between two looks at the account's nonces, while any is open. A pool that does not show a transaction for so long
-    has lost it."""
+    """Seconds between checks of the account's nonces. A transaction that is absent from the mempool for this long is
+    considered dropped.
+    """
     look_at: float = field(default=0.0, init=False)
-    """When the next look is due."""
+    """The time of the next nonce check."""
     open: dict[int, TrackedNonce] = field(default_factory=dict, init=False)
     mined: int = field(default=0, init=False)
-    """The first nonce that is not, when the chain last said so."""
+    """The lowest unmined nonce, as last reported by the chain."""
     pending: int = field(default=0, init=False)
-    """The first that was not in the chain's pool either."""
+    """The lowest nonce that was neither mined nor in the mempool, as last reported by the chain."""
     _earlier: int | None = field(default=None, init=False)
-    """Nonces below it are an earlier run's; None until the chain was asked."""
+    """The pending nonce at startup; lower nonces belong to a previous run. None before the first read."""
     _odd_since: float | None = field(default=None, init=False)
-    """Since when the chain's answers have contradicted earlier ones."""
+    """The time since which the chain's nonces have contradicted earlier reads."""
     _mined: dict[int, TrackedNonce] = field(default_factory=dict, init=False)
     _deferred: list[tuple[frozenset[Hashable], float]] = field(default_factory=list, init=False)
-    """Purposes that somebody's transaction in the pool serves, and since when."""
+    """Purposes that another sender's pending transaction already serves, each with the time it was first seen."""
 
-    # ── What the chain says ───────────────────────────────────────────────────────────────────────────
+    # ── Nonces reported by the chain ──────────────────────────────────────────────────────────────────
 
     def observe(self, mined: int, pending: int, now: float) -> bool:
-        """Take note that the chain has mined all nonces below `mined`, and its pool continues them to below `pending`.
+        """Record that all nonces below `mined` are mined, and that those below `pending` are in the mempool.
 
-        False if that is not believed: they are further apart than they can be, or many at once are no longer mined. One
-        address may stand for many nodes: what only one of them says is soon contradicted.
+        Returns False, ignoring the values, if they are implausible: too far apart, or far below earlier reads. Behind a
+        load balancer, a wrong value from one node is soon corrected by another, so a drop is accepted only after
+        `settle_s`.
         """
         ours = max(self.end, self._earlier or 0)
         is_far = ours - mined > MAX_WAITING
@@ -160,55 +164,55 @@ class NonceTracker:
             if now - self._odd_since < self.settle_s:
                 return False
             if is_far:
-                # Whether this is false, or was what ours were built on, nobody can tell.
+                # There is no way to tell whether this value or the earlier ones are wrong.
                 self._start_over()
         else:
             self._odd_since = None
         if max(ours, pending) - mined > MAX_WAITING:
             return False
-        # One address may stand for many nodes: the one that was asked for `pending` may be a block behind.
+        # Behind a load balancer, the node that returned `pending` may be a block behind.
         self.mined, self.pending = mined, max(mined, pending)
         if self._earlier is None:
             self._earlier = pending
         return True
 
     def _start_over(self) -> None:
-        """Know of no transaction, and wait for what is in the pool, as after a restart."""
+        """Forget all transactions, and wait for those in the mempool as after a restart."""
         for one in (self.open, self._mined, self._deferred):
             one.clear()
         self._earlier, self.mined = None, 0
 
     @property
     def earlier_end(self) -> int:
-        """The first nonce above those of an earlier run that are not mined; 0 if all are."""
+        """The first nonce after a previous run's pending transactions, or 0 if all of those are mined."""
         return self._earlier if self._earlier is not None and self.mined < self._earlier else 0
 
-    # ── What was sent ─────────────────────────────────────────────────────────────────────────────────
+    # ── Sent transactions ─────────────────────────────────────────────────────────────────────────────
 
     @property
     def end(self) -> int:
-        """The first above all that are open."""
+        """One more than the highest open nonce, or 0 if no nonce is open."""
         return max(self.open, default=-1) + 1
 
     @property
     def next(self) -> int:
-        """The first that nothing was sent with."""
+        """The next unused nonce."""
         return max(self.pending, self.end)
 
     def open_next(self, call: Call, cause: Cause, now: float) -> TrackedNonce:
-        """The next nonce, for a new call."""
+        """Allocate the next nonce to a new call."""
         nonce = self.next
         self.open[nonce] = tracked = TrackedNonce(nonce, call, now, cause, _purposes(call))
         return tracked
 
     def free(self, tracked: TrackedNonce) -> None:
-        """Nothing was sent with it."""
+        """Release a nonce with which nothing was sent."""
         self.open.pop(tracked.nonce, None)
 
     def mark_mined(
         self, tracked: TrackedNonce, transaction: SentTransaction, receipt: Receipt, now: float
     ) -> None:
-        """One of its transactions is mined."""
+        """Record that one of the nonce's transactions was mined."""
         tracked.outcome, tracked.mined_at = Mined(transaction, receipt), now
         self.open.pop(tracked.nonce, None)
         self._mined[tracked.nonce] = tracked
@@ -216,28 +220,28 @@ class NonceTracker:
             del self._mined[min(self._mined)]
 
     def mark_replaced(self, tracked: TrackedNonce) -> None:
-        """It is somebody else's."""
+        """Record that another sender's transaction consumed the nonce."""
         tracked.outcome = Replaced()
         self.open.pop(tracked.nonce, None)
 
     def reserved_wei(self, for_strangers: bool = False) -> int:
-        """What all open nonces can cost at most, or what strangers have caused of it."""
+        """Return the maximum cost of all open nonces in wei, or only of third-party ones if `for_strangers` is set."""
         return sum(
             tracked.reserved_wei
             for tracked in self.open.values()
             if not for_strangers or tracked.cause is not Cause.CREATOR
         )
 
-    # ── Is a call sent already? ───────────────────────────────────────────────────────────────────────
+    # ── Duplicate detection ───────────────────────────────────────────────────────────────────────────
 
     def find(self, call: Call) -> TrackedNonce | None:
-        """The nonce that may still bring this about, or has while nobody waited for it: whoever wants it waits for
-        that.
+        """Return an existing nonce that the caller should wait for instead of sending this call, or None.
 
-        Who asks twice at once for what can be done many times wants it twice.
+        This is a pending nonce with the same purpose, or a mined nonce whose receipt no caller has received. Concurrent
+        requests for a repeatable call are not merged: each gets its own transaction.
         """
         for tracked in self._successes(call):
-            # What was reported is wanted once more.
+            # If the receipt was already returned, the caller wants a new transaction.
             if not tracked.reported:
                 return tracked
         for tracked in _serving(self.open, call):
@@ -246,15 +250,17 @@ class NonceTracker:
         return None
 
     def just_mined(self, call: Call, now: float) -> TrackedNonce | None:
-        """The nonce by which the contract has taken this certificate: whoever simulates that it would take it once more
-        is a block behind."""
+        """Return the nonce with which this result submission was recently mined, or None.
+
+        If a simulation still accepts such a submission, the endpoint is a block behind.
+        """
         if not isinstance(call, SubmitPhaseResult | SubmitTaskResult):
             return None
         tracked = next(self._successes(call), None)
         return tracked if tracked is not None and now - tracked.mined_at < self.settle_s else None
 
     def _successes(self, call: Call) -> Iterator[TrackedNonce]:
-        """Mined nonces that have brought this about."""
+        """Iterate over the mined nonces in which this call succeeded."""
         for tracked in _serving(self._mined, call):
             match tracked.outcome:
                 case Mined(SentTransaction(sent), receipt) if (
@@ -263,8 +269,10 @@ class NonceTracker:
                     yield tracked
 
     def defers(self, call: Call, now: float) -> bool:
-        """The pool has a transaction after which this is pointless: wait for that one? Yes, but no longer than for our
-        own: nobody can tell that it will ever be mined."""
+        """Return True to wait for another sender's pending transaction that makes this call redundant.
+
+        The wait is limited to `patience_s`, because that transaction may never be mined.
+        """
         recent = now - 10 * self.patience_s
         self._deferred = [one for one in self._deferred if one[1] > recent][-MAX_MINED:]
         purposes = _purposes(call)
@@ -274,11 +282,13 @@ class NonceTracker:
             return True
         return now - since < self.patience_s
 
-    # ── What is due ───────────────────────────────────────────────────────────────────────────────────
+    # ── Pending actions ───────────────────────────────────────────────────────────────────────────────
 
     def due(self, now: float, awaited_below: int = 0) -> list[tuple[TrackedNonce, NonceAction]]:
-        """What to do, lowest nonce first. Nobody touches what nobody waits for, directly or behind it; somebody waits
-        for all nonces below `awaited_below`."""
+        """Return the nonces that need action, lowest first.
+
+        A pending nonce is resent only if a caller waits for it or for a later nonce, or if it is below `awaited_below`.
+        """
         self._take_up(awaited_below, now)
         awaited = max((one.nonce + 1 for one in self.open.values() if one.waiters), default=0)
         awaited = max(awaited, awaited_below)
@@ -286,8 +296,7 @@ class NonceTracker:
         return [(tracked, action) for tracked, action in found if action is not None]
 
     def _take_up(self, until: int, now: float) -> None:
-        """Open every nonce from the first that is not mined to the last of ours, or `until`: what a reorg took back,
-        what an earlier run left, and gaps."""
+        """Track every unmined nonce up to our highest or `until`, including reorged nonces, leftovers and gaps."""
         for nonce in [nonce for nonce in self._mined if nonce >= self.mined]:
             tracked = self._mined.pop(nonce)
             tracked.outcome, tracked.since, tracked.used_since = None, now, None
@@ -304,7 +313,8 @@ class NonceTracker:
         tracked.used_since = None
         if tracked.nonce >= awaited:
             return None
-        # Some endpoints never show their pool: the longer it has been offered, the longer until it is once more.
+        # Some endpoints never report their mempool, so back off: the longer a nonce has been pending, the later the
+        # resend.
         grace_s = max(self.look_s, tracked.sent_at - tracked.since)
         if self.pending <= tracked.nonce and now - tracked.sent_at >= grace_s:
             return NonceAction.MISSING
@@ -316,13 +326,13 @@ class NonceTracker:
 
 
 def _serving(nonces: dict[int, TrackedNonce], call: Call) -> Iterator[TrackedNonce]:
-    """Those whose transactions have a purpose of this call."""
+    """Iterate over the nonces that share a purpose with this call."""
     purposes = _purposes(call)
     return (tracked for tracked in nonces.values() if not purposes.isdisjoint(tracked.purposes))
 
 
 def _purposes(call: Call) -> frozenset[Hashable]:
-    """What a transaction is for. Two certificates for one phase are two calls with one purpose."""
+    """Return keys that identify a call's effects. Different certificates for the same phase have the same key."""
     match call:
         case Batch():
             return frozenset().union(*map(_purposes, call.calls))

@@ -1,4 +1,4 @@
-"""A transaction before its signature."""
+"""Value types for unsigned transactions."""
 
 from dataclasses import dataclass
 
@@ -7,7 +7,7 @@ from hourglass.workflow.identifiers import Address, ChainId
 
 @dataclass(frozen=True, slots=True)
 class TransactionPlan:
-    """Everything about a transaction but its call and its signature. Made by `transactions/pricing.py`, pure."""
+    """A transaction's nonce, gas limit and fees. Computed by `transactions/pricing.py`."""
 
     nonce: int
     gas_limit: int
@@ -17,11 +17,11 @@ class TransactionPlan:
 
 @dataclass(frozen=True, slots=True)
 class Transaction:
-    """An EIP-1559 transaction before its signature."""
+    """An unsigned EIP-1559 transaction."""
 
     chain_id: ChainId
     to: Address | None
-    """None: it creates a contract."""
+    """The recipient, or None for a contract creation."""
     data: bytes
     value_wei: int
     plan: TransactionPlan

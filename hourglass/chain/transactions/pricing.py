@@ -1,4 +1,4 @@
-"""Computes a transaction's offer for gas, and the offers of its replacements. Pure."""
+"""Computes the gas limit and fees of a transaction and of its replacements."""
 
 from dataclasses import replace
 from enum import Enum
@@ -8,28 +8,30 @@ from hourglass.chain.gas_limits import GAS_CAP, GAS_MARGIN_PERCENT, MOST_SIMULAT
 from hourglass.chain.transactions.plan import TransactionPlan
 
 BASE_FEE_GROWTH = 2
-"""The base fee can at most double in six full blocks (EIP-1559)."""
+"""Headroom factor for the base fee, which takes about six full blocks to double (EIP-1559)."""
 BUMP_PERMILLE = 1_125
-"""What is offered instead of an offer that was not taken up."""
+"""Fee multiplier for replacing a stuck transaction, in thousandths."""
 LEAST_BUMP_PERMILLE = 1_100
-"""What nodes ask of a replacement, of both its fees."""
+"""Minimum multiplier that nodes require on both fees of a replacement, in thousandths."""
 LOWEST_REFUNDED_TIP_WEI, HIGHEST_REFUNDED_TIP_WEI = 10**8, 2 * 10**9
-"""The tip that contracts refund follows the base fee within these bounds: contracts/src/libraries/GasPrices.sol."""
+"""Bounds of the priority fee that contracts reimburse, which follows the base fee. See
+contracts/src/libraries/GasPrices.sol.
+"""
 
 
 class Cause(Enum):
-    """The people who made a transaction necessary."""
+    """Who caused a transaction. This determines which spending limits apply."""
 
     CREATOR = "creator"
-    """The workflow's creator, or an account that the creator answers for."""
+    """The workflow's creator, or an account that the creator sponsors."""
     PAYING_STRANGER = "paying stranger"
-    """Somebody else, who has paid for it."""
+    """A third party that has paid a fee."""
     STRANGER = "stranger"
-    """Somebody else, for nothing."""
+    """A third party that has paid nothing."""
 
 
 def plan(nonce: int, gas_estimate: int, quote: FeeQuote, max_fee_wei: int) -> TransactionPlan:
-    """The first offer for a call. Never above `max_fee_wei` per gas, however the chain charges."""
+    """Compute the initial gas limit and fees for a call. The fee per gas never exceeds `max_fee_wei`."""
     priority = min(quote.priority_fee_wei, max_fee_wei)
     return TransactionPlan(
         nonce=nonce,
@@ -40,17 +42,17 @@ def plan(nonce: int, gas_estimate: int, quote: FeeQuote, max_fee_wei: int) -> Tr
 
 
 def refunded_tip(base_fee_wei: int) -> int:
-    """The tip that contracts refund in a block with this base fee."""
+    """Return the priority fee that contracts reimburse in a block with this base fee."""
     return min(max(base_fee_wei, LOWEST_REFUNDED_TIP_WEI), HIGHEST_REFUNDED_TIP_WEI)
 
 
 def as_refunded(quote: FeeQuote) -> FeeQuote:
-    """The fees for what can wait a block or two: with no more of a tip than contracts refund."""
+    """Cap a quote's priority fee at the amount that contracts reimburse. For calls that can wait a block or two."""
     return replace(quote, priority_fee_wei=min(quote.priority_fee_wei, refunded_tip(quote.base_fee_wei)))
 
 
 def _gas_limit(estimate: int) -> int:
-    """Above GAS_CAP only if the call needs it: the fee vault can't see gas beyond it, and would pay back too little."""
+    """Add a margin to an estimate. Exceed GAS_CAP only if needed, because the fee vault cannot measure gas above it."""
     most = GAS_CAP if estimate <= GAS_CAP else MOST_SIMULATED
     return min(estimate * (100 + GAS_MARGIN_PERCENT) // 100, most)
 
@@ -58,7 +60,7 @@ def _gas_limit(estimate: int) -> int:
 def bumped(
     before: TransactionPlan, gas_estimate: int, quote: FeeQuote, max_fee_wei: int
 ) -> TransactionPlan | None:
-    """An offer that replaces this one, with its nonce; None if the cap leaves no room for one that nodes take."""
+    """Compute higher fees to replace a transaction. Returns None if `max_fee_wei` rules out a valid replacement."""
     fresh = plan(before.nonce, gas_estimate, quote, max_fee_wei)
     priority = max(
         _raised(before.max_priority_fee_per_gas_wei, BUMP_PERMILLE), fresh.max_priority_fee_per_gas_wei
@@ -76,8 +78,10 @@ def bumped(
 def outbidding(
     before: TransactionPlan, gas_estimate: int, quote: FeeQuote, max_fee_wei: int
 ) -> TransactionPlan | None:
-    """An offer for a nonce whose waiting transaction is somebody else's, and is known to offer more than this one; None
-    if the cap leaves no room. What is not known is doubled."""
+    """Compute fees to replace another sender's transaction with the same nonce, whose fees are higher but unknown.
+
+    The previous maximum fee is doubled, up to `max_fee_wei`. Returns None if the cap leaves no room.
+    """
     fresh = plan(before.nonce, gas_estimate, quote, max_fee_wei)
     fee = min(max(2 * before.max_fee_per_gas_wei, fresh.max_fee_per_gas_wei), max_fee_wei)
     if fee <= max(before.max_fee_per_gas_wei, before.max_priority_fee_per_gas_wei):
@@ -86,10 +90,10 @@ def outbidding(
 
 
 def worst_cost(offer: TransactionPlan) -> int:
-    """Wei that its gas can cost at most."""
+    """Return the maximum gas cost of a transaction, in wei."""
     return offer.gas_limit * offer.max_fee_per_gas_wei
 
 
 def _raised(wei: int, permille: int) -> int:
-    """Rounded up, and by one wei at least: nodes ask for more, not for as much."""
+    """Multiply a fee, rounding up and adding at least one wei, because nodes require a strictly higher fee."""
     return max(-(-wei * permille // 1_000), wei + 1)

@@ -1,6 +1,6 @@
-"""Hands signed transactions over to an endpoint, and reads what it knows of an account's nonces, fees and receipts.
+"""Submits signed transactions to an endpoint, and reads nonces, fees and receipts.
 
-What only a transaction needs is imported with the first one: commands that read start faster without.
+Modules that only transactions need are imported lazily, so that read-only commands start faster.
 """
 
 import asyncio
@@ -28,22 +28,23 @@ log = Logger()
 
 @dataclass
 class Submission:
-    """Sends to the state machine's chain. `sender.py` decides what, and when."""
+    """The RPC calls for sending transactions. `sender.py` decides what to send and when."""
 
     calls: ContractCalls
     _vaults: set[Address] = field(default_factory=set, init=False)
-    """Fee vaults of the state machine that were met in receipts."""
+    """The state machine's fee vaults that have appeared in receipts."""
     _mining: "JointReads[TxHash, Receipt | None]" = field(default_factory=JointReads, init=False)
-    """Receipts."""
+    """In-flight receipt reads, by transaction hash."""
 
     async def next_nonce(self, address: Address) -> int:
-        """After the last transaction that the chain's pending state knows."""
+        """Return the account's next nonce, counting pending transactions."""
         return await self.calls.answer(as_number, "eth_getTransactionCount", str(address), "pending")
 
     async def mined_nonce(self, address: Address) -> int:
-        """After the last transaction that is mined.
+        """Return the account's next nonce, counting only mined transactions.
 
-        Raises ChainError(WRONG_CHAIN) as well: by another chain's nonces, transactions would be cancelled or outbid.
+        Also checks the chain ID and raises ChainError(WRONG_CHAIN), because another chain's nonces would cause wrong
+        cancellations or replacements.
         """
         _, mined = await asyncio.gather(
             self.calls.check_id(),
@@ -52,32 +53,32 @@ class Submission:
         return mined
 
     async def fees(self) -> "FeeQuote":
-        """What the next block charges, by the latest one and the endpoint's advice."""
+        """Return fees for the next block: the latest base fee and the endpoint's suggested priority fee."""
         from hourglass.chain.calls import FeeQuote
 
         base, advised = await asyncio.gather(
             self.calls.answer(_base_fee, "eth_getBlockByNumber", "latest", False), self._priority_fee()
         )
         if advised is None:
-            # A gas price is both fees together.
+            # A legacy gas price is the sum of the base fee and the priority fee.
             advised = max(0, await self.calls.answer(as_number, "eth_gasPrice") - base)
         return FeeQuote(base, advised)
 
     async def new_slot_gas(self) -> int:
-        """Where there was no word of storage; the usual price if the endpoint does not tell."""
+        """Return the gas cost of writing a new storage slot, or the standard cost if the endpoint cannot report it."""
         from hourglass.chain.transactions.storage_costs import guess_storage_prices
 
         return (await guess_storage_prices(self.calls.rpc)).slot
 
     async def _priority_fee(self) -> int | None:
-        """None where the endpoint advises none: not every one has the method."""
+        """Return the endpoint's suggested priority fee, or None if it does not support the method."""
         try:
             return self.calls.understood(as_number, await self.calls.rpc.request("eth_maxPriorityFeePerGas"))
         except RpcRefusedError:
             return None
 
     async def send(self, call: "Call", plan: "TransactionPlan", account: "SigningAccount") -> TxHash:
-        """Sign and hand over one transaction. If the endpoint's answer is lost, it counts as handed over."""
+        """Sign and broadcast one transaction. If the endpoint does not respond, the transaction is treated as sent."""
         from hourglass.chain.calldata import calldata, receiver_of, value_of
         from hourglass.chain.transactions.plan import Transaction
 
@@ -93,7 +94,7 @@ class Submission:
         try:
             await self.calls.rpc.request("eth_sendRawTransaction", "0x" + raw.hex())
         except RpcRefusedError as error:
-            # Of what is handed over again, an endpoint may say that the nonce is used: by this very transaction.
+            # On a resend, the endpoint may report the nonce as used when it was used by this same transaction.
             if not holds_it_already(str(error)) and not await self._may_have(tx_hash):
                 raise self.calls.refused("eth_sendRawTransaction", error) from error
         except ChainError as error:
@@ -101,14 +102,14 @@ class Submission:
         return tx_hash
 
     async def _may_have(self, tx_hash: TxHash) -> bool:
-        """Does the endpoint know it? Yes if it does not answer: sent with another nonce it could be mined twice."""
+        """Return True if the endpoint has the transaction or does not respond. Guessing False could send a call twice."""
         try:
             return await self.calls.ask("eth_getTransactionByHash", "0x" + tx_hash.hex()) is not None
         except ChainError as error:
             return error.reason in UNANSWERED
 
     async def receipt(self, tx_hash: TxHash) -> "Receipt | None":
-        """None while it is not mined. All whose calls are in one transaction share one request."""
+        """Return a transaction's receipt, or None if it is not mined. Concurrent callers share one request."""
         return await self._mining.read(tx_hash, partial(self._read_receipt, tx_hash))
 
     async def _read_receipt(self, tx_hash: TxHash) -> "Receipt | None":
@@ -124,7 +125,7 @@ class Submission:
         try:
             credited = await credited_wei(found, self._vaults, self._fee_vault)
         except (RevertedError, *decoding.NOT_UNDERSTOOD):
-            # Any contract may log what looks like a credit, also where there is no fee vault.
+            # Any contract can emit an event that resembles a credit, even if there is no fee vault.
             credited = 0
         return replace(receipt, credited_wei=credited)
 
@@ -133,7 +134,7 @@ class Submission:
         return Address.parse(vault)
 
     async def calldata_of(self, tx_hash: TxHash) -> bytes | None:
-        """What a transaction was sent with; None if the endpoint does not know it (any more)."""
+        """Return a transaction's calldata, or None if the endpoint does not have the transaction."""
         found = await self.calls.ask("eth_getTransactionByHash", "0x" + tx_hash.hex())
         return None if found is None else self.calls.understood(lambda one: as_bytes(one["input"]), found)
 

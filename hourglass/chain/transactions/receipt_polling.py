@@ -1,4 +1,4 @@
-"""Learns what became of one account's transactions, and has done what is due about each nonce."""
+"""Polls for the receipts of one account's transactions, and resends, replaces or cancels them as needed."""
 
 import asyncio
 from collections.abc import Sequence
@@ -21,32 +21,32 @@ log = Logger()
 
 @dataclass(slots=True)
 class TransactionMonitor:
-    """Looks at the whole account every `look_s`, while anybody waits."""
+    """Checks the account's nonces at the tracker's poll interval while any caller is waiting for a transaction."""
 
     broadcaster: Broadcaster
     lock: asyncio.Lock
-    """Held by whoever acts on the account's nonces."""
+    """The lock that must be held to act on the account's nonces."""
     obstacle: str = field(default="", init=False)
-    """What kept the latest look from doing what was due."""
+    """The last error that prevented a nonce check or action, for use in timeout messages."""
     _mining_s: float = field(default=0.0, init=False)
-    """How long the latest transaction took until it was seen to be mined."""
+    """Seconds from sending the most recent transaction until its receipt was seen."""
     _reading: JointReads[int, None] = field(default_factory=JointReads, init=False)
-    """Receipts, by nonce."""
+    """In-flight receipt reads, by nonce."""
 
     async def outcome(self, tracked: TrackedNonce) -> Outcome:
-        """Returns when it is known what came of this nonce's call."""
+        """Wait for the outcome of a nonce's call and return it."""
         nonces = self.broadcaster.nonces
-        # Most take as long as the one before: to ask much earlier is in vain.
+        # Most transactions take about as long as the previous one, so polling much earlier wastes requests.
         pause = max(RECEIPT_POLL_S, min(self._mining_s, nonces.look_s) / 4)
         while True:
-            # Later the look at the account tells when there is a receipt: many that wait for a block would use up an
-            # endpoint's rate limit if each of them asked.
+            # Poll for the receipt only at first, then rely on the shared nonce check. Many callers polling separately
+            # would exhaust the endpoint's rate limit.
             if tracked.outcome is None and pause < nonces.look_s:
                 try:
-                    # Those whose results share a transaction share its receipt.
+                    # Callers whose results are in the same batch share one receipt request.
                     await self._reading.read(tracked.nonce, partial(self._read_receipts, tracked))
                 except ChainError as error:
-                    # The transaction is under way whether the endpoint answers or not.
+                    # Keep waiting, because the transaction is in flight even if the endpoint fails.
                     self.obstacle = str(error)
             if tracked.outcome is None:
                 await self.look()
@@ -56,7 +56,7 @@ class TransactionMonitor:
             pause = min(pause * RECEIPT_POLL_GROWTH, nonces.look_s)
 
     async def await_earlier_run(self) -> None:
-        """Returns when all that an earlier run left is mined or cancelled."""
+        """Wait until all pending transactions of a previous run are mined or cancelled."""
         nonces, account = self.broadcaster.nonces, self.broadcaster.account
         log.info("transactions of an earlier run are under way", account=str(account.address))
         while nonces.earlier_end:
@@ -65,7 +65,7 @@ class TransactionMonitor:
                 await asyncio.sleep(nonces.look_s)
 
     async def look(self, awaited_below: int = 0) -> None:
-        """Do what is due about every nonce, unless somebody has just looked."""
+        """Read the account's nonces and take any action that is due, unless the last check was too recent."""
         nonces = self.broadcaster.nonces
         if loop_time() < nonces.look_at:
             return
@@ -82,15 +82,18 @@ class TransactionMonitor:
                 nonces.look_at = loop_time() + nonces.look_s
 
     async def read_nonces(self) -> None:
-        """Ask the chain for the account's nonces. Raises ChainError also if its answer makes no sense."""
+        """Read the account's mined and pending nonces. Raises ChainError if the request fails or they are implausible."""
         chain, address = self.broadcaster.chain, self.broadcaster.account.address
         mined, pending = await asyncio.gather(chain.mined_nonce(address), chain.next_nonce(address))
         if not self.broadcaster.nonces.observe(mined, pending, loop_time()):
-            detail = f"{mined} nonces of {address} are said to be mined and {pending} to be used: it was otherwise."
+            detail = (
+                f"The endpoint reports implausible nonces for {address}: {mined} mined and {pending} including "
+                "pending transactions."
+            )
             raise ChainError(Reason.CHAIN_UNREACHABLE, detail)
 
     async def settle(self) -> None:
-        """Learn what became of used nonces that nobody waits for: each holds a part of the budget."""
+        """Resolve consumed nonces that no caller waits for, to release the budget that they reserve."""
         due = self.broadcaster.nonces.due(loop_time())
         used = (NonceAction.USED, NonceAction.SETTLED)
         await self._act(
@@ -98,7 +101,7 @@ class TransactionMonitor:
         )
 
     async def _act(self, due: Sequence[tuple[TrackedNonce, NonceAction]]) -> None:
-        """An error about one nonce does not affect the others."""
+        """Take the due action for each nonce. An error for one nonce does not affect the others."""
         for tracked, action in due:
             try:
                 if action in (NonceAction.MISSING, NonceAction.STUCK):
@@ -113,7 +116,7 @@ class TransactionMonitor:
                 self.obstacle = str(error)
 
     async def _read_receipts(self, tracked: TrackedNonce) -> None:
-        """Take note if one of its transactions is mined. Raises ChainError."""
+        """Fetch the receipts of a nonce's transactions, and record the one that was mined. Raises ChainError."""
         for transaction in reversed(tracked.transactions):
             if transaction.tx_hash is None:
                 continue

@@ -1,10 +1,8 @@
-"""Sends one account's transactions, one nonce after another, and sees each through until it is mined.
+"""Sends one account's transactions in nonce order, and tracks each until it is mined.
 
-send ─▶ simulate, price, next nonce ─▶ poll receipts ─────────────────────────────────────▶ Receipt
-        results that arrive meanwhile go into one transaction
-            ▲                                        │ every look_s, for the whole account
-            │ the nonce went to somebody else        ▼
-            └──────────────────── what is due about each nonce (nonces.py): again, more, cancel
+Each call is simulated, priced, sent with the next nonce, and then polled for a receipt. Phase results that arrive while
+another transaction is being sent are batched. A periodic check of the account's nonces (see `nonces.py`) resends,
+replaces or cancels transactions. If another sender consumes a call's nonce, the call is sent again with a new nonce.
 """
 
 import asyncio
@@ -36,16 +34,18 @@ from hourglass.reasons import Reason
 WEI_PER_ETHER = 10**18
 CAPPED = (Reason.SPEND_CAPPED, Reason.STRANGERS_CAPPED)
 PRICE_S = 0.5
-"""How long a price serves: a base fee grows by an eighth in a block at the most, and offers double it."""
+"""Seconds for which a fee quote is cached. The base fee grows at most 12.5% per block, and transactions allow for
+double.
+"""
 
 Sending = TrackedNonce | ChainError | None
-"""What came of sending a call: the nonce that may bring it about, or why there is none. None: what an earlier run left
-must end first."""
+"""The result of trying to send a call: its nonce, an error, or None if a previous run's transactions must finish first.
+"""
 
 
 @dataclass(slots=True, eq=False)
 class _Group:
-    """Results that arrive while something else is being sent, and go together after it. None waits for company."""
+    """Phase results that queue while another transaction is being sent, and are then batched. Batching adds no delay."""
 
     calls: list[Call] = field(default_factory=list)
     task: asyncio.Task[list[Sending]] = field(init=False)
@@ -54,10 +54,10 @@ class _Group:
 
 @dataclass(slots=True)
 class TransactionSender:
-    """The only sender of its account in this process. What another program does with the same key is noticed.
+    """Sends transactions for one account. Use only one sender per account in a process.
 
-    It keeps nothing on disk. What an earlier run left in the pool is waited for, and cancelled if it is stuck, before
-    anything new is sent: it may be the same call.
+    The sender detects other programs that use the same key. It stores nothing on disk. Before sending anything new, it
+    waits for a previous run's pending transactions and cancels stuck ones, because they may contain the same call.
     """
 
     chain: Chain
@@ -65,19 +65,20 @@ class TransactionSender:
     _: KW_ONLY
     timeout_s: float = 120.0
     nonces: NonceTracker = field(default_factory=NonceTracker)
-    """Knows what was sent with each nonce, and decides what is due about it."""
+    """Tracks the transactions sent with each nonce, and decides when to resend them."""
     spending: Spending = field(default_factory=Spending)
-    """Limits what transactions may cost, and sums up what they have cost."""
+    """Enforces spending limits and tracks the total cost."""
     _broadcaster: Broadcaster = field(init=False)
     """Prices, signs and sends transactions, their replacements and cancellations."""
     _monitor: TransactionMonitor = field(init=False)
-    """Reads receipts, and has done what is due."""
+    """Polls for receipts, and resends or cancels transactions when due."""
     _next: dict[Cause, _Group] = field(default_factory=dict, init=False)
-    """The results for the next transaction. What creators and strangers have caused shares none: each is paid for,
-    refused and cancelled alone."""
+    """The results queued for the next batch, by cause. Sponsored and third-party results never share a transaction,
+    because each has its own spending limit.
+    """
     _fees: RecentRead[FeeQuote] = field(init=False)
     _lock: asyncio.Lock = field(default_factory=asyncio.Lock, init=False)
-    """Held by whoever acts on the account's nonces."""
+    """The lock that must be held to act on the account's nonces."""
 
     def __post_init__(self) -> None:
         self._broadcaster = Broadcaster(self.chain, self.account, self.nonces, self.spending)
@@ -92,7 +93,7 @@ class TransactionSender:
         config: ChainConfig,
         strangers_ether_per_day: float | None = None,
     ) -> Self:
-        """A sender with a node's limits."""
+        """Create a sender with the timeouts and spending limits from a node's settings."""
         return cls(
             chain,
             account,
@@ -107,22 +108,26 @@ class TransactionSender:
 
     @property
     def budget_left_wei(self) -> int | None:
-        """What may still be spent today; None without a limit."""
+        """The remaining 24-hour budget in wei, or None if there is no limit."""
         return self.spending.left_wei(self.nonces.reserved_wei())
 
     async def send(self, call: Call, cause: Cause = Cause.CREATOR) -> Receipt:
-        """Simulate, send, wait.
+        """Simulate a call, send it, and wait for its receipt.
 
-        Raises RevertedError if the contract refuses it, before or after it was sent; ChainError(TRANSACTION_FAILED) if
-        it was not mined in time, in which case it may be mined later, and sending it again waits for that; and
-        ChainError(FEE_TOO_LOW | SPEND_CAPPED | STRANGERS_CAPPED | INSUFFICIENT_FUNDS) if it may not or cannot be paid
-        for now.
+        Raises:
+            RevertedError: The call reverts, in simulation or on chain.
+            ChainError: With reason TRANSACTION_FAILED if the transaction is not mined in time. It may still be mined,
+                and sending the call again waits for the same transaction. With reason FEE_TOO_LOW, SPEND_CAPPED,
+                STRANGERS_CAPPED or INSUFFICIENT_FUNDS if a limit or the balance prevents sending.
         """
         try:
             async with asyncio.timeout(self.timeout_s):
                 return await self._send(call, cause)
         except TimeoutError as error:
-            told = f"It was not mined within {self.timeout_s:.0f} s, and may be yet. {self._monitor.obstacle}"
+            told = (
+                f"The transaction was not mined within {self.timeout_s:.0f} s, but may still be mined. "
+                f"{self._monitor.obstacle}"
+            )
             raise ChainError(Reason.TRANSACTION_FAILED, told.rstrip()) from error
 
     async def _send(self, call: Call, cause: Cause) -> Receipt:
@@ -135,7 +140,8 @@ class TransactionSender:
                     (tracked,) = await self._send_together([call], cause)
             if isinstance(tracked, ChainError):
                 if tracked.reason in CAPPED:
-                    # What nobody waits for any longer holds a part of the budget until its nonce is used.
+                    # Abandoned transactions reserve part of the budget until their nonces are consumed, so resolve
+                    # them.
                     await self._monitor.look(self.nonces.end)
                 raise tracked
             if tracked is None:
@@ -149,13 +155,14 @@ class TransactionSender:
                 tracked.waiters -= 1
             match outcome:
                 case Mined(_, receipt) if receipt == reported and not call.is_single_use:
-                    # It was never taken back: the endpoint was a block behind, and this is wanted once more.
+                    # There was no reorg, only a lagging endpoint. This receipt belongs to an earlier request, so send
+                    # the call again.
                     await asyncio.sleep(self.nonces.look_s)
                 case Mined(transaction, receipt) if brings(transaction.call, call):
                     tracked.reported = receipt
                     return await self._judged(call, part_of(receipt, transaction.call, call))
                 case Mined() | Replaced():
-                    # Simulated again, for it may be moot by now, and sent with the next nonce.
+                    # Simulate again, because the call may no longer be needed, then send it with the next nonce.
                     continue
                 case Abandoned(refusal):
                     raise refusal
@@ -163,7 +170,7 @@ class TransactionSender:
                     assert_never(other)
 
     async def _judged(self, call: Call, receipt: Receipt) -> Receipt:
-        """The receipt. Raises RevertedError if the call has failed."""
+        """Return the receipt if the call succeeded. Otherwise raise RevertedError with the revert reason."""
         if receipt.succeeded:
             return receipt
         detail = f"0x{receipt.tx_hash.hex()} reverted."
@@ -173,7 +180,7 @@ class TransactionSender:
             refusal = RevertedError(told.reason, told.error_name, told.detail)
         else:
             try:
-                # Once more as a simulation: it tells the reason that a receipt does not.
+                # Receipts contain no revert reason, so simulate the call again to get it.
                 await self.chain.estimate_gas(call, self.account.address)
             except RevertedError as error:
                 refusal = error
@@ -181,7 +188,7 @@ class TransactionSender:
         raise refusal
 
     async def _send_in_group(self, call: Call, cause: Cause) -> Sending:
-        """What comes of sending it with the next group. A group is given up with its last waiter."""
+        """Add a call to the next batch and return the result of sending it. A batch with no waiters is cancelled."""
         group = self._next.get(cause)
         if group is None or len(group.calls) >= MOST_CALLS:
             group = self._next[cause] = _Group()
@@ -208,10 +215,12 @@ class TransactionSender:
             del self._next[cause]
 
     async def _send_together(self, calls: Sequence[Call], cause: Cause) -> list[Sending]:
-        """What comes of sending each of these calls, in one transaction where they can share it. Raises ChainError if
-        the account can't be looked at. Whoever calls holds the lock."""
-        # Nonces are read each time: after a reorg a remembered one would leave a gap, and what was taken back would be
-        # sent beside its repetition.
+        """Send the calls, batched where possible, and return the result for each. The caller must hold the lock.
+
+        Raises ChainError if the account's nonces cannot be read.
+        """
+        # Read the nonces every time. After a reorg, a cached nonce would leave a gap, and a reorged call could be sent
+        # twice.
         (batch, simulated), quote, _ = await asyncio.gather(
             self._simulated_together(calls), self._fees.read(), self._monitor.read_nonces()
         )
@@ -220,7 +229,7 @@ class TransactionSender:
         if batch is not None and not self.nonces.earlier_end:
             shared = await self._caught(self._broadcaster.send_new(batch, batch.gas, quote, cause))
             if isinstance(shared, ChainError) and shared.reason in CAPPED:
-                # Some of them may still be paid for.
+                # The batch exceeds a spending limit, but individual calls may not.
                 batch, simulated = None, [await self._simulated(call) for call in calls]
         return [
             shared
@@ -230,13 +239,13 @@ class TransactionSender:
         ]
 
     async def _caught(self, sending: Awaitable[TrackedNonce | None]) -> Sending:
-        """An error of one call does not affect the others."""
+        """Await a send and return any ChainError as a value, so that one failed call does not affect the others."""
         try:
             return await sending
         except ChainError as error:
             self._fees.forget()
             if error.reason is Reason.INSUFFICIENT_FUNDS:
-                error.detail = f"It is {self.account.address}. {error.detail}"
+                error.detail = f"The account is {self.account.address}. {error.detail}"
             return error
 
     async def _send_alone(
@@ -244,10 +253,10 @@ class TransactionSender:
     ) -> TrackedNonce | None:
         tracked = self.nonces.find(call)
         if tracked is not None:
-            # Sent again with another nonce it could be mined twice.
+            # Reuse the nonce, because with another nonce the call could be mined twice.
             if not isinstance(tracked.outcome, Mined):
                 if isinstance(simulated, RevertedError):
-                    # By what is mined, or by its own transaction in the pool?
+                    # Check against mined state, because the revert may be caused by the call's own pending transaction.
                     await self.chain.estimate_gas(call, self.account.address)
                 tracked.outcome = None
                 if cause is Cause.CREATOR:
@@ -270,7 +279,7 @@ class TransactionSender:
     async def _simulated_together(
         self, calls: Sequence[Call]
     ) -> tuple[Batch | None, list[int | RevertedError]]:
-        """Those of them that can share a transaction, and what each of the others needs."""
+        """Simulate the calls. Return a batch of those that can share a transaction, and each call's gas or revert."""
         batch = None
         new = [
             call
@@ -288,8 +297,11 @@ class TransactionSender:
         ]
 
     async def _simulated(self, call: Call) -> int | RevertedError:
-        """The gas that it needs after what is in the pool, if another aggregator may have sent it: then it need not be
-        sent again."""
+        """Return a call's gas estimate or its revert.
+
+        Unless the call is an uncontested result, it is simulated after pending transactions, to detect that another
+        aggregator has already sent it.
+        """
         after_pool = not isinstance(call, SubmitPhaseResult) or call.is_contested
         try:
             return await self._broadcaster.estimate(call, after_pool)

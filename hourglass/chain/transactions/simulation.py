@@ -1,4 +1,4 @@
-"""What calls would do one after another, without sending any: later ones build on what earlier ones would change."""
+"""Simulates a sequence of calls without sending them. Each call sees the state changes of the earlier calls."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -18,18 +18,18 @@ from hourglass.workflow.identifiers import Address
 
 @dataclass(frozen=True, slots=True)
 class Simulated:
-    """What would come of one call."""
+    """The outcome of one simulated call."""
 
     gas_used: int
     refusal: RevertedError | None
-    """Why the contract would refuse it; None: it would not."""
+    """The revert error, or None if the call succeeded."""
 
 
 async def simulate(chain: EvmChain, calls: Sequence[Call], sender: Address) -> tuple[Simulated, ...] | None:
-    """All these calls in one block on top of the newest (eth_simulateV1).
+    """Simulate the calls in one block on top of the latest block, using `eth_simulateV1`.
 
-    None if the endpoint has no such method, refuses these calls as a whole, or answers in no form that is known. Raises
-    ChainError.
+    Returns None if the endpoint lacks the method, rejects the request or returns a malformed response. Raises
+    ChainError if it is unreachable.
     """
     transactions = [
         {

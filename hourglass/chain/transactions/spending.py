@@ -1,4 +1,4 @@
-"""Limits what an account pays for its transactions, at once and in a day, and counts what it has paid."""
+"""Enforces an account's fee cap and 24-hour spending limits, and tracks what the account has spent."""
 
 from collections import deque
 from dataclasses import dataclass, field
@@ -12,32 +12,36 @@ from hourglass.reasons import Reason
 
 WEI_PER_GWEI = 10**9
 REFUNDED_PERCENT = 50
-"""The share of the daily budget for reimbursable calls: the rest is kept for certificates."""
+"""Percentage of the daily budget that reimbursable calls may use. The rest is reserved for submitting certificates."""
 UNPAID_PERCENT = 50
-"""The share of the strangers' daily limit for those who pay nothing. The rest is kept for those who do: until the fee
-vault has paid the gas back, theirs counts, too."""
+"""Percentage of the third-party budget available to third parties that pay no fee. The rest is reserved for paying
+third parties, whose gas also counts until the fee vault reimburses it.
+"""
 DAY_S = 86_400.0
 MINUTE_S = 60.0
 MAX_NONCES = 1_024
-"""Transactions whose cost is remembered by itself: more than a reorg takes back."""
+"""Number of recent transactions whose costs are tracked individually. This is more than a reorg can remove."""
 CAPPED_S = 30.0
-"""How long nothing more is simulated for strangers after they were refused: thousands may wait, and each look at one
-takes requests."""
+"""Seconds for which third-party calls are rejected without simulation after their limit is hit. Thousands may be
+waiting, and simulating each costs RPC requests.
+"""
 
 
 @dataclass(slots=True)
 class Budget:
-    """What an account's gas may cost in any 24 hours; None: anything. It is the process's own memory, no more."""
+    """A rolling 24-hour limit on gas costs, tracked in memory only. If `limit_wei` is None, there is no limit."""
 
     limit_wei: int | None = None
     _latest: dict[int, tuple[float, int]] = field(default_factory=dict)
-    """When each nonce was mined, and for how many wei. After a reorg a nonce is mined again, and paid once."""
+    """The time and cost in wei of each recent nonce. Keyed by nonce, so that a nonce mined again after a reorg counts
+    once.
+    """
     _earlier: deque[tuple[float, int]] = field(default_factory=deque)
-    """What earlier nonces have cost, by the minute."""
+    """The costs of older nonces, aggregated by minute."""
     _total_wei: int = 0
 
     def spend(self, nonce: int, wei: int, now: float) -> None:
-        """This nonce has been mined."""
+        """Record the cost of a mined nonce."""
         if self.limit_wei is None:
             return
         self._total_wei += wei - self._latest.pop(nonce, (now, 0))[1]
@@ -49,13 +53,13 @@ class Budget:
             self._earlier.append((at, cost))
 
     def allows(self, wei: int, reserved_wei: int, now: float, percent: int = 100) -> bool:
-        """May so much more be offered, while so much is under way? `percent`: of the limit that it may use up."""
+        """Return True if `wei` plus the spent and reserved amounts stays within `percent` of the limit."""
         if self.limit_wei is None:
             return True
         return self.used_wei(now) + reserved_wei + wei <= self.limit_wei * percent // 100
 
     def used_wei(self, now: float) -> int:
-        """What was spent in the last 24 hours; 0 without a limit."""
+        """Return the wei spent in the last 24 hours. Always 0 if there is no limit."""
         while self._earlier and self._earlier[0][0] <= now - DAY_S - MINUTE_S:
             self._total_wei -= self._earlier.popleft()[1]
         while self._latest and (oldest := next(iter(self._latest.items())))[1][0] <= now - DAY_S:
@@ -65,67 +69,77 @@ class Budget:
 
 @dataclass(slots=True, kw_only=True)
 class Spending:
-    """One account's limits and sums, in the memory of this process."""
+    """One account's spending limits and totals, tracked in memory."""
 
     max_fee_gwei: float = 500.0
-    """The most that is ever offered for a unit of gas."""
+    """Upper limit on the fee per gas, in gwei."""
     budget: Budget = field(default_factory=Budget)
-    """What gas may cost in any 24 hours, less what the fee vault pays back."""
+    """The 24-hour limit on gas costs, net of the fee vault's reimbursements."""
     for_strangers: Budget = field(default_factory=Budget)
-    """The same for what strangers have caused."""
+    """The 24-hour limit on gas costs caused by third parties."""
     gas_used: int = field(default=0, init=False)
-    """The gas of every transaction of this process that was mined, cancelled and reverted ones included."""
+    """Total gas of this process's mined transactions, including cancellations and reverted transactions."""
     spent_wei: int = field(default=0, init=False)
-    """What that has cost."""
+    """Total cost of this process's mined transactions, in wei."""
     credited_wei: int = field(default=0, init=False)
-    """What the fee vault has credited the account with in these transactions, in ether."""
+    """Total ether that the fee vault credited to the account in this process's transactions, in wei."""
     _capped_until: dict[Cause, float] = field(default_factory=dict, init=False)
 
     @property
     def max_fee_wei(self) -> int:
-        """The same in wei."""
+        """The upper limit on the fee per gas, in wei."""
         return int(self.max_fee_gwei * WEI_PER_GWEI)
 
     @property
     def strangers_wei(self) -> int:
-        """What strangers have cost in the last 24 hours; 0 without a limit."""
+        """Wei spent on third-party transactions in the last 24 hours. Always 0 if there is no limit."""
         return self.for_strangers.used_wei(loop_time())
 
     def left_wei(self, reserved_wei: int) -> int | None:
-        """What may still be spent today, while so much is under way; None without a limit."""
+        """Return the remaining 24-hour budget after subtracting `reserved_wei`, or None if there is no limit."""
         if self.budget.limit_wei is None:
             return None
         return self.budget.limit_wei - self.budget.used_wei(loop_time()) - reserved_wei
 
     def require_new(self, call: Call, cause: Cause, quote: FeeQuote, wei: int, nonces: NonceTracker) -> None:
-        """Raises ChainError if a new transaction for this call may not cost so much."""
+        """Raise ChainError if a new transaction costing up to `wei` would exceed the fee cap or a spending limit."""
         self.require(quote, wei, nonces.reserved_wei(), REFUNDED_PERCENT if call.is_reimbursable else 100)
         percent = UNPAID_PERCENT if cause is Cause.STRANGER else 100
         self.require_for(cause, wei, nonces.reserved_wei(for_strangers=True), percent)
 
     def require(self, quote: FeeQuote, more_wei: int, reserved_wei: int, percent: int = 100) -> None:
-        """Raises ChainError if no more may be spent, or not at this price. `percent`: of the budget."""
+        """Raise ChainError if the base fee exceeds the fee cap, or `more_wei` would exceed `percent` of the budget."""
         if quote.base_fee_wei > self.max_fee_wei:
-            detail = f"The base fee is {quote.base_fee_wei / WEI_PER_GWEI:g} gwei, the limit {self.max_fee_gwei:g}."
+            detail = (
+                f"The base fee is {quote.base_fee_wei / WEI_PER_GWEI:g} gwei, above the limit of "
+                f"{self.max_fee_gwei:g}."
+            )
             raise ChainError(Reason.FEE_TOO_LOW, detail)
         if not self.budget.allows(more_wei, reserved_wei, loop_time(), percent):
-            raise ChainError(Reason.SPEND_CAPPED, f"{more_wei} wei more could be spent.")
+            raise ChainError(
+                Reason.SPEND_CAPPED,
+                f"The transaction could cost {more_wei} wei more, which exceeds the remaining budget.",
+            )
 
     def require_for(self, cause: Cause, more_wei: int, reserved_wei: int, percent: int = 100) -> None:
-        """Raises ChainError if strangers have caused it, and it could cost more than is paid for them in a day."""
+        """Raise ChainError(STRANGERS_CAPPED) if a third-party transaction would exceed the third-party budget."""
         if cause is Cause.CREATOR or not more_wei:
             return
         if not self.for_strangers.allows(more_wei, reserved_wei, loop_time(), percent):
             self._capped_until[cause] = loop_time() + CAPPED_S
-            raise ChainError(Reason.STRANGERS_CAPPED, f"{more_wei} wei more could be spent.")
+            raise ChainError(
+                Reason.STRANGERS_CAPPED,
+                f"The transaction could cost {more_wei} wei more, which exceeds the remaining third-party "
+                "budget.",
+            )
 
     def require_room(self, cause: Cause) -> None:
-        """Raises ChainError if the same was refused just now."""
+        """Raise ChainError(STRANGERS_CAPPED) if a transaction with this cause recently hit the third-party limit."""
         if loop_time() < self._capped_until.get(cause, 0.0):
             raise ChainError(Reason.STRANGERS_CAPPED)
 
     def count(self, tracked: TrackedNonce, transaction: SentTransaction, receipt: Receipt) -> None:
-        """This transaction is mined."""
+        """Add a mined transaction's cost to the budgets and totals."""
         call = transaction.call
         is_paid_back = call is not None and call.is_reimbursed_in_full and receipt.succeeded
         lost_wei = 0 if tracked.cause is Cause.CREATOR or is_paid_back else receipt.net_cost_wei

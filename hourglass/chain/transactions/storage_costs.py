@@ -1,4 +1,4 @@
-"""What a chain charges for storage. It is asked: forks change it, and chains take them up at different times."""
+"""Measures a chain's gas prices for storage. Hard forks change these prices, and chains adopt forks at different times."""
 
 from dataclasses import dataclass
 
@@ -10,10 +10,10 @@ from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import WORD_BYTES
 
 TRIAL_GAS = 4_000_000
-"""Below GAS_CAP, or a contract could not see what storage takes."""
+"""Gas limit of the probe call. It must be below GAS_CAP, or the probe could not measure storage gas."""
 CODE_BYTES = 256
 USUAL_SLOT = 22_100
-"""What a new slot costs where storage is charged as execution (EIP-2929)."""
+"""Gas for a new storage slot on chains that meter storage as execution gas (EIP-2929)."""
 
 GAS, SWAP1, SUB, POP = b"\x5a", b"\x90", b"\x03", b"\x50"
 SSTORE, MSTORE, CREATE, RETURN = b"\x55", b"\x52", b"\xf0", b"\xf3"
@@ -21,30 +21,29 @@ SSTORE, MSTORE, CREATE, RETURN = b"\x55", b"\x52", b"\xf0", b"\xf3"
 
 @dataclass(frozen=True, slots=True)
 class StoragePrices:
-    """The gas for each of these."""
+    """A chain's gas prices for new storage."""
 
     slot: int
-    """A word where there was none."""
+    """Gas for writing to a previously empty storage slot."""
     code_byte: int
-    """A byte of a contract that is deployed."""
+    """Gas per byte of deployed contract code."""
 
     @property
     def is_apart(self) -> bool:
-        """Is storage charged apart from execution (EIP-8037)? Then it is several times as dear."""
+        """True if the chain meters storage separately from execution (EIP-8037), at several times the standard price."""
         return self.slot > 2 * USUAL_SLOT
 
     @property
     def gas_cap(self) -> int:
-        """What one transaction may take. Where storage is charged apart, the chain limits execution alone."""
+        """The maximum gas per transaction. It is higher on chains that meter storage separately."""
         return MOST_SIMULATED if self.is_apart else GAS_CAP
 
     def gas(self, usual: int, new_slots: int) -> int:
-        """What a call takes that takes `usual` gas where a slot has its usual price, and makes so many new ones."""
+        """Convert a call's gas at standard prices (`usual`) to this chain's prices, given its number of new slots."""
         return usual + new_slots * (self.slot - USUAL_SLOT)
 
     def limit(self, usual: int, code_bytes: int = 0) -> int:
-        """Enough gas for what `usual` is enough for where a slot has its usual price, and for deploying such code; but
-        never more than a transaction may take."""
+        """Scale a gas limit from standard prices to this chain's, add gas for deploying code, and cap it at `gas_cap`."""
         return min(usual * self.slot // USUAL_SLOT + code_bytes * self.code_byte, self.gas_cap)
 
 
@@ -54,7 +53,7 @@ AMSTERDAM = StoragePrices(110_020, code_byte=1_530)
 
 
 async def read_storage_prices(rpc: Requests) -> StoragePrices:
-    """Ask for the prices of the newest block, by one call that changes nothing. Raises ChainError."""
+    """Measure the storage prices at the latest block with one `eth_call`. Raises ChainError."""
     try:
         answer = await rpc.request("eth_call", {"data": "0x" + TRIAL.hex(), "gas": hex(TRIAL_GAS)}, "latest")
         found = bytes.fromhex(answer[2:])
@@ -64,20 +63,20 @@ async def read_storage_prices(rpc: Requests) -> StoragePrices:
     except RpcRefusedError as error:
         raise ChainError(Reason.ENDPOINT_REFUSED, f"{masked(rpc.url)} on eth_call: {error}") from error
     except (TypeError, ValueError) as error:
-        detail = f"{masked(rpc.url)} does not say what storage costs."
+        detail = f"{masked(rpc.url)} returned an invalid response to the storage price probe."
         raise ChainError(Reason.CHAIN_UNREACHABLE, detail) from error
     return StoragePrices(slot - AROUND_SSTORE, (code - nothing) // CODE_BYTES)
 
 
 async def guess_storage_prices(rpc: Requests) -> StoragePrices:
-    """The same for figures that are a guide: the usual prices if the endpoint does not tell."""
+    """Measure the storage prices, falling back to the standard prices on error. Suitable for rough estimates."""
     try:
         return await read_storage_prices(rpc)
     except ChainError:
         return USUAL
 
 
-# ── The trial: a contract's creation that measures itself ─────────────────────────────────────────────
+# ── The probe: creation code that measures its own gas ────────────────────────────────────────────────
 
 
 def _push(number: int, size: int = 1) -> bytes:
@@ -85,7 +84,7 @@ def _push(number: int, size: int = 1) -> bytes:
 
 
 def _deploy(size: int) -> bytes:
-    """Deploy a contract of so many zeros."""
+    """Return EVM code that deploys a contract of `size` zero bytes."""
     code = _push(size, 2) + _push(0) + RETURN
     free = 3 * WORD_BYTES
     begins = free + WORD_BYTES - len(code)
@@ -94,7 +93,7 @@ def _deploy(size: int) -> bytes:
 
 
 def _trial() -> bytes:
-    """Returns the gas that each of these took."""
+    """Return EVM code that reports the gas of three steps: an SSTORE, an empty deployment and a sized deployment."""
     trial = b""
     for at, step in enumerate((_push(1) + _push(0) + SSTORE, _deploy(0), _deploy(CODE_BYTES))):
         trial += GAS + step + GAS + SWAP1 + SUB + _push(at * WORD_BYTES) + MSTORE
@@ -102,5 +101,5 @@ def _trial() -> bytes:
 
 
 AROUND_SSTORE = 3 + 3 + 2
-"""Two PUSH1 and the second GAS."""
+"""Gas of the instructions measured along with the SSTORE: two PUSH1 and the second GAS."""
 TRIAL = _trial()

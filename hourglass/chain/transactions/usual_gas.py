@@ -1,7 +1,7 @@
-"""Remembers what results took when they were simulated, so that the next ones like them need no simulation. Pure.
+"""Caches the simulated gas of result submissions, so that similar submissions can skip simulation.
 
-Half of what a certificate costs an endpoint is the simulation of its pairings, and each waits for the answer. What
-could be refused all the same costs its gas once: then everything is simulated again.
+Simulating a certificate's pairings is half of its cost to an endpoint, and delays the submission. If an unsimulated
+submission reverts, its gas is lost once, and the cache is cleared.
 """
 
 from collections.abc import Sequence
@@ -14,27 +14,27 @@ if TYPE_CHECKING:
     from hourglass.chain.calls import SubmitPhaseResult
 
 SERVES_S = 60.0
-"""What is sent more seldom is simulated each time."""
+"""Seconds for which a cached gas estimate is valid."""
 FIRST_GAS = 50_000
-"""What the first call in a transaction takes more, as the first to read the contracts' storage (EIP-2929): 32,000 to
-34,000 without a fee vault."""
+"""Extra gas that the first call in a transaction needs for cold storage reads (EIP-2929). Measured at 32,000 to 34,000
+without a fee vault.
+"""
 MOST = 1_024
-"""Kinds of results."""
+"""Maximum number of cached gas estimates."""
 
 Kind = tuple[object, int]
-"""What the caller says that results have in common, and the length of their calldata: each word of a result costs
-gas."""
+"""A cache key: the caller's key for similar results, and the calldata length, which affects gas."""
 
 
 @dataclass(slots=True)
 class UsualGas:
-    """What the results of one state machine took."""
+    """A cache of gas estimates for one state machine's result submissions."""
 
     _latest: BoundedCache[Kind, tuple[float, int]] = field(default_factory=lambda: BoundedCache(MOST))
-    """When one of this kind was simulated, and what it took."""
+    """The time and gas of the latest simulation for each cache key."""
 
     def known(self, calls: "Sequence[SubmitPhaseResult]", now: float) -> list[int] | None:
-        """What each of these takes; None unless all are known, and nobody else can have sent any."""
+        """Return the cached gas of each call, or None if any call is contested or has no fresh estimate."""
         found = []
         for call in calls:
             at, gas = self._latest.get(_kind_of(call), (0.0, 0))
@@ -44,11 +44,12 @@ class UsualGas:
         return found
 
     def learn(self, calls: "Sequence[SubmitPhaseResult]", used: Sequence[int | None], now: float) -> None:
-        """These were simulated together. None: it would be refused."""
+        """Cache the gas of calls that were simulated in one batch. An entry of None in `used` means a revert."""
         found: dict[Kind, int] = {}
         for index, (call, gas) in enumerate(zip(calls, used, strict=True)):
             if call.like is not None and gas is not None:
-                # The first of a kind also pays for what the others find there, such as an operator's proof.
+                # Keep the highest figure, because the first call also pays for state that later calls reuse, such as a
+                # cached non-signer.
                 as_first = gas + FIRST_GAS if index else gas
                 kind = _kind_of(call)
                 found[kind] = max(as_first, found.get(kind, 0))
@@ -56,7 +57,7 @@ class UsualGas:
             self._latest.put_newest(kind, (now, gas))
 
     def forget(self) -> None:
-        """The chain has refused something that was to succeed."""
+        """Clear the cache. Called when a transaction that was expected to succeed reverts."""
         self._latest.clear()
 
 

@@ -1,7 +1,7 @@
-"""An account whose key a Consensys Web3Signer keeps: transactions by JSON-RPC, digests by its REST API.
+"""An account whose key is held by a Consensys Web3Signer. Transactions are signed over JSON-RPC, digests over REST.
 
-It is not trusted: a raw transaction is compared field by field with the one that was asked for, and every signature
-must recover to the configured address, before anything is sent or said.
+The signer is not trusted. Each signed transaction is compared field by field with the request, and every signature must
+recover to the configured address before it is used.
 """
 
 import asyncio
@@ -28,18 +28,18 @@ from hourglass.workflow.identifiers import Address, Digest
 MAX_ANSWER_BYTES = 1024 * 1024
 SHOWN_CHARACTERS = 200
 FORBIDDEN = 403
-"""The status for a Host header that is not in the server's list, on every path."""
-ALLOW_THE_HOST = "Name the host of `url` in Web3Signer's --http-host-allowlist"
+"""The HTTP status that Web3Signer returns, on every path, if the Host header is not in its allowlist."""
+ALLOW_THE_HOST = "Add the host of `url` to Web3Signer's --http-host-allowlist"
 PUBLIC_KEYS = "/api/v1/eth1/publicKeys"
 SIGN = "/api/v1/eth1/sign/"
 UNCOMPRESSED_BYTES = 64
 PROOF = Digest(HashedDigest(b"Hourglass Workflow asks a remote signer for its first signature."))
-"""Signed at the start to see that all is well. No typed data and no transaction hashes to it."""
+"""A test digest that is signed at startup. It is not the hash of any typed data or transaction."""
 
 
 @dataclass(slots=True)
 class Web3SignerAccount:
-    """A `SigningAccount` without a secret. Opens one connection per signature: it signs seldom."""
+    """A `SigningAccount` backed by a Web3Signer. Signing is infrequent, so each request opens a new connection."""
 
     address: Address
     url: str
@@ -49,24 +49,24 @@ class Web3SignerAccount:
 
     @classmethod
     def from_config(cls, config: Web3SignerConfig) -> "Web3SignerAccount":
-        """Asks nothing yet. Raises ConfigError(KEY_UNUSABLE) for certificate files that cannot be used."""
+        """Create the account without contacting the server. Raises ConfigError(KEY_UNUSABLE) for bad TLS files."""
         return cls(Address.parse(config.address), config.url, config.timeout_s, _tls(config))
 
     async def prove(self) -> None:
-        """See that the server signs transactions and digests of this account. Raises SignerError."""
-        # Now, so that the first transaction does not wait for it.
+        """Check that the server has this account and can sign a test digest. Raises SignerError."""
+        # Import now, so that the slow import does not delay the first transaction.
         import hourglass.chain.signature_checks  # noqa: F401
 
         accounts = await self._rpc("eth_accounts", [])
         if not isinstance(accounts, list) or str(self.address).lower() not in {
             str(one).lower() for one in accounts
         }:
-            raise self._error(Reason.SIGNER_REFUSED, "it has no such account")
+            raise self._error(Reason.SIGNER_REFUSED, "the signer has no such account")
         await self._sign(PROOF)
 
     async def sign_transaction(self, transaction: Transaction) -> bytes:
-        """The raw transaction, compared and its sender recovered. Raises SignerError."""
-        # It takes half a second to import.
+        """Sign a transaction remotely, verify its fields and signer, and return it raw. Raises SignerError."""
+        # Imported lazily, because the import takes half a second.
         from hourglass.chain.signature_checks import sender_of
 
         answer = await self._rpc("eth_signTransaction", [_parameters(self.address, transaction)])
@@ -75,14 +75,17 @@ class Web3SignerAccount:
             sender = sender_of(raw, transaction)
         except ValueError as error:
             raise self._error(
-                Reason.SIGNER_FALSE, f"asked to sign a transaction it answers, but {error}"
+                Reason.SIGNER_FALSE, f"invalid response to eth_signTransaction: {error}"
             ) from error
         if sender != self.address:
-            raise self._error(Reason.SIGNER_FALSE, f"its signature is {sender}'s")
+            raise self._error(Reason.SIGNER_FALSE, f"the transaction was signed by another account, {sender}")
         return raw
 
     def sign(self, digest: Digest) -> bytes:
-        """65 bytes, recovered. Blocks, and never an event loop: call it in a thread. Raises SignerError."""
+        """Sign a digest remotely and return the verified 65-byte signature. Raises SignerError.
+
+        This method blocks and runs its own event loop, so call it from a worker thread.
+        """
         signing = self._sign(digest)
         try:
             return asyncio.run(signing)
@@ -96,13 +99,13 @@ class Web3SignerAccount:
         try:
             signature = _bytes(answer.decode("ascii").strip().strip('"'))
         except ValueError as error:
-            raise self._error(Reason.SIGNER_FALSE, "it answers no signature") from error
+            raise self._error(Reason.SIGNER_FALSE, "the response is not a signature") from error
         if recover_signer(digest, signature) != self.address:
-            raise self._error(Reason.SIGNER_FALSE, "its signature is another key's, or of something else")
+            raise self._error(Reason.SIGNER_FALSE, "the signature is from another key or over another digest")
         return signature
 
     def _find(self, answer: bytes) -> str:
-        """How the server names the key of this account: by its public key."""
+        """Return the public key by which the server identifies this account, from the server's key list."""
         try:
             listed = json.loads(answer)
             for one in listed:
@@ -110,8 +113,8 @@ class Web3SignerAccount:
                 if len(key) == UNCOMPRESSED_BYTES and Address(keccak(key)[-20:]) == self.address:
                     return str(one)
         except (ValueError, TypeError, RecursionError) as error:
-            raise self._error(Reason.SIGNER_FALSE, "it answers no list of public keys") from error
-        raise self._error(Reason.SIGNER_REFUSED, "it has no such key")
+            raise self._error(Reason.SIGNER_FALSE, "the response is not a list of public keys") from error
+        raise self._error(Reason.SIGNER_REFUSED, "the signer has no such key")
 
     async def _rpc(self, method: str, parameters: list[Any]) -> Any:
         question = {"jsonrpc": "2.0", "id": 1, "method": method, "params": parameters}
@@ -126,7 +129,7 @@ class Web3SignerAccount:
             case {"result": result} if result is not None:
                 return result
             case _:
-                raise self._error(Reason.SIGNER_FALSE, f"it answers {method} with no JSON-RPC")
+                raise self._error(Reason.SIGNER_FALSE, f"the response to {method} is not valid JSON-RPC")
 
     async def _request(self, method: str, path: str, question: dict[str, Any] | None) -> bytes:
         limit = aiohttp.ClientTimeout(total=self.timeout_s)
@@ -142,10 +145,10 @@ class Web3SignerAccount:
         except (aiohttp.ClientError, OSError, TimeoutError) as error:
             raise self._error(Reason.SIGNER_UNREACHABLE, type(error).__name__) from error
         if answer is None:
-            raise self._error(Reason.SIGNER_FALSE, f"its answer is longer than {MAX_ANSWER_BYTES} bytes")
-        # JSON-RPC errors come with a status of their own: their message says more than the number.
+            raise self._error(Reason.SIGNER_FALSE, f"the response is longer than {MAX_ANSWER_BYTES} bytes")
+        # JSON-RPC errors also have an HTTP error status. Pass them on, because their message is more informative.
         if status == FORBIDDEN:
-            detail = f"it refuses us with HTTP status {status}{_message_in(answer)}. {ALLOW_THE_HOST}"
+            detail = f"access was denied with HTTP status {status}{_message_in(answer)}. {ALLOW_THE_HOST}"
             raise self._error(Reason.SIGNER_REFUSED, detail)
         if status != 200 and not (path == "/" and is_json):
             reason = Reason.SIGNER_UNREACHABLE if status >= 500 else Reason.SIGNER_REFUSED
@@ -157,7 +160,7 @@ class Web3SignerAccount:
 
 
 def _question(digest: Digest) -> dict[str, Any]:
-    # What it is given it hashes before it signs. Releases after 26.4.2 can be told not to.
+    # Web3Signer hashes the data before signing. Releases after 26.4.2 can disable this with `applyHash`.
     if isinstance(digest, HashedDigest):
         return {"data": "0x" + digest.preimage.hex()}
     return {"data": "0x" + digest.hex(), "applyHash": False}
@@ -179,7 +182,7 @@ def _parameters(sender: Address, transaction: Transaction) -> dict[str, str]:
 
 def _bytes(text: Any) -> bytes:
     if not isinstance(text, str) or not text.startswith("0x"):
-        raise ValueError("it is not hexadecimal")
+        raise ValueError("the response is not hexadecimal")
     return bytes.fromhex(text[2:])
 
 
@@ -190,7 +193,7 @@ def _tls(config: Web3SignerConfig) -> ssl.SSLContext | bool:
 
 
 def _message_in(answer: bytes) -> str:
-    """What a refusal says, to stand behind its status: `{"code":403,"message":…}`; older releases have no code."""
+    """Format the message of an HTTP error body, such as `{"code":403,"message":…}`, to follow the status in an error."""
     try:
         found = json.loads(answer)
     except (ValueError, RecursionError):
