@@ -95,40 +95,42 @@ class UpgradePlan:
 async def plan_upgrade(chain: EvmChain, to: Address | None) -> UpgradePlan:
     """Plan an upgrade to the implementation at `to`, or to this release's if `to` is None. Raises ChainError."""
     newest = await chain.head()
-    now = await present_implementation(chain, newest)
+    current = await present_implementation(chain, newest)
     history = await read_history(chain, newest)
     former = history.implementations[-2:-1]
     before = await implementation_at(chain, former[0]) if former else None
     if to is None:
-        is_there = now.version == VERSIONS[-1] and await is_this_release(chain, now.address)
+        is_current = current.version == VERSIONS[-1] and await is_this_release(chain, current.address)
         codes = released_contracts()
-        then = Implementation(address_of_creation(codes[MACHINE]), VERSIONS[-1])
+        target = Implementation(address_of_creation(codes[MACHINE]), VERSIONS[-1])
         deployed = {name: await chain.has_code(address_of_creation(code)) for name, code in codes.items()}
         missing = {name: code for name, code in codes.items() if not deployed[name]}
     else:
-        then, is_there, missing = await implementation_at(chain, to), to == now.address, {}
-    obstacle = "" if is_there else await _obstacle(chain, now, then, history, newest)
-    return UpgradePlan(now, None if is_there else then, before, history.upgraders, missing, obstacle)
+        target, is_current, missing = await implementation_at(chain, to), to == current.address, {}
+    blocker = "" if is_current else await _obstacle(chain, current, target, history, newest)
+    return UpgradePlan(current, None if is_current else target, before, history.upgraders, missing, blocker)
 
 
 async def _obstacle(
-    chain: EvmChain, now: Implementation, then: Implementation, history: UpgradeHistory, newest: Block
+    chain: EvmChain, current: Implementation, target: Implementation, history: UpgradeHistory, newest: Block
 ) -> str:
-    for one in (now, then):
-        if one.version not in VERSIONS:
-            return f"{one.address} has version {one.version}, which this release does not know. → Use a newer one."
-    if is_older(then, now.version) and await _has_stored_since(chain, history.latest, newest):
+    for implementation in (current, target):
+        if implementation.version not in VERSIONS:
+            return f"{implementation.address} has version {implementation.version}, which this release does not know. → Use a newer one."
+    if is_older(target, current.version) and await _has_stored_since(chain, history.latest, newest):
         return (
-            f"Version {then.version} would misread what {now.version} has stored since block {history.latest}: "
+            f"Version {target.version} would misread what {current.version} has stored since block {history.latest}: "
             "executions would be lost. → Upgrade to a newer release instead."
         )
     return "" if history.upgraders else "No account has UPGRADER_ROLE. → The admin can grant it."
 
 
-def is_older(one: Implementation, version: str) -> bool:
+def is_older(implementation: Implementation, version: str) -> bool:
     """Return True if the implementation's storage layout is older than that of `version`."""
-    then, now = (VERSIONS.index(STORED_AS.get(each, each)) for each in (one.version, version))
-    return then < now
+    own_layout, other_layout = (
+        VERSIONS.index(STORED_AS.get(name, name)) for name in (implementation.version, version)
+    )
+    return own_layout < other_layout
 
 
 # ── Deployed code ─────────────────────────────────────────────────────────────────────────────────────
@@ -146,8 +148,8 @@ async def present_implementation(chain: EvmChain, block: Block) -> Implementatio
     address = Address((await chain.word_at(chain.state_machine, SLOT, block))[-ADDRESS_BYTES:])
     if address == ZERO_ADDRESS:
         raise ChainError(Reason.CONTRACT_MISSING, f"{chain.state_machine} is not an ERC-1967 proxy.")
-    answer = await chain.call_at(chain.state_machine, chain.machine.call("version"), block)
-    return Implementation(address, *chain.machine.answer("version", answer))
+    return_data = await chain.call_at(chain.state_machine, chain.machine.call("version"), block)
+    return Implementation(address, *chain.machine.answer("version", return_data))
 
 
 async def implementation_at(chain: EvmChain, address: Address) -> Implementation:
@@ -168,10 +170,10 @@ async def is_this_release(chain: EvmChain, implementation: Address) -> bool:
     (registry,) = await chain.view(chain.machine, implementation, "registry")
     (conditions,) = await chain.view(chain.machine, implementation, "triggerConditions")
     parts = dict(zip(PARTS, map(Address.parse, (registry, conditions)), strict=True))
-    there = {MACHINE: implementation} | parts
+    deployed = {MACHINE: implementation} | parts
     # The creation code has zeros in place of immutables, which are these addresses and a flag.
-    values = [TRUE, *map(bytes, there.values())]
-    for name, address in there.items():
+    values = [TRUE, *map(bytes, deployed.values())]
+    for name, address in deployed.items():
         code = await chain.code(address)
         for value in values:
             code = code.replace(value, bytes(len(value)))
@@ -202,7 +204,9 @@ async def read_history(chain: EvmChain, newest: Block) -> UpgradeHistory:
                 upgraders.pop(account, None)
                 if log.topics[0] == topics["RoleGranted"]:
                     upgraders[account] = None
-    return UpgradeHistory(tuple(upgraders), tuple(one for one, _ in upgrades), upgrades[-1][1])
+    return UpgradeHistory(
+        tuple(upgraders), tuple(implementation for implementation, _ in upgrades), upgrades[-1][1]
+    )
 
 
 async def _has_stored_since(chain: EvmChain, first: BlockNumber, newest: Block) -> bool:
@@ -218,5 +222,5 @@ async def _logs(
 ) -> tuple[ChainLog, ...]:
     """Return the state machine's logs in a block range, filtered by event signature if `topics` is given."""
     query = {"address": str(chain.state_machine), "fromBlock": hex(first), "toBlock": hex(last)}
-    wanted = {"topics": [["0x" + one.hex() for one in topics]]} if topics else {}
+    wanted = {"topics": [["0x" + topic.hex() for topic in topics]]} if topics else {}
     return await chain.logs(query | wanted, decoding.logs)

@@ -64,18 +64,18 @@ class ContractCalls:
 
     async def _call_any(self, to: Address, data: bytes, block: dict[str, Any] | str) -> bytes:
         # Set the gas explicitly, because endpoints have different defaults.
-        question = {"to": str(to), "data": "0x" + data.hex(), "gas": hex(GAS_CAP)}
+        transaction = {"to": str(to), "data": "0x" + data.hex(), "gas": hex(GAS_CAP)}
         try:
-            answer = await self.rpc.request("eth_call", question, block)
+            response = await self.rpc.request("eth_call", transaction, block)
         except RpcRefusedError as error:
             if error.is_revert:
                 from hourglass.workflow.abi_signatures import revert_in
 
                 # Derive the message from the revert data, because the endpoint's own text differs between clients.
-                words = revert_in(error.data)
-                raise RevertedError(Reason.CALL_REFUSED, UNNAMED, words, error.data) from error
+                revert_text = revert_in(error.data)
+                raise RevertedError(Reason.CALL_REFUSED, UNNAMED, revert_text, error.data) from error
             raise self.refused("eth_call", error) from error
-        return self.understood(as_bytes, answer)
+        return self.understood(as_bytes, response)
 
     async def accepts_approval(
         self, digest: Digest, account: Address, signature: bytes, block: Block | None = None
@@ -90,12 +90,12 @@ class ContractCalls:
             abi.encode(["bytes[]"], [[contract_approval(account, signature)]]),
         )
         try:
-            answer = await self._call_any(
+            return_data = await self._call_any(
                 Address.parse(address), call, "latest" if block is None else exactly(block)
             )
         except RevertedError:
             return False  # releases before 0.6.0 reject the encoding
-        return answer == abi.encode(["bool"], [True])
+        return return_data == abi.encode(["bool"], [True])
 
     async def schedule_since(self, account: Address, block: Block) -> BlockNumber | None:
         """Return the first block whose events the schedule accepts, or None if the account is not an event schedule."""
@@ -106,7 +106,7 @@ class ContractCalls:
             return None
         except ChainError as error:
             # A contract without this function may use up all gas.
-            if any(words in error.detail.lower() for words in OUT_OF_GAS):
+            if any(fragment in error.detail.lower() for fragment in OUT_OF_GAS):
                 return None
             raise
         return BlockNumber(since)
@@ -186,7 +186,7 @@ class ContractCalls:
 
     def refused(self, method: str, error: RpcRefusedError) -> ChainError:
         """Convert a JSON-RPC error to a RevertedError if a contract reverted, and otherwise to a ChainError."""
-        lacks_state = any(words in str(error).lower() for words in BLOCK_MISSING)
+        lacks_state = any(fragment in str(error).lower() for fragment in BLOCK_MISSING)
         simulated = method == "eth_estimateGas" and error.code in SIMULATION_CODES and not lacks_state
         if error.is_revert or simulated:
             name, fields = self._error(error.data)

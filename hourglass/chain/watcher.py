@@ -112,20 +112,20 @@ async def watch(
     """
     followed = FollowedBlocks(first, poll_interval_s=poll_interval_s)
     watcher = _Watcher(chain, followed, PollSchedule(poll_interval_s), confirmations, heads)
-    pause = poll_interval_s
+    backoff = poll_interval_s
     while True:
         try:
             seen = await watcher.advance()
         except ChainError as error:
-            if pause == poll_interval_s:
+            if backoff == poll_interval_s:
                 log.warning("chain watcher waits", reason=error.reason.code, detail=error.detail)
             watcher.give_up_step(is_refused=error.reason is Reason.ENDPOINT_REFUSED)
-            await asyncio.sleep(pause)
-            pause = min(pause * 2, max(RETRY_CEILING_S, poll_interval_s))
+            await asyncio.sleep(backoff)
+            backoff = min(backoff * 2, max(RETRY_CEILING_S, poll_interval_s))
             continue
-        pause = poll_interval_s
-        for one in seen:
-            yield one
+        backoff = poll_interval_s
+        for item in seen:
+            yield item
         if watcher.caught_up:
             await watcher.rest(poll_interval_s)
 
@@ -221,7 +221,9 @@ class _Watcher(Generic[E]):
         self, first: BlockNumber, last: BlockNumber, head: Block
     ) -> tuple[E | Reorged | HeadAdvanced, ...]:
         end = min(last + 1, first + self.together)
-        blocks = await all_of([self._block(BlockNumber(one)) for one in range(first, min(end, head.number))])
+        blocks = await all_of(
+            [self._block(BlockNumber(item)) for item in range(first, min(end, head.number))]
+        )
         if end > head.number:
             blocks.append(head)
         if not self.followed.follows(blocks[0]):
@@ -234,7 +236,7 @@ class _Watcher(Generic[E]):
             self.followed.extend(block)
             self._note_read(block.number, block, len(events))
         self.together = MOST_TOGETHER
-        return tuple(one for events in found for one in events)
+        return tuple(item for events in found for item in events)
 
     async def _take_recent(
         self, first: BlockNumber, last: BlockNumber, head: Block
@@ -257,8 +259,8 @@ class _Watcher(Generic[E]):
             followed.unchecked = end
             return ()
         ends = (tip, end) if events else (tip,)
-        standing = await all_of([self._block(block.number) for block in ends])
-        if any(found.hash != block.hash for found, block in zip(standing, ends, strict=True)):
+        canonical = await all_of([self._block(block.number) for block in ends])
+        if any(found.hash != block.hash for found, block in zip(canonical, ends, strict=True)):
             return await self._look_back(head)
         if events and unchecked is not None and events[0].block <= unchecked.number:
             return (self._cut(tip),)

@@ -108,11 +108,12 @@ class EvmTaskMailbox(FollowedContract[LoggedTaskEvent]):
         """Return the indices of the certificate's non-signers that the verifier has already cached."""
         operator_set, verifier = await self._verifier(task_hash)
         abi, at = load_contract(VERIFIER), certificate.reference_timestamp
-        absent = sorted(certificate.absent)
-        answers = await all_of(
-            self.chain.view(abi, verifier, "isNonsignerCached", operator_set, at, index) for index in absent
+        non_signers = sorted(certificate.absent)
+        results = await all_of(
+            self.chain.view(abi, verifier, "isNonsignerCached", operator_set, at, index)
+            for index in non_signers
         )
-        return frozenset(index for index, (is_stored,) in zip(absent, answers, strict=True) if is_stored)
+        return frozenset(index for index, (is_stored,) in zip(non_signers, results, strict=True) if is_stored)
 
     async def storing(self, task_hash: TaskHash, certificate: Certificate) -> StoreAbsent:
         """Build a `verifyCertificate` call that makes the verifier cache the certificate's non-signers."""
@@ -139,9 +140,9 @@ async def open_mailbox(chain: EvmChain, config: ChainConfig) -> EvmTaskMailbox |
         return None
     mailbox = EvmTaskMailbox(chain, Address.parse(config.task_mailbox))
     try:
-        theirs = await mailbox.read_one("getMessageHash", *PROBE)
+        mailbox_hash = await mailbox.read_one("getMessageHash", *PROBE)
     except RevertedError:
-        theirs = None
+        mailbox_hash = None
         try:
             await mailbox.read("MAX_TASK_SLA")
         except RevertedError as error:
@@ -149,52 +150,54 @@ async def open_mailbox(chain: EvmChain, config: ChainConfig) -> EvmTaskMailbox |
                 f"`chain.task_mailbox`: {mailbox.address} on chain {chain.chain_id} is not a TaskMailbox."
             )
             raise ChainError(Reason.CONTRACT_MISSING, detail) from error
-    if theirs != task_message_hash(*PROBE):
+    if mailbox_hash != task_message_hash(*PROBE):
         raise ChainError(Reason.MAILBOX_UNSUITED, f"{mailbox.address} on chain {chain.chain_id}.")
     return mailbox
 
 
-def task_event(name: str, f: dict[str, Any]) -> TaskEvent | None:
+def task_event(name: str, fields: dict[str, Any]) -> TaskEvent | None:
     """Build a mailbox event from its name and decoded fields. Returns None for unused events."""
     match name:
         case "TaskCreated":
             return TaskCreated(
-                creator=f["creator"],
-                task_hash=TaskHash(f["taskHash"]),
-                operator_set=OperatorSetId(f["avs"], f["executorOperatorSetId"]),
-                reference_timestamp=ReferenceTimestamp(f["operatorTableReferenceTimestamp"]),
-                refund_collector=f["refundCollector"],
-                avs_fee=f["avsFee"],
-                deadline=ChainTime(f["taskDeadline"]),
-                payload=f["payload"],
+                creator=fields["creator"],
+                task_hash=TaskHash(fields["taskHash"]),
+                operator_set=OperatorSetId(fields["avs"], fields["executorOperatorSetId"]),
+                reference_timestamp=ReferenceTimestamp(fields["operatorTableReferenceTimestamp"]),
+                refund_collector=fields["refundCollector"],
+                avs_fee=fields["avsFee"],
+                deadline=ChainTime(fields["taskDeadline"]),
+                payload=fields["payload"],
             )
         case "TaskVerified":
             return TaskVerified(
-                aggregator=f["aggregator"],
-                task_hash=TaskHash(f["taskHash"]),
-                operator_set=OperatorSetId(f["avs"], f["executorOperatorSetId"]),
-                certificate=f["executorCert"],
-                result=f["result"],
+                aggregator=fields["aggregator"],
+                task_hash=TaskHash(fields["taskHash"]),
+                operator_set=OperatorSetId(fields["avs"], fields["executorOperatorSetId"]),
+                certificate=fields["executorCert"],
+                result=fields["result"],
             )
         case _:
             return None
 
 
-def _view(head: Block, task_hash: TaskHash, found: Any) -> TaskView | None:
-    creator, created_at, avs, fee, collector, number, _, status, refunded, timestamp, config, *texts = found
+def _view(head: Block, task_hash: TaskHash, task_info: Any) -> TaskView | None:
+    creator, created_at, avs, fee, collector, number, _, status, refunded, timestamp, config, *texts = (
+        task_info
+    )
     hook, sla_s, fee_token, curve, _, consensus, _ = config
     payload, _, result = texts
-    told = TaskStatus(status)
-    if told is TaskStatus.NONE:
+    stored_status = TaskStatus(status)
+    if stored_status is TaskStatus.NONE:
         return None
     deadline = ChainTime(created_at + sla_s)
     # Derive expiry from the head's timestamp, because the task may have been read at a different block.
-    expired = told is TaskStatus.CREATED and head.timestamp > deadline
+    expired = stored_status is TaskStatus.CREATED and head.timestamp > deadline
     return TaskView(
         as_of=head.timestamp,
         block=head.number,
         task_hash=task_hash,
-        status=TaskStatus.EXPIRED if expired else told,
+        status=TaskStatus.EXPIRED if expired else stored_status,
         creator=creator,
         created_at=ChainTime(created_at),
         deadline=deadline,

@@ -41,7 +41,7 @@ class TaskBook:
             event.task_hash: (block, event) for block, event in events if isinstance(event, TaskCreated)
         }
         verified = {event.task_hash: block for block, event in events if isinstance(event, TaskVerified)}
-        self._created = created | {key: one for key, one in self._created.items() if key not in created}
+        self._created = created | {key: entry for key, entry in self._created.items() if key not in created}
         self._verified = verified | self._verified
         self._newest = max(self._newest, *(block for block, _ in events), BlockNumber(0))
         if is_last:
@@ -52,9 +52,9 @@ class TaskBook:
         """Undo all events from this block onward. Raises RewindError if the retained history is too short."""
         if first_removed <= self._forgotten_through:
             raise RewindError(f"block {first_removed} is more than {self.rewind_blocks} blocks back")
-        for task_hash in [one for one, block in self._verified.items() if block >= first_removed]:
+        for task_hash in [key for key, block in self._verified.items() if block >= first_removed]:
             del self._verified[task_hash]
-        for task_hash in [one for one, (block, _) in self._created.items() if block >= first_removed]:
+        for task_hash in [key for key, (block, _) in self._created.items() if block >= first_removed]:
             del self._created[task_hash]
 
     def open_tasks(self, chain_time: ChainTime) -> tuple[TaskCreated, ...]:

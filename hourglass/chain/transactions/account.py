@@ -67,10 +67,10 @@ def _secret(file: Path, password: Callable[[], str]) -> bytes:
     text = text_in(file, read_sealed(file))
     if not text.startswith("{"):
         return _bare(file, text)
-    sealed, opened = text.encode("utf-8"), password()
+    keystore, passphrase = text.encode("utf-8"), password()
     try:
         with opening(file):
-            return read_ethereum_keystore(sealed, opened)
+            return read_ethereum_keystore(keystore, passphrase)
     except ConfigError as error:
         raise ConfigError(error.reason, f"{file}: {error.detail}") from error
 

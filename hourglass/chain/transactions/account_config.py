@@ -61,7 +61,7 @@ class KeyConfig(StrictModel):
     def _is_in_one_place(self) -> "KeyConfig":
         if (self.file is None) == (self.web3signer is None):
             raise ValueError("use either file or web3signer")
-        passwords = sum(one is not None for one in (self.password_file, self.password_env))
+        passwords = sum(source is not None for source in (self.password_file, self.password_env))
         if passwords and self.file is None:
             raise ValueError("use password_file and password_env only with a keystore file")
         if passwords > 1:

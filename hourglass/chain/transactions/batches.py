@@ -66,24 +66,24 @@ def batch_of(
 
     `used` holds the gas that each call used in a simulation, or None if the call reverted.
     """
-    taken: list[int] = []
-    gas = least = TRANSACTION_GAS
-    for index, one in enumerate(used):
-        if one is None:
+    included: list[int] = []
+    gas = floor_gas = TRANSACTION_GAS
+    for index, gas_used in enumerate(used):
+        if gas_used is None:
             continue
-        more = one * 64 // 63 + CALL_GAS + BYTE_GAS * len(calldata[index])
-        least_more = LEAST_BYTE_GAS * (CALL_BYTES + len(calldata[index]))
-        if _with_margin(max(gas + more, least + least_more)) > GAS_CAP:
+        added_gas = gas_used * 64 // 63 + CALL_GAS + BYTE_GAS * len(calldata[index])
+        added_floor_gas = LEAST_BYTE_GAS * (CALL_BYTES + len(calldata[index]))
+        if _with_margin(max(gas + added_gas, floor_gas + added_floor_gas)) > GAS_CAP:
             # Stop here: later calls were simulated after this one, and may depend on its result or its cached
             # non-signers.
             break
-        gas, least = gas + more, least + least_more
-        taken.append(index)
-    if len(taken) < 2:
+        gas, floor_gas = gas + added_gas, floor_gas + added_floor_gas
+        included.append(index)
+    if len(included) < 2:
         return None
     # The same margin is later added to the transaction's gas limit, so that it covers the calls' limits.
-    limits = tuple(_with_margin(used[index] or 0) for index in taken)
-    return Batch(tuple(calls[index] for index in taken), limits, max(gas, least))
+    limits = tuple(_with_margin(used[index] or 0) for index in included)
+    return Batch(tuple(calls[index] for index in included), limits, max(gas, floor_gas))
 
 
 def brings(sent: Call | None, call: Call) -> bool:
@@ -96,7 +96,7 @@ def part_of(receipt: Receipt, sent: Call | None, call: Call) -> Receipt:
     if not isinstance(sent, Batch) or sent == call:
         return receipt
     index = sent.calls.index(call)
-    failed = {one.index for one in receipt.reverted}
+    failed = {reverted_call.index for reverted_call in receipt.reverted}
     succeeded = receipt.succeeded and index not in failed
     before = sum(other not in failed for other in range(index))
     return replace(
@@ -106,7 +106,7 @@ def part_of(receipt: Receipt, sent: Call | None, call: Call) -> Receipt:
         data_fee_wei=_share(receipt.data_fee_wei, sent, index),
         credited_wei=_share(receipt.credited_wei, sent, index),
         events=_events_of(receipt.events, before) if succeeded else (),
-        reverted=tuple(one for one in receipt.reverted if one.index == index),
+        reverted=tuple(reverted_call for reverted_call in receipt.reverted if reverted_call.index == index),
     )
 
 
@@ -115,7 +115,7 @@ def _events_of(events: Sequence[LoggedEvent], number: int) -> tuple[LoggedEvent,
 
     Each submission's events begin with a `PhaseCompleted` event.
     """
-    starts = [index for index, one in enumerate(events) if isinstance(one.event, PhaseCompleted)]
+    starts = [index for index, logged in enumerate(events) if isinstance(logged.event, PhaseCompleted)]
     if number >= len(starts):
         return ()
     return tuple(events[starts[number] : [*starts[1:], len(events)][number]])

@@ -41,9 +41,9 @@ class Broadcaster:
     async def estimate(self, call: Call, after_pool: bool = False) -> int:
         """Estimate the gas for a call. Raises RevertedError if the call, or every call in a batch, would revert."""
         if isinstance(call, Batch):
-            for one in call.calls[:-1]:
+            for inner_call in call.calls[:-1]:
                 with suppress(RevertedError):
-                    await self.estimate(one, after_pool)
+                    await self.estimate(inner_call, after_pool)
                     return call.gas
             await self.estimate(call.calls[-1], after_pool)
             return call.gas
@@ -55,18 +55,18 @@ class Broadcaster:
         if call.is_reimbursable:
             quote = as_refunded(quote)
         for _ in range(MAX_SKIPPED):
-            offer = plan(self.nonces.next, gas, quote, self.spending.max_fee_wei)
-            self.spending.require_new(call, cause, quote, worst_cost(offer), self.nonces)
+            fee_plan = plan(self.nonces.next, gas, quote, self.spending.max_fee_wei)
+            self.spending.require_new(call, cause, quote, worst_cost(fee_plan), self.nonces)
             tracked = self.nonces.open_next(call, cause, loop_time())
             try:
-                await self._send(tracked, call, offer)
+                await self._send(tracked, call, fee_plan)
             except ChainError as error:
                 if not tracked.transactions:
                     self.nonces.free(tracked)
-                least = least_tip_wei(error.detail)
-                if offer.max_priority_fee_per_gas_wei < least <= self.spending.max_fee_wei:
+                min_tip = least_tip_wei(error.detail)
+                if fee_plan.max_priority_fee_per_gas_wei < min_tip <= self.spending.max_fee_wei:
                     # An endpoint may suggest a lower priority fee than its own mempool accepts.
-                    quote = replace(quote, priority_fee_wei=least)
+                    quote = replace(quote, priority_fee_wei=min_tip)
                     continue
                 if error.reason not in (Reason.NONCE_USED, Reason.REPLACEMENT_UNDERPRICED):
                     raise
@@ -102,30 +102,36 @@ class Broadcaster:
             log.info("a transaction was dropped and is sent again", nonce=tracked.nonce)
             await self._send(tracked, call, last.plan)
             return
-        before, most = tracked.last_plan, self.spending.max_fee_wei
-        raised = outbidding if tracked.is_outbid else bumped
-        offer = raised(before, gas, quote, most) if before else plan(tracked.nonce, gas, quote, most)
-        if offer is None:
+        previous_plan, max_fee = tracked.last_plan, self.spending.max_fee_wei
+        raise_fees = outbidding if tracked.is_outbid else bumped
+        fee_plan = (
+            raise_fees(previous_plan, gas, quote, max_fee)
+            if previous_plan
+            else plan(tracked.nonce, gas, quote, max_fee)
+        )
+        if fee_plan is None:
             tracked.since = loop_time()
             if last is not None:
                 # Resend anyway: if another transaction has the same nonce, we cannot tell whether the mempool has ours.
                 await self._send(tracked, last.call, last.plan)
             detail = f"The transaction's fee is already at the limit of {self.spending.max_fee_gwei:g} gwei."
             raise ChainError(Reason.FEE_TOO_LOW, detail)
-        more = max(0, worst_cost(offer) - tracked.reserved_wei)
-        self.spending.require(quote, more, self.nonces.reserved_wei())
+        extra_wei = max(0, worst_cost(fee_plan) - tracked.reserved_wei)
+        self.spending.require(quote, extra_wei, self.nonces.reserved_wei())
         if call is not None:
             try:
-                self.spending.require_for(tracked.cause, more, self.nonces.reserved_wei(for_strangers=True))
+                self.spending.require_for(
+                    tracked.cause, extra_wei, self.nonces.reserved_wei(for_strangers=True)
+                )
             except ChainError as refusal:
                 tracked.call, tracked.outcome = None, Abandoned(refusal)
                 return
         log.info(
             "a nonce is cancelled" if call is None else "a transaction is replaced",
             nonce=tracked.nonce,
-            max_fee_gwei=offer.max_fee_per_gas_wei / WEI_PER_GWEI,
+            max_fee_gwei=fee_plan.max_fee_per_gas_wei / WEI_PER_GWEI,
         )
-        await self._send(tracked, call, offer)
+        await self._send(tracked, call, fee_plan)
 
     async def _gas_for(self, tracked: TrackedNonce) -> int | None:
         """Estimate the gas for a nonce's call or cancellation. Returns None if the call would now revert."""
@@ -136,9 +142,9 @@ class Broadcaster:
                 raise
             # The call may depend on an earlier pending nonce, so a revert is permanent only for the next nonce or a
             # final state.
-            is_for_good = tracked.nonce == self.nonces.mined or refusal.reason in DECIDED
+            is_permanent = tracked.nonce == self.nonces.mined or refusal.reason in DECIDED
             # The call also reverts if its own transaction has just been mined.
-            if is_for_good and await self.chain.mined_nonce(self.account.address) <= tracked.nonce:
+            if is_permanent and await self.chain.mined_nonce(self.account.address) <= tracked.nonce:
                 log.info("a transaction is pointless by now", nonce=tracked.nonce, reason=refusal.reason.code)
                 tracked.call, tracked.outcome = None, Abandoned(refusal)
             return None
@@ -148,24 +154,26 @@ class Broadcaster:
 
         Raises ChainError if the endpoint or the signer is unreachable.
         """
-        for one in tracked.transactions:
-            if one.tx_hash is None:
+        for transaction in tracked.transactions:
+            if transaction.tx_hash is None:
                 try:
-                    one.tx_hash = await self._sign_and_send(one.call, one.plan)
+                    transaction.tx_hash = await self._sign_and_send(transaction.call, transaction.plan)
                 except ChainError as error:
                     if error.reason in UNANSWERED | {Reason.SIGNER_UNREACHABLE}:
                         raise
 
-    async def _send(self, tracked: TrackedNonce, call: Call | None, offer: TransactionPlan) -> None:
+    async def _send(self, tracked: TrackedNonce, call: Call | None, fee_plan: TransactionPlan) -> None:
         """Send one transaction, and keep it in the nonce's record unless an endpoint rejected it."""
-        known = next((one for one in tracked.transactions if (one.call, one.plan) == (call, offer)), None)
-        transaction = known or SentTransaction(call, offer)
+        known = next(
+            (sent for sent in tracked.transactions if (sent.call, sent.plan) == (call, fee_plan)), None
+        )
+        transaction = known or SentTransaction(call, fee_plan)
         if known is None:
             tracked.transactions.append(transaction)
             tracked.since = loop_time()
-        tracked.last_plan, tracked.is_outbid = offer, False
+        tracked.last_plan, tracked.is_outbid = fee_plan, False
         try:
-            tx_hash = await self._sign_and_send(call, offer)
+            tx_hash = await self._sign_and_send(call, fee_plan)
         except ChainError as error:
             if error.reason in UNANSWERED:
                 # The endpoint may have accepted the transaction without responding.
@@ -185,8 +193,8 @@ class Broadcaster:
         transaction.tx_hash = tx_hash
         tracked.sent_at = loop_time()
 
-    async def _sign_and_send(self, call: Call | None, offer: TransactionPlan) -> TxHash:
-        return await self.chain.send(call or self._cancellation, offer, self.account)
+    async def _sign_and_send(self, call: Call | None, fee_plan: TransactionPlan) -> TxHash:
+        return await self.chain.send(call or self._cancellation, fee_plan, self.account)
 
     @property
     def _cancellation(self) -> Call:

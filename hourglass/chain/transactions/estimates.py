@@ -161,18 +161,18 @@ class GasEstimates:
     ) -> list[int | None] | None:
         from hourglass.chain.calldata import batch_calldata
 
-        question = {
+        transaction = {
             "from": str(sender),
             "to": str(self.calls.state_machine),
             "data": "0x" + batch_calldata(self.calls.machine, data, limits).hex(),
             "gas": hex(GAS_CAP),
         }
         try:
-            answer = await self.calls.rpc.request("eth_call", question, at)
+            response = await self.calls.rpc.request("eth_call", transaction, at)
         except RpcRefusedError:
             return None
         (outcomes,) = self.calls.understood(
-            lambda told: self.calls.machine.answer("batch", as_bytes(told)), answer
+            lambda encoded: self.calls.machine.answer("batch", as_bytes(encoded)), response
         )
         return [used if succeeded else None for succeeded, used in outcomes]
 

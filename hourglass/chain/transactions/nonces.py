@@ -102,7 +102,7 @@ class TrackedNonce:
     @property
     def reserved_wei(self) -> int:
         """The maximum gas cost of this nonce in wei, given that only one of its transactions can be mined."""
-        return max((worst_cost(one.plan) for one in self.transactions), default=0)
+        return max((worst_cost(transaction.plan) for transaction in self.transactions), default=0)
 
 
 class NonceAction(Enum):
@@ -178,8 +178,8 @@ class NonceTracker:
 
     def _start_over(self) -> None:
         """Forget all transactions, and wait for those in the mempool as after a restart."""
-        for one in (self.open, self._mined, self._deferred):
-            one.clear()
+        for records in (self.open, self._mined, self._deferred):
+            records.clear()
         self._earlier, self.mined = None, 0
 
     @property
@@ -274,9 +274,9 @@ class NonceTracker:
         The wait is limited to `patience_s`, because that transaction may never be mined.
         """
         recent = now - 10 * self.patience_s
-        self._deferred = [one for one in self._deferred if one[1] > recent][-MAX_MINED:]
+        self._deferred = [entry for entry in self._deferred if entry[1] > recent][-MAX_MINED:]
         purposes = _purposes(call)
-        since = next((since for one, since in self._deferred if one == purposes), None)
+        since = next((since for entry, since in self._deferred if entry == purposes), None)
         if since is None:
             self._deferred.append((purposes, now))
             return True
@@ -290,7 +290,7 @@ class NonceTracker:
         A pending nonce is resent only if a caller waits for it or for a later nonce, or if it is below `awaited_below`.
         """
         self._take_up(awaited_below, now)
-        awaited = max((one.nonce + 1 for one in self.open.values() if one.waiters), default=0)
+        awaited = max((entry.nonce + 1 for entry in self.open.values() if entry.waiters), default=0)
         awaited = max(awaited, awaited_below)
         found = ((self.open[nonce], self._due(self.open[nonce], now, awaited)) for nonce in sorted(self.open))
         return [(tracked, action) for tracked, action in found if action is not None]

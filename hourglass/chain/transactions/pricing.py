@@ -53,8 +53,8 @@ def as_refunded(quote: FeeQuote) -> FeeQuote:
 
 def _gas_limit(estimate: int) -> int:
     """Add a margin to an estimate. Exceed GAS_CAP only if needed, because the fee vault cannot measure gas above it."""
-    most = GAS_CAP if estimate <= GAS_CAP else MOST_SIMULATED
-    return min(estimate * (100 + GAS_MARGIN_PERCENT) // 100, most)
+    ceiling = GAS_CAP if estimate <= GAS_CAP else MOST_SIMULATED
+    return min(estimate * (100 + GAS_MARGIN_PERCENT) // 100, ceiling)
 
 
 def bumped(
@@ -89,9 +89,9 @@ def outbidding(
     return TransactionPlan(before.nonce, fresh.gas_limit, fee, fee)
 
 
-def worst_cost(offer: TransactionPlan) -> int:
+def worst_cost(fee_plan: TransactionPlan) -> int:
     """Return the maximum gas cost of a transaction, in wei."""
-    return offer.gas_limit * offer.max_fee_per_gas_wei
+    return fee_plan.gas_limit * fee_plan.max_fee_per_gas_wei
 
 
 def _raised(wei: int, permille: int) -> int:

@@ -136,7 +136,11 @@ class Submission:
     async def calldata_of(self, tx_hash: TxHash) -> bytes | None:
         """Return a transaction's calldata, or None if the endpoint does not have the transaction."""
         found = await self.calls.ask("eth_getTransactionByHash", "0x" + tx_hash.hex())
-        return None if found is None else self.calls.understood(lambda one: as_bytes(one["input"]), found)
+        return (
+            None
+            if found is None
+            else self.calls.understood(lambda transaction: as_bytes(transaction["input"]), found)
+        )
 
 
 def _base_fee(block: dict[str, Any]) -> int:

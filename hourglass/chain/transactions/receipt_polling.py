@@ -37,11 +37,11 @@ class TransactionMonitor:
         """Wait for the outcome of a nonce's call and return it."""
         nonces = self.broadcaster.nonces
         # Most transactions take about as long as the previous one, so polling much earlier wastes requests.
-        pause = max(RECEIPT_POLL_S, min(self._mining_s, nonces.look_s) / 4)
+        delay = max(RECEIPT_POLL_S, min(self._mining_s, nonces.look_s) / 4)
         while True:
             # Poll for the receipt only at first, then rely on the shared nonce check. Many callers polling separately
             # would exhaust the endpoint's rate limit.
-            if tracked.outcome is None and pause < nonces.look_s:
+            if tracked.outcome is None and delay < nonces.look_s:
                 try:
                     # Callers whose results are in the same batch share one receipt request.
                     await self._reading.read(tracked.nonce, partial(self._read_receipts, tracked))
@@ -52,8 +52,8 @@ class TransactionMonitor:
                 await self.look()
             if tracked.outcome is not None:
                 return tracked.outcome
-            await asyncio.sleep(pause)
-            pause = min(pause * RECEIPT_POLL_GROWTH, nonces.look_s)
+            await asyncio.sleep(delay)
+            delay = min(delay * RECEIPT_POLL_GROWTH, nonces.look_s)
 
     async def await_earlier_run(self) -> None:
         """Wait until all pending transactions of a previous run are mined or cancelled."""

@@ -124,11 +124,11 @@ class TransactionSender:
             async with asyncio.timeout(self.timeout_s):
                 return await self._send(call, cause)
         except TimeoutError as error:
-            told = (
+            detail = (
                 f"The transaction was not mined within {self.timeout_s:.0f} s, but may still be mined. "
                 f"{self._monitor.obstacle}"
             )
-            raise ChainError(Reason.TRANSACTION_FAILED, told.rstrip()) from error
+            raise ChainError(Reason.TRANSACTION_FAILED, detail.rstrip()) from error
 
     async def _send(self, call: Call, cause: Cause) -> Receipt:
         while True:
@@ -176,8 +176,8 @@ class TransactionSender:
         detail = f"0x{receipt.tx_hash.hex()} reverted."
         refusal = RevertedError(Reason.TRANSACTION_REVERTED, "unknown", detail)
         if receipt.reverted:
-            (told,) = receipt.reverted
-            refusal = RevertedError(told.reason, told.error_name, told.detail)
+            (reverted_call,) = receipt.reverted
+            refusal = RevertedError(reverted_call.reason, reverted_call.error_name, reverted_call.detail)
         else:
             try:
                 # Receipts contain no revert reason, so simulate the call again to get it.

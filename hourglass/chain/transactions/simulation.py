@@ -54,8 +54,8 @@ def _simulated(chain: EvmChain, outcome: dict[str, Any]) -> Simulated:
     error = outcome.get("error") or {}
     data = error.get("data") or outcome.get("returnData") or "0x"
     name, fields = chain.machine.error(bytes.fromhex(data[2:]))
-    told = in_words(name, fields) if name else str(error.get("message", "no reason given"))
+    detail = in_words(name, fields) if name else str(error.get("message", "no reason given"))
     reason = reason_of(name, fields)
     if not name and has_run_out(gas_used):
         reason = Reason.TOO_MUCH_GAS
-    return Simulated(gas_used, RevertedError(reason, name or "unknown", told))
+    return Simulated(gas_used, RevertedError(reason, name or "unknown", detail))

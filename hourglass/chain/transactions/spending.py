@@ -141,8 +141,8 @@ class Spending:
     def count(self, tracked: TrackedNonce, transaction: SentTransaction, receipt: Receipt) -> None:
         """Add a mined transaction's cost to the budgets and totals."""
         call = transaction.call
-        is_paid_back = call is not None and call.is_reimbursed_in_full and receipt.succeeded
-        lost_wei = 0 if tracked.cause is Cause.CREATOR or is_paid_back else receipt.net_cost_wei
+        is_reimbursed = call is not None and call.is_reimbursed_in_full and receipt.succeeded
+        lost_wei = 0 if tracked.cause is Cause.CREATOR or is_reimbursed else receipt.net_cost_wei
         self.budget.spend(tracked.nonce, receipt.net_cost_wei, loop_time())
         self.for_strangers.spend(tracked.nonce, lost_wei, loop_time())
         if not tracked.is_counted:

@@ -55,9 +55,11 @@ AMSTERDAM = StoragePrices(110_020, code_byte=1_530)
 async def read_storage_prices(rpc: Requests) -> StoragePrices:
     """Measure the storage prices at the latest block with one `eth_call`. Raises ChainError."""
     try:
-        answer = await rpc.request("eth_call", {"data": "0x" + TRIAL.hex(), "gas": hex(TRIAL_GAS)}, "latest")
-        found = bytes.fromhex(answer[2:])
-        slot, nothing, code = (
+        response = await rpc.request(
+            "eth_call", {"data": "0x" + TRIAL.hex(), "gas": hex(TRIAL_GAS)}, "latest"
+        )
+        found = bytes.fromhex(response[2:])
+        slot, empty_deploy_gas, code_deploy_gas = (
             int.from_bytes(found[at : at + WORD_BYTES], "big") for at in range(0, len(found), WORD_BYTES)
         )
     except RpcRefusedError as error:
@@ -65,7 +67,7 @@ async def read_storage_prices(rpc: Requests) -> StoragePrices:
     except (TypeError, ValueError) as error:
         detail = f"{masked(rpc.url)} returned an invalid response to the storage price probe."
         raise ChainError(Reason.CHAIN_UNREACHABLE, detail) from error
-    return StoragePrices(slot - AROUND_SSTORE, (code - nothing) // CODE_BYTES)
+    return StoragePrices(slot - AROUND_SSTORE, (code_deploy_gas - empty_deploy_gas) // CODE_BYTES)
 
 
 async def guess_storage_prices(rpc: Requests) -> StoragePrices:

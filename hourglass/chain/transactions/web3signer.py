@@ -59,7 +59,7 @@ class Web3SignerAccount:
 
         accounts = await self._rpc("eth_accounts", [])
         if not isinstance(accounts, list) or str(self.address).lower() not in {
-            str(one).lower() for one in accounts
+            str(account).lower() for account in accounts
         }:
             raise self._error(Reason.SIGNER_REFUSED, "the signer has no such account")
         await self._sign(PROOF)
@@ -69,9 +69,9 @@ class Web3SignerAccount:
         # Imported lazily, because the import takes half a second.
         from hourglass.chain.signature_checks import sender_of
 
-        answer = await self._rpc("eth_signTransaction", [_parameters(self.address, transaction)])
+        body = await self._rpc("eth_signTransaction", [_parameters(self.address, transaction)])
         try:
-            raw = _bytes(answer)
+            raw = _bytes(body)
             sender = sender_of(raw, transaction)
         except ValueError as error:
             raise self._error(
@@ -95,32 +95,32 @@ class Web3SignerAccount:
     async def _sign(self, digest: Digest) -> bytes:
         if not self._key_id:
             self._key_id = self._find(await self._request("GET", PUBLIC_KEYS, None))
-        answer = await self._request("POST", SIGN + self._key_id, _question(digest))
+        body = await self._request("POST", SIGN + self._key_id, _question(digest))
         try:
-            signature = _bytes(answer.decode("ascii").strip().strip('"'))
+            signature = _bytes(body.decode("ascii").strip().strip('"'))
         except ValueError as error:
             raise self._error(Reason.SIGNER_FALSE, "the response is not a signature") from error
         if recover_signer(digest, signature) != self.address:
             raise self._error(Reason.SIGNER_FALSE, "the signature is from another key or over another digest")
         return signature
 
-    def _find(self, answer: bytes) -> str:
+    def _find(self, body: bytes) -> str:
         """Return the public key by which the server identifies this account, from the server's key list."""
         try:
-            listed = json.loads(answer)
-            for one in listed:
-                key = _bytes(one)
+            listed = json.loads(body)
+            for public_key in listed:
+                key = _bytes(public_key)
                 if len(key) == UNCOMPRESSED_BYTES and Address(keccak(key)[-20:]) == self.address:
-                    return str(one)
+                    return str(public_key)
         except (ValueError, TypeError, RecursionError) as error:
             raise self._error(Reason.SIGNER_FALSE, "the response is not a list of public keys") from error
         raise self._error(Reason.SIGNER_REFUSED, "the signer has no such key")
 
     async def _rpc(self, method: str, parameters: list[Any]) -> Any:
-        question = {"jsonrpc": "2.0", "id": 1, "method": method, "params": parameters}
-        answer = await self._request("POST", "/", question)
+        payload = {"jsonrpc": "2.0", "id": 1, "method": method, "params": parameters}
+        body = await self._request("POST", "/", payload)
         try:
-            found = json.loads(answer)
+            found = json.loads(body)
         except (ValueError, RecursionError):
             found = None
         match found:
@@ -131,32 +131,32 @@ class Web3SignerAccount:
             case _:
                 raise self._error(Reason.SIGNER_FALSE, f"the response to {method} is not valid JSON-RPC")
 
-    async def _request(self, method: str, path: str, question: dict[str, Any] | None) -> bytes:
+    async def _request(self, method: str, path: str, payload: dict[str, Any] | None) -> bytes:
         limit = aiohttp.ClientTimeout(total=self.timeout_s)
         try:
             async with (
                 aiohttp.ClientSession(timeout=limit) as session,
                 session.request(
-                    method, self.url + path, json=question, ssl=self._tls, allow_redirects=False
+                    method, self.url + path, json=payload, ssl=self._tls, allow_redirects=False
                 ) as response,
             ):
-                answer = await body_of(response, MAX_ANSWER_BYTES)
+                body = await body_of(response, MAX_ANSWER_BYTES)
                 status, is_json = response.status, "json" in response.content_type
         except (aiohttp.ClientError, OSError, TimeoutError) as error:
             raise self._error(Reason.SIGNER_UNREACHABLE, type(error).__name__) from error
-        if answer is None:
+        if body is None:
             raise self._error(Reason.SIGNER_FALSE, f"the response is longer than {MAX_ANSWER_BYTES} bytes")
         # JSON-RPC errors also have an HTTP error status. Pass them on, because their message is more informative.
         if status == FORBIDDEN:
-            detail = f"access was denied with HTTP status {status}{_message_in(answer)}. {ALLOW_THE_HOST}"
+            detail = f"access was denied with HTTP status {status}{_message_in(body)}. {ALLOW_THE_HOST}"
             raise self._error(Reason.SIGNER_REFUSED, detail)
         if status != 200 and not (path == "/" and is_json):
             reason = Reason.SIGNER_UNREACHABLE if status >= 500 else Reason.SIGNER_REFUSED
             raise self._error(reason, f"HTTP status {status} on {path.rsplit('/', 1)[0] or path}")
-        return answer
+        return body
 
-    def _error(self, reason: Reason, what: str) -> SignerError:
-        return SignerError(reason, f"Web3Signer at {_masked(self.url)}, account {self.address}: {what}.")
+    def _error(self, reason: Reason, problem: str) -> SignerError:
+        return SignerError(reason, f"Web3Signer at {_masked(self.url)}, account {self.address}: {problem}.")
 
 
 def _question(digest: Digest) -> dict[str, Any]:
@@ -192,10 +192,10 @@ def _tls(config: Web3SignerConfig) -> ssl.SSLContext | bool:
     return client_tls(config.ca_file, config.client_certificate_file, config.client_key_file)
 
 
-def _message_in(answer: bytes) -> str:
+def _message_in(body: bytes) -> str:
     """Format the message of an HTTP error body, such as `{"code":403,"message":…}`, to follow the status in an error."""
     try:
-        found = json.loads(answer)
+        found = json.loads(body)
     except (ValueError, RecursionError):
         return ""
     match found:
