@@ -45,7 +45,10 @@ class Span:
     min_blocks: int
 
     def blocks(self, block_s: float) -> int:
-        """Convert the duration to a number of blocks. Returns `min_blocks` if the block time `block_s` is 0 (unknown)."""
+        """Convert the duration to a number of blocks.
+
+        Returns `min_blocks` if the block time `block_s` is 0 (unknown).
+        """
         if block_s <= 0:
             return self.min_blocks
         return max(self.min_blocks, ceil(self.seconds / max(block_s, MIN_BLOCK_S)))

@@ -146,7 +146,10 @@ def logs(raw_logs: list[Json]) -> tuple[ChainLog, ...]:
 def workflow(
     view: tuple[Any, ...], phases: tuple[tuple[Any, ...], ...], options: tuple[tuple[Any, ...], ...]
 ) -> RegisteredWorkflow:
-    """Decode a `WorkflowView` with its phases and their options. Raises ValueError if the two lists differ in length."""
+    """Decode a `WorkflowView` with its phases and their options.
+
+    Raises ValueError if the two lists differ in length.
+    """
     (found_id, creator, version, _created, hash_, avs, execution_timeout, name, triggers) = view
     definition = WorkflowDefinition(
         name,

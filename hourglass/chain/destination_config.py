@@ -11,7 +11,7 @@ from hourglass.reasons import Reason
 from hourglass.settings.types import WrittenAddress
 
 DESTINATION_ADVICE = {
-    Reason.CHAIN_UNREACHABLE: "Check `rpc_url` {entry}, and that the endpoint is up. Deliveries to that chain wait until it is.",
+    Reason.CHAIN_UNREACHABLE: "Check `rpc_url` {entry}, and that the endpoint is up. Deliveries wait until it is.",
     Reason.WRONG_CHAIN: "Correct `chain_id` or `rpc_url` {entry}.",
     Reason.CONTRACT_MISSING: "Check the address. For `RemoteDeliveries` it is `deliveries` {entry}.",
 }
@@ -70,7 +70,7 @@ def check_chains(source: ChainConfig, chains: Sequence[OtherChainConfig]) -> Non
 
 
 def check_watched(source: ChainConfig, chains: Sequence[WatchedChainConfig]) -> None:
-    """Raise ValueError if destination chains are configured without `chain.deliveries`, or if a chain ID is repeated."""
+    """Raise ValueError if destination chains are set without `chain.deliveries`, or if a chain ID is repeated."""
     if chains and source.deliveries is None:
         raise ValueError("`chains` needs `chain.deliveries`")
     ids = [source.chain_id, *(chain.chain_id for chain in chains)]

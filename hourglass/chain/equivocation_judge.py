@@ -1,4 +1,4 @@
-"""Client for the `EquivocationJudge` contract: submits double-signing evidence, and reads judgements and commitments."""
+"""Client for `EquivocationJudge`: submits double-signing evidence, and reads judgements and commitments."""
 
 from dataclasses import dataclass
 from typing import Any

@@ -94,7 +94,10 @@ class OperatorKeys:
         )
 
     async def was_registered(self, key: G1Point) -> bool:
-        """Return True if any operator has ever registered the key for any set. Such a key cannot be registered again."""
+        """Return True if any operator has ever registered the key for any set.
+
+        Such a key cannot be registered again.
+        """
         return bool(await self._ask(self.registrar, "isKeyGloballyRegistered", keccak(key.to_bytes())))
 
     async def delay_blocks(self) -> int:

@@ -111,7 +111,10 @@ class Horizon:
     """The next block to check."""
 
     def is_reached(self, block: Block) -> bool:
-        """Return True if the block is older than the longest phase timeout. Otherwise choose the next block to check."""
+        """Return True if the block is older than the longest phase timeout.
+
+        Otherwise choose the next block to check.
+        """
         age, depth = self.newest.timestamp - block.timestamp, self.newest.number - block.number
         if age >= MAX_TIMEOUT_S:
             return True
@@ -154,7 +157,10 @@ async def read_back(
     last: BlockNumber,
     poll_interval_s: float,
 ) -> AsyncGenerator[Earlier[E], None]:
-    """Yield past events in batches, from block `last` back to block `first`. Endpoint errors are retried indefinitely."""
+    """Yield past events in batches, from block `last` back to block `first`.
+
+    Endpoint errors are retried indefinitely.
+    """
     size, backoff, is_old = RangeSize(), poll_interval_s, False
     horizon: Horizon | None = None
     while first <= last:

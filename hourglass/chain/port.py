@@ -148,7 +148,10 @@ class Chain(Protocol):
         ...
 
     async def finalized(self) -> BlockNumber:
-        """Return the number of the latest finalized block. Raises ChainError if the endpoint does not support that tag."""
+        """Return the number of the latest finalized block.
+
+        Raises ChainError if the endpoint does not support that tag.
+        """
         ...
 
     async def start_block(self) -> BlockNumber:

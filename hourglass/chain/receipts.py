@@ -29,7 +29,10 @@ def receipt_of(machine: Contract, address: Address, raw_receipt: dict[str, Any])
 
 
 def rollup_fee(raw_receipt: dict[str, Any]) -> int:
-    """Return the rollup fees charged in addition to gas, in wei. Raises TypeError or ValueError for malformed fields."""
+    """Return the rollup fees charged in addition to gas, in wei.
+
+    Raises TypeError or ValueError for malformed fields.
+    """
     return _quantity(raw_receipt, "l1Fee") + _operator_fee(raw_receipt)
 
 

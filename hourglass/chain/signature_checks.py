@@ -33,7 +33,10 @@ def fields_of(transaction: Transaction) -> dict[str, Any]:
 
 
 def sender_of(raw: bytes, transaction: Transaction) -> Address:
-    """Recover the signer of a raw transaction. Raises ValueError, naming the fields, if it differs from `transaction`."""
+    """Recover the signer of a raw transaction.
+
+    Raises ValueError, naming the fields, if it differs from `transaction`.
+    """
     try:
         found = TypedTransaction.from_bytes(HexBytes(raw)).as_dict()
         signed = TypedTransaction.from_dict(

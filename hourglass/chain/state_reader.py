@@ -183,7 +183,10 @@ class StateReader:
         return table
 
     async def _read_table(self, table_id: TableId) -> "AnyTable":
-        """Read an operator table from the right verifier. A set uses one curve, so the ECDSA verifier is checked first."""
+        """Read an operator table from the right verifier.
+
+        A set uses one curve, so the ECDSA verifier is checked first.
+        """
         from hourglass.chain.tables.core_chain import default_tables, is_eigenlayer_verifier
         from hourglass.chain.tables.ecdsa import has_ecdsa_table
 

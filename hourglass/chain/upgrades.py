@@ -116,7 +116,10 @@ async def _obstacle(
 ) -> str:
     for implementation in (current, target):
         if implementation.version not in VERSIONS:
-            return f"{implementation.address} has version {implementation.version}, which this release does not know. → Use a newer one."
+            return (
+                f"{implementation.address} has version {implementation.version}, "
+                "which this release does not know. → Use a newer one."
+            )
     if is_older(target, current.version) and await _has_stored_since(chain, history.latest, newest):
         return (
             f"Version {target.version} would misread what {current.version} has stored since block {history.latest}: "

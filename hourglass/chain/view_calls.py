@@ -139,7 +139,10 @@ class ContractCalls:
         return bool(await self.code(address))
 
     async def view(self, contract: Contract, to: Address, function: str, *arguments: Any) -> tuple[Any, ...]:
-        """Call a view function and decode the result. Raises ChainError(CONTRACT_MISSING) if it does not match the ABI."""
+        """Call a view function and decode the result.
+
+        Raises ChainError(CONTRACT_MISSING) if it does not match the ABI.
+        """
         data = await self.call(to, contract.call(function, *arguments))
         try:
             return contract.answer(function, data)

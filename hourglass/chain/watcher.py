@@ -53,7 +53,10 @@ log = Logger()
 
 @dataclass(frozen=True, slots=True)
 class Reorged:
-    """Retracts all events from block `first_removed` onward, after a reorg or missed logs. The correct events follow."""
+    """Retracts all events from block `first_removed` onward, after a reorg or missed logs.
+
+    The correct events follow.
+    """
 
     first_removed: BlockNumber
 

@@ -157,7 +157,7 @@ def test_whoever_has_less_than_the_fees_is_told_before(shell: Shell) -> None:
 def test_another_vault_than_the_machine_s_own_can_be_named_and_must_be_one(shell: Shell) -> None:
     own = shell.ask("fees", "show")["vault"]
     assert shell.ask("fees", "show", "--vault", own)["vault"] == own
-    assert "does not answer" in shell.run("fees", "show", "--vault", RECEIVER).stderr
+    assert "returned an invalid response to" in shell.run("fees", "show", "--vault", RECEIVER).stderr
 
 
 def _wei(shown: str) -> int:

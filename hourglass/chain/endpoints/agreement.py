@@ -72,7 +72,10 @@ def voted_logs(logs: Any) -> list[dict[str, Any]]:
 
 
 def voted_receipt(receipt: Any) -> dict[str, Any]:
-    """Return the receipt fields that endpoints must agree on. Rollup fees are excluded because clients differ on them."""
+    """Return the receipt fields that endpoints must agree on.
+
+    Rollup fees are excluded because clients differ on them.
+    """
     rollup_fee(receipt)  # Raises if the fee fields are malformed, which invalidates the response.
     names = "transactionHash", "blockHash", "blockNumber", "from", "status", "gasUsed", "effectiveGasPrice"
     return _lower({"effectiveGasPrice": "0x0"} | receipt, names) | {"logs": voted_logs(receipt["logs"])}

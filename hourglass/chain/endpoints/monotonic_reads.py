@@ -101,7 +101,10 @@ class MonotonicReads:
                 return await self._patiently(method, *parameters)
 
     async def _as_of_newest(self, build_request: Callable[[SeenBlock], tuple[Any, ...]]) -> Any:
-        """Retry a request until a node that has the head block responds. Raises the same errors as `Requests.request`."""
+        """Retry a request until a node that has the head block responds.
+
+        Raises the same errors as `Requests.request`.
+        """
         deadline, backoff = loop_time() + 2 * LAG_S, FIRST_PAUSE_S
         tries = 0
         while True:

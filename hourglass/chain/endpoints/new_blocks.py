@@ -84,7 +84,10 @@ class Heads:
             await asyncio.gather(self._listening, return_exceptions=True)
 
     def _notice_deafness(self, seen: BlockNumber, now: float) -> None:
-        """Renew the subscription if it has stalled. Some endpoints keep the connection open but drop the subscription."""
+        """Renew the subscription if it has stalled.
+
+        Some endpoints keep the connection open but drop the subscription.
+        """
         if self.newest is None or seen <= self.newest:
             self._behind_since = None
         elif self._behind_since is None:

@@ -197,7 +197,10 @@ def _is_too_long(error: Exception) -> bool:
 
 
 def _is_about_question(error: Exception) -> bool:
-    """Return True if the HTTP status rejects this specific request. web3.py discards the accompanying JSON-RPC error."""
+    """Return True if the HTTP status rejects this specific request.
+
+    web3.py discards the accompanying JSON-RPC error.
+    """
     return (
         isinstance(error, aiohttp.ClientResponseError)
         and error.status < FIRST_OF_SERVERS

@@ -52,7 +52,10 @@ class Currency:
         return f"{whole}{decimals} {self.symbol}"
 
     def parsed(self, text: str, label: str = "") -> int:
-        """Parse a decimal amount in whole units into the smallest unit. Raises ConfigError(INVALID_CONFIG) if invalid."""
+        """Parse a decimal amount in whole units into the smallest unit.
+
+        Raises ConfigError(INVALID_CONFIG) if invalid.
+        """
         matched = AMOUNT.fullmatch(text)
         whole, rest = (matched[1], matched[2] or "") if matched else ("", "")
         if matched is None or len(rest) > self.decimals:

@@ -234,7 +234,10 @@ class FeeVault(DeployedContract):
         return self.call("depositTo", account, value_wei=amount_wei)
 
     def allow(self, spender: Address, wei_per_day: int) -> CallContract:
-        """Build a call that lets `spender` use this much of the sender's ether credit per day. 0 revokes the allowance."""
+        """Build a call that lets `spender` use this much of the sender's ether credit per day.
+
+        0 revokes the allowance.
+        """
         return self.call("allow", spender, wei_per_day)
 
 

@@ -72,7 +72,9 @@ def check_table(table: OperatorTable, info: Any) -> None:
         detail = f"{table.operator_set} at {table.reference_timestamp}: the verifier's root differs, 0x{root.hex()}."
         raise ChainError(Reason.TABLE_MISMATCH, detail)
     if not _halves_match(table):
-        detail = f"{table.operator_set} at {table.reference_timestamp}: an operator's G1 and G2 public keys do not match."
+        detail = (
+            f"{table.operator_set} at {table.reference_timestamp}: an operator's G1 and G2 keys do not match."
+        )
         raise ChainError(Reason.TABLE_MISMATCH, detail)
 
 

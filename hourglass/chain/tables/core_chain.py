@@ -113,7 +113,10 @@ def _core_advice(reason: Reason) -> str:
 
 
 async def _call_core(core: ContractCalls, to: Address, data: bytes, block: BlockNumber | None) -> bytes:
-    """Call an EigenLayer core contract. Raises ChainError(TABLE_UNAVAILABLE) if the endpoint lacks the block's state."""
+    """Call an EigenLayer core contract.
+
+    Raises ChainError(TABLE_UNAVAILABLE) if the endpoint lacks the block's state.
+    """
     try:
         return await core.call(to, data, block)
     except ChainError as cause:

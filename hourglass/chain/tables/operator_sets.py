@@ -22,7 +22,10 @@ and slashing cause additional updates.
 
 
 async def operator_set_state(chain: "EvmChain", operator_set: OperatorSetId) -> "OperatorSetState":
-    """Return an operator set's latest table and its validity limits. Raises ChainError, including on a table mismatch."""
+    """Return an operator set's latest table and its validity limits.
+
+    Raises ChainError, including on a table mismatch.
+    """
     from hourglass.certificate.operator_set_checks import OperatorSetState
 
     contract = load_contract("OperatorTable")

@@ -11,7 +11,10 @@ from hourglass.workflow.identifiers import BlockNumber, ChainTime
 
 @dataclass(slots=True)
 class TaskBook:
-    """An index of a mailbox's tasks, built from its events. Finished tasks are dropped once they are safe from reorgs."""
+    """An index of a mailbox's tasks, built from its events.
+
+    Finished tasks are dropped once they are safe from reorgs.
+    """
 
     rewind_blocks: int = field(default=MAX_REWIND_BLOCKS, kw_only=True)
     """The maximum reorg depth that can be undone, in blocks."""

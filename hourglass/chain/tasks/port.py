@@ -23,7 +23,7 @@ class LoggedTaskEvent:
 
 @dataclass(frozen=True, slots=True)
 class StoreAbsent(CallContract):
-    """A `verifyCertificate` call to the BN254 verifier, sent so that the verifier caches a certificate's non-signers."""
+    """A `verifyCertificate` call to the BN254 verifier, which makes the verifier cache a certificate's non-signers."""
 
 
 class TaskMailbox(Protocol):

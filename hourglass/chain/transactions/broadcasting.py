@@ -1,4 +1,4 @@
-"""Prices, signs and broadcasts the transactions for a nonce: the original, fee-bumped replacements and cancellations."""
+"""Prices, signs and broadcasts the transactions for a nonce: the original, replacements and cancellations."""
 
 from contextlib import suppress
 from dataclasses import dataclass, replace

@@ -48,7 +48,7 @@ class Mined:
 
 @dataclass(frozen=True, slots=True)
 class Replaced:
-    """A nonce's outcome: a transaction that this process did not send consumed it, so the key is also used elsewhere."""
+    """A nonce's outcome: another sender with the same key consumed the nonce."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -96,7 +96,10 @@ class TrackedNonce:
 
     @property
     def is_over(self) -> bool:
-        """True if the transaction that consumed the nonce is known. An abandoned call does not count: it may be mined."""
+        """True if the transaction that consumed the nonce is known.
+
+        An abandoned call does not count: it may be mined.
+        """
         return isinstance(self.outcome, Mined | Replaced)
 
     @property

@@ -102,7 +102,10 @@ class Submission:
         return tx_hash
 
     async def _may_have(self, tx_hash: TxHash) -> bool:
-        """Return True if the endpoint has the transaction or does not respond. Guessing False could send a call twice."""
+        """Return True if the endpoint has the transaction or does not respond.
+
+        Guessing False could send a call twice.
+        """
         try:
             return await self.calls.ask("eth_getTransactionByHash", "0x" + tx_hash.hex()) is not None
         except ChainError as error:

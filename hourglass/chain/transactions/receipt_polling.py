@@ -82,7 +82,10 @@ class TransactionMonitor:
                 nonces.look_at = loop_time() + nonces.look_s
 
     async def read_nonces(self) -> None:
-        """Read the account's mined and pending nonces. Raises ChainError if the request fails or they are implausible."""
+        """Read the account's mined and pending nonces.
+
+        Raises ChainError if the request fails or they are implausible.
+        """
         chain, address = self.broadcaster.chain, self.broadcaster.account.address
         mined, pending = await asyncio.gather(chain.mined_nonce(address), chain.next_nonce(address))
         if not self.broadcaster.nonces.observe(mined, pending, loop_time()):

@@ -45,7 +45,10 @@ Sending = TrackedNonce | ChainError | None
 
 @dataclass(slots=True, eq=False)
 class _Group:
-    """Phase results that queue while another transaction is being sent, and are then batched. Batching adds no delay."""
+    """Phase results that queue while another transaction is being sent, and are then batched.
+
+    Batching adds no delay.
+    """
 
     calls: list[Call] = field(default_factory=list)
     task: asyncio.Task[list[Sending]] = field(init=False)

@@ -1,4 +1,7 @@
-"""Measures a chain's gas prices for storage. Hard forks change these prices, and chains adopt forks at different times."""
+"""Measures a chain's gas prices for storage.
+
+Hard forks change these prices, and chains adopt forks at different times.
+"""
 
 from dataclasses import dataclass
 
@@ -30,7 +33,7 @@ class StoragePrices:
 
     @property
     def is_apart(self) -> bool:
-        """True if the chain meters storage separately from execution (EIP-8037), at several times the standard price."""
+        """True if the chain meters storage separately from execution (EIP-8037), at a much higher price."""
         return self.slot > 2 * USUAL_SLOT
 
     @property
@@ -43,7 +46,7 @@ class StoragePrices:
         return usual + new_slots * (self.slot - USUAL_SLOT)
 
     def limit(self, usual: int, code_bytes: int = 0) -> int:
-        """Scale a gas limit from standard prices to this chain's, add gas for deploying code, and cap it at `gas_cap`."""
+        """Scale a gas limit from standard prices to this chain's, add deployment gas, and cap it at `gas_cap`."""
         return min(usual * self.slot // USUAL_SLOT + code_bytes * self.code_byte, self.gas_cap)
 
 

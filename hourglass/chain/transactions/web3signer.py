@@ -193,7 +193,7 @@ def _tls(config: Web3SignerConfig) -> ssl.SSLContext | bool:
 
 
 def _message_in(body: bytes) -> str:
-    """Format the message of an HTTP error body, such as `{"code":403,"message":…}`, to follow the status in an error."""
+    """Format the message of an HTTP error body, such as `{"code":403,"message":…}`, as an error suffix."""
     try:
         found = json.loads(body)
     except (ValueError, RecursionError):

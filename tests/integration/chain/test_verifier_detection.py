@@ -120,9 +120,9 @@ async def test_the_core_chain_has_fallback_endpoints_and_a_quorum(world: Transpo
 @pytest.mark.parametrize(
     ("settings", "message"),
     [
-        ({"quorum": 2}, "set rpc_url here too"),
-        ({"rpc_url": "https://a.example", "quorum": 2}, "a quorum of 2 needs as many endpoints"),
-        ({"rpc_url": "https://a.example", "fallback_rpc_urls": ["a.example"]}, "write a URL like"),
+        ({"quorum": 2}, "require rpc_url in the same block"),
+        ({"rpc_url": "https://a.example", "quorum": 2}, "a quorum of 2 needs at least that many endpoints"),
+        ({"rpc_url": "https://a.example", "fallback_rpc_urls": ["a.example"]}, "expected a URL like"),
     ],
 )
 def test_the_core_chains_endpoints_are_validated_like_any_others(settings: dict, message: str) -> None:

@@ -127,7 +127,7 @@ async def test_another_transaction_than_the_one_asked_for_is_never_sent(
     signer.altered = altered
     error = await refused_transaction(account_of(signer))
     assert error.reason is Reason.SIGNER_FALSE
-    assert f"another transaction: {named} differs" in error.detail
+    assert f"does not match the request: {named} differs" in error.detail
 
 
 async def test_another_key_than_the_one_asked_for_is_noticed(signer: Web3Signer) -> None:

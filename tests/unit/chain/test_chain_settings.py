@@ -23,10 +23,10 @@ CONTRACT_OF: dict[type[BaseModel], str] = {
 @pytest.mark.parametrize(
     ("settings", "message"),
     [
-        ({"rpc_url": "${BASE_RPC_URL}"}, "write a URL"),
-        ({"fallback_rpc_urls": ["base.example.org"]}, "write a URL"),
-        ({"fallback_rpc_urls": [REQUIRED["rpc_url"]]}, "appears twice"),
-        ({"quorum": 2}, "needs as many endpoints"),
+        ({"rpc_url": "${BASE_RPC_URL}"}, "expected a URL"),
+        ({"fallback_rpc_urls": ["base.example.org"]}, "expected a URL"),
+        ({"fallback_rpc_urls": [REQUIRED["rpc_url"]]}, "duplicate endpoint"),
+        ({"quorum": 2}, "needs at least that many endpoints"),
         ({"rpc_url": "/run/geth.ipc", "rpc_headers": {"env": "HEADERS"}}, "use headers only"),
         ({"max_lag_s": 5, "max_lag_blocks": 5}, "either max_lag_s or max_lag_blocks"),
     ],

@@ -397,7 +397,7 @@ def test_where_no_quorum_holds_one_block_nothing_is_believed() -> None:
         with pytest.raises(ChainError) as split:
             await call(endpoints)
         assert split.value.reason is Reason.CHAIN_UNREACHABLE
-        assert "Only 1 of 2 endpoints answer for one block" in split.value.detail
+        assert "Only 1 of 2 endpoints responded for the same block" in split.value.detail
 
     among(two, 2, scenario)
 
@@ -709,9 +709,9 @@ def test_of_three_one_that_claims_to_be_far_ahead_unseats_nobody() -> None:
 @pytest.mark.parametrize(
     ("fallbacks", "quorum", "wrong"),
     [
-        (("http://b",), 3, "needs as many endpoints"),
+        (("http://b",), 3, "needs at least that many endpoints"),
         (("http://b", "http://c", "http://d"), 2, "more than half"),
-        (("http://a",), 1, "appears twice"),
+        (("http://a",), 1, "duplicate endpoint"),
     ],
 )
 def test_a_quorum_that_cannot_be_is_refused(fallbacks: tuple[str, ...], quorum: int, wrong: str) -> None:
@@ -743,7 +743,7 @@ def test_what_is_no_endpoint_s_url_is_refused_before_anything_runs(setting: str,
     with pytest.raises(ValidationError) as caught:
         ChainConfig.model_validate(settings)
     (problem,) = caught.value.errors()
-    assert problem["msg"].startswith("Value error, write a URL like https://rpc.example.org or wss://")
+    assert problem["msg"].startswith("Value error, expected a URL like https://rpc.example.org or wss://")
     assert "s3cr3t" not in problem["msg"]
 
 

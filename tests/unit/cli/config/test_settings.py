@@ -95,7 +95,7 @@ def refusal(tmp_path: Path, text: str, model: type[BaseModel] = NetworkConfig) -
         ),
         (
             CHAIN + "  quorum: 2\n",
-            "line 1, column 1: `chain`: a quorum of 2 needs as many endpoints; there are 1.",
+            "line 1, column 1: `chain`: a quorum of 2 needs at least that many endpoints; found 1.",
         ),
         # No YAML
         (

@@ -155,7 +155,11 @@ def test_names_in_what_handlers_see_are_taken_as_they_stand(tmp_path: Path) -> N
     ("variable", "text", "told"),
     [
         ("HOURGLASS_CHAIN__QUORUM", "s3cr3t", "`chain.quorum` should be a whole number."),
-        ("HOURGLASS_CHAIN__QUORUM", "4", "`chain`: a quorum of 4 needs as many endpoints; there are 3."),
+        (
+            "HOURGLASS_CHAIN__QUORUM",
+            "4",
+            "`chain`: a quorum of 4 needs at least that many endpoints; found 3.",
+        ),
         (
             "HOURGLASS_CHAIN__QUORUM",
             "[s3cr3t",
