@@ -103,7 +103,7 @@ def test_operators_have_their_names_and_aggregators_are_asked_however_they_are_w
 @pytest.mark.parametrize(
     ("line", "said"),
     [
-        ("aggregators: ['127.0.0.1:9000']", "`aggregators`: expected a URL like http://"),
+        ("aggregators: ['127.0.0.1:9000']", "`aggregators`: write a URL like http://"),
         ("names: {anna: '0x" + "22" * 20 + "'}", "`names.anna`: an address starts with 0x"),
     ],
 )
