@@ -271,4 +271,4 @@ def test_fast_blocks_are_logged_once(monkeypatch: pytest.MonkeyPatch, logged: Ca
     simulate(script, aggregators=1)
     (off,) = logged.calls
     assert off.args == ("speculation is off",)
-    assert off.kwargs["detail"].startswith("Blocks take 1 s")
+    assert off.kwargs["detail"].startswith("The block time is 1 s")
