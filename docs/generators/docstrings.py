@@ -14,6 +14,8 @@ SECTION_HEADER = re.compile(r"^(Args|Attributes|Returns|Yields|Raises|Examples?|
 ENTRY = re.compile(r"^([*\w.]+): ?", re.MULTILINE)
 LIST_SECTIONS = ("Args", "Raises")
 MAX_SIGNATURE_WIDTH = 100
+FENCE = "```python compile-only\n"
+"""Signatures and examples are fragments, so the docs tests compile them without running them."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,7 +35,7 @@ class Docstring:
     def render(self) -> Iterator[str]:
         """Yield Markdown blocks for the description and all sections except "Attributes"."""
         if self.description:
-            yield self.description + "\n"
+            yield self.description.replace("```python\n", FENCE) + "\n"
         for title in self.sections:
             if title != "Attributes":
                 yield from self.render_section(title)
@@ -46,7 +48,7 @@ class Docstring:
             yield "".join(f"- `{name}`: {text}\n" for name, text in entries.items())
         elif title.startswith("Example"):
             yield f"**{title}:**\n"
-            yield body + "\n" if "```" in body else code_block(body)
+            yield body.replace("```python\n", FENCE) + "\n" if "```" in body else code_block(body)
         else:
             yield f"**{title}:** {one_line(body)}\n"
 
@@ -60,7 +62,7 @@ def parse_docstring(documented: object) -> Docstring:
 
 def code_block(code: str) -> str:
     """Wrap Python code in a Markdown fence."""
-    return f"```python\n{code}\n```\n"
+    return f"{FENCE}{code}\n```\n"
 
 
 def render_function(function: Callable[..., Any]) -> Iterator[str]:

@@ -121,12 +121,7 @@ def page() -> str:
 
 def _links(section: Section) -> str:
     names = [documented.__name__ for documented in section.objects]
-    anchors = [name.lower() for name in names]
-    # Markdown renderers number repeated anchors, as for `reducer` and `Reducer`.
-    suffixes = ("-1" if anchor in anchors[:index] else "" for index, anchor in enumerate(anchors))
-    return ", ".join(
-        f"[`{name}`](#{name.lower()}{suffix})" for name, suffix in zip(names, suffixes, strict=True)
-    )
+    return ", ".join(f"[`{name}`](#{name.lower()})" for name in names)
 
 
 def _render_class(owner: type[Any]) -> Iterator[str]:

@@ -29,7 +29,7 @@ A reducer combines the operators' observations into the single value that they s
 on-chain metadata. Import the built-in reducers from `hourglass` and pass one as the `reduce` option of a phase. To
 write your own, see [Custom reducers](python.md#custom-reducers).
 
-```python
+```python compile-only
 @workflow.coordination(operator_set=1, threshold="67%", timeout="1m", reduce=stake_weighted_median)
 async def price(ctx: Context) -> int:
     return await fetch_price("ETH/USD")

@@ -54,7 +54,7 @@ INTRODUCTION = """\
 A trigger condition determines when a CONDITIONAL phase runs. Build conditions with the [constructors](#constructors)
 and pass one as the phase's `when` option:
 
-```python
+```python compile-only
 @workflow.conditional(
     operator_set=1,
     threshold="67%",

@@ -5,6 +5,7 @@ comment that names a file can be imported by later ones. Workflows then compile,
 marked `python compile-only` need more than a page can bring.
 """
 
+import ast
 import asyncio
 import inspect
 import json
@@ -85,7 +86,7 @@ def test_the_python_of_a_page_runs_as_it_stands_there(page: Path, monkeypatch: p
 @with_blocks("python", "python compile-only")
 def test_what_a_page_marks_as_python_is_python(page: Path) -> None:
     for block in blocks(page, "python", "python compile-only"):
-        compile(block.text, str(block), "exec")
+        compile(block.text, str(block), "exec", ast.PyCF_ALLOW_TOP_LEVEL_AWAIT)
 
 
 def test_the_guide_for_authors_shows_every_decorator_and_a_network_in_a_test() -> None:

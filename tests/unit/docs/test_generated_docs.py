@@ -127,7 +127,7 @@ def test_every_phase_type_has_its_row() -> None:
 
 
 def test_every_reducer_that_authors_import_is_on_the_reducers_page(generator: Any) -> None:
-    shown = dict(generator.reducers.shown())
+    shown = dict(generator.reducers.all_reducers())
     exported = {name for name in hourglass.__all__ if isinstance(getattr(hourglass, name), Reducer)}
     assert exported - shown.keys() == set()
     page = (DOCS / "reference" / "reducers.md").read_text("utf-8")
@@ -135,26 +135,22 @@ def test_every_reducer_that_authors_import_is_on_the_reducers_page(generator: An
 
 
 def test_no_two_reducers_have_one_name_on_chain(generator: Any) -> None:
-    names = [rule.name for _, rule in generator.reducers.shown()]
+    names = [rule.name for _, rule in generator.reducers.all_reducers()]
     assert len(names) == len(set(names))
 
 
 def test_every_reducer_says_who_can_move_it(generator: Any) -> None:
-    rows = [
-        line
-        for line in generator.reducers.page().partition("## Values")[2].splitlines()
-        if line.startswith("| `") and "import" not in line
-    ]
-    assert rows
-    told = re.compile(r"liar|Holders of|Fewer than half|The rule `weighted_vote`")
-    assert [row for row in rows if not told.search(row)] == []
+    sections = generator.reducers.page().split("\n### ")[1:]
+    assert len(sections) == len(list(generator.reducers.all_reducers()))
+    tolerance = re.compile(r"Byzantine|(Less|Fewer) than half|Up to a third|`weighted_vote` reducer")
+    assert [section for section in sections if not tolerance.search(" ".join(section.split()))] == []
 
 
 def test_every_way_to_write_a_condition_has_its_example(generator: Any) -> None:
     triggers = generator.triggers
-    assert sorted(map(triggers.called, triggers.EXAMPLES)) == sorted(triggers.constructors())
-    assert {type(triggers.made(example)) for example in triggers.EXAMPLES} == {
+    assert sorted(map(triggers.constructor_name, triggers.EXAMPLES)) == sorted(triggers.constructors())
+    assert {type(triggers.evaluate_example(example)) for example in triggers.EXAMPLES} == {
         *(leaf.python_type for leaf in triggers.LEAVES.values()),
-        *triggers.VALUES.values(),
+        *triggers.COMPOSITE_CLASSES.values(),
         ResultDelivered,  # on-chain an event
     }
