@@ -118,7 +118,7 @@ def test_a_guard_pauses_a_contract_on_a_yes_and_not_on_a_no(scene: Scene) -> Non
     vault = scene.author.create(scene.shell.folder, f"{CONTRACTS}/Vault.sol:Vault")
     made = scene.act("alarm", "fixed-call", "--target", vault, "--call", "pause()")
     guard = made["consumer"]
-    assert made["to do"][-1].startswith(f"Permit {guard} to call pause() of {vault}")
+    assert made["to do"][-1].startswith(f"Permit {guard} to call pause() on {vault}")
     scene.author.send(vault, "setGuardian(address)", guard)
     assert scene.ask("consumer", guard)["to do"] == ""
 
