@@ -1,6 +1,6 @@
-"""One operator's process: hears of phases, checks them against the chain, works them, signs the results.
+"""The operator's node: receives phase requests, verifies them against the chain, runs handlers and signs results.
 
-`duty.py` and `checks.py` decide, pure; `signer/` is the only holder of the keys and `journal/` its memory;
-`performers/` run the AVS's code; `node.py` joins them. What travels lives in `messages`, what is signed in
-`hourglass.certificate`.
+`duty.py` and `checks.py` hold the decision logic and do no I/O. `signer/` is the only code that holds keys, and
+`journal/` is its slashing-protection database. `performers/` runs the AVS's code, and `node.py` connects the parts.
+Wire messages are defined in `messages`, and signed digests in `hourglass.certificate`.
 """

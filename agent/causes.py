@@ -21,22 +21,24 @@ from hourglass.workflow.identifiers import BlockNumber, ChainTime, ExecutionId
 from hourglass.workflow.starting_event import StartingEvent, event_in, is_result, whole_payload
 
 MAX_EXECUTIONS = 1_024
-"""Executions whose cause is cached. An evicted one is verified again."""
+"""Maximum number of executions whose verified cause is cached. An evicted execution is verified again."""
 
 
 @dataclass(frozen=True, slots=True)
 class _Cause:
-    """A verified cause."""
+    """The cached result of successfully verifying an execution's cause."""
 
     head: tuple[BlockNumber, ChainTime] | None
-    """The block at which it held. None: no block can change it, because the execution's id commits to it."""
+    """The block at which the cause was verified. None if no later block can invalidate the cause, because the execution
+    ID commits to it.
+    """
     payload: bytes | None = None
-    """The payload with all the event's data, if the on-chain one has only their hash."""
+    """The payload with the full event data, if the on-chain payload contains only the hash of that data."""
 
 
 @dataclass(slots=True)
 class CauseChecks:
-    """Verifies each execution's cause at most once per block: a reorg or the creator can invalidate it."""
+    """Verifies execution causes. Results are cached per block, because a reorg or the creator can invalidate a cause."""
 
     chain: Chain
     authorization: Authorization
@@ -55,7 +57,8 @@ class CauseChecks:
             if origin.payload is None or event_in(origin.payload) is None:
                 return None
             return Objection(
-                Reason.EVENT_UNSEEN, "The payload names an event, but no schedule creates tasks."
+                Reason.EVENT_UNSEEN,
+                "The task's payload refers to an event, but schedules never create TaskMailbox tasks.",
             )
         key = origin.execution_id, origin.is_stream
         cause: _Cause | Objection | None = self._verified.get(key)
@@ -80,7 +83,7 @@ class CauseChecks:
             upstream = await self.authorization.unauthorized_cause(creator, event)
             if upstream is not None:
                 return self._unauthorized(f"Upstream execution 0x{upstream.execution_id.hex()}", upstream)
-        # An event's execution cannot be replaced once any phase has a result, so all its phases need this check.
+        # An event-triggered execution cannot be replaced once any phase has a result, so check all of its phases.
         has_stream = event is not None and any(phase.is_stream for phase in workflow.definition.phases)
         if (origin.is_stream or has_stream) and not await self.authorization.sponsors(creator, execution):
             return self._unauthorized("The stream", execution)
@@ -97,17 +100,17 @@ class CauseChecks:
         return execution, workflow
 
     async def _find(self, event: StartingEvent, origin: Origin) -> StartingEvent | Objection:
-        """Return the event with all its data, if it happened, has enough confirmations and counts for its schedule."""
+        """Return the full event if it exists on-chain, has enough confirmations and is valid for its schedule."""
         found = await found_on(self.chain, event)
         if found is None:
             where = f"log {event.index} of transaction 0x{event.transaction_hash.hex()}"
             whose = "" if event.is_by_hash else f" of {event.emitter}"
-            return Objection(Reason.EVENT_UNSEEN, f"It would be {where}{whose}.")
+            return Objection(
+                Reason.EVENT_UNSEEN, f"The execution refers to {where}{whose}, which was not found."
+            )
         (whole, block), (head, _time) = found, origin.head
         if head < block + self.confirmations:
-            detail = (
-                f"It is in block {block} and needs {self.confirmations} confirmations; the head is {head}."
-            )
+            detail = f"The event is in block {block} and needs {self.confirmations} confirmations; the head is {head}."
             return Objection(Reason.EVENT_UNSEEN, detail)
         return await self._events.check(origin.execution_id, event, block, head) or whole
 

@@ -1,7 +1,7 @@
-"""What a handler reads from the chain: answered by its agent as of one block, within limits.
+"""Serves a handler's chain reads, pinned to one block and limited in number and size.
 
-By the block's hash, so that a reorg never mixes two histories in one answer. An endpoint that has yet to hear of the
-block is waited for; one that has forgotten its state says so at once.
+Reads are made by block hash, so a reorg cannot mix two forks in one result. If the RPC endpoint does not have the block
+yet, the read waits. If the endpoint has pruned the block's state, the read fails immediately.
 """
 
 import asyncio
@@ -21,29 +21,30 @@ from hourglass.workflow.identifiers import WORD_BYTES, Address, BlockNumber
 
 MAX_READS = 100
 MAX_BYTES = 1_048_576
-"""What one handler call may read in all."""
+"""Maximum total number of bytes that one handler call may read."""
 MAX_BLOCKS, MAX_LOOK_BACK_S = 500_000, 7 * 86_400
-"""A handler may read events within either limit. Block timestamps decide, so every operator gets the same answer."""
+"""An event query may span up to either limit. Age is measured by block timestamps, so all operators agree."""
 AT_ONCE = 8
-"""Endpoints limit rates: more reads of one handler wait for each other."""
+"""Maximum concurrent reads per handler call. Further reads are queued, because RPC endpoints apply rate limits."""
 PAUSE_S = 0.5
 PATIENCE_S = 12.0
-"""The time for which an endpoint is asked again that does not answer, or refuses though it has the block: one address
-may stand for several nodes, some of which lag."""
+"""How long to retry an endpoint that is unreachable, or that rejects a read although it has the block. One URL may be a
+load balancer in front of several nodes, some of which lag.
+"""
 KEPT_STATES = 100
-"""An endpoint that refuses to read at an older block has let go of its state: most keep the last 128."""
+"""If an endpoint rejects a read at a block older than this, its state is assumed pruned. Most nodes keep 128 blocks."""
 
 T = TypeVar("T")
 
 
 def seen(log: ChainLog) -> SeenEvent:
-    """The event in a log, in the form in which handlers get it."""
+    """Convert a chain log to the event type that handlers receive."""
     return SeenEvent(log.emitter, log.topics, log.data, log.block, log.log_index, log.tx_hash)
 
 
 @dataclass(slots=True)
 class ChainReads:
-    """A `ChainSource` for one handler call. `until`: when a read gives up, in loop time."""
+    """The `ChainSource` for one handler call. `until` is the deadline for all reads, in event loop time."""
 
     point: ReadPoint
     until: float
@@ -53,24 +54,24 @@ class ChainReads:
     _turn: asyncio.Semaphore = field(default_factory=lambda: asyncio.Semaphore(AT_ONCE))
 
     async def call(self, to: Address, data: bytes) -> bytes:
-        """What a contract answers."""
+        """Call a contract at the pinned block and return the raw result."""
         answer = await self._read(partial(self.point.chain.call_at, to, data))
         self._count_bytes(len(data) + len(answer))
         return answer
 
     async def balance(self, account: Address) -> int:
-        """Its ether, in wei."""
+        """Return the account's balance in wei at the pinned block."""
         return await self._read(partial(self.point.chain.balance_at, account))
 
     async def logs(
         self, emitter: Address, topics: Sequence[bytes | None], blocks: int
     ) -> tuple[SeenEvent, ...]:
-        """What the contract has logged."""
+        """Return the contract's matching events from the last `blocks` blocks, up to the pinned block."""
         found = await self._read(partial(self._logs, emitter, tuple(topics), blocks))
         return tuple(map(seen, found))
 
     async def blocks_within(self, seconds: int) -> int:
-        """Count the blocks up to the current one that are at most this much older."""
+        """Count the blocks, up to and including the pinned block, that are at most `seconds` older than it."""
         return await self._read(partial(self._blocks_within, seconds))
 
     async def _blocks_within(self, seconds: int, last: Block) -> int:
@@ -87,14 +88,15 @@ class ChainReads:
             if blocks > last.number + 1 or age_s > MAX_LOOK_BACK_S:
                 limits = f"{MAX_BLOCKS} blocks or {MAX_LOOK_BACK_S} s, whichever is more"
                 raise ChainReadError(
-                    Reason.TOO_MANY_READS, f"Events of {blocks} blocks; the limit is {limits}."
+                    Reason.TOO_MANY_READS,
+                    f"The handler requested events from {blocks} blocks; the limit is {limits}.",
                 )
         read = partial(self.point.chain.logs_matching, emitter, topics)
         found: list[ChainLog] = []
         async for _, logs in in_ranges(read, first, last.number, size=wide_ranges()):
             self._count_bytes(sum(len(one.data) + WORD_BYTES * len(one.topics) for one in logs))
             found += logs
-        # Blocks are asked for by their numbers here: only now is it known that they were this one's ancestors.
+        # Logs are fetched by block number, so confirm afterwards that the pinned block is still canonical.
         await self._check(last)
         return found
 
@@ -103,17 +105,22 @@ class ChainReads:
     async def _read(self, read: Callable[[Block], Awaitable[T]]) -> T:
         self.reads += 1
         if self.reads > MAX_READS:
-            raise ChainReadError(Reason.TOO_MANY_READS, f"{MAX_READS} reads are the most in one call.")
+            raise ChainReadError(
+                Reason.TOO_MANY_READS, f"The handler exceeded the limit of {MAX_READS} chain reads per call."
+            )
         async with self._turn:
             return await self._patiently(read)
 
     def _count_bytes(self, more: int) -> None:
         self.bytes_read += more
         if self.bytes_read > MAX_BYTES:
-            raise ChainReadError(Reason.TOO_MANY_READS, f"{MAX_BYTES} bytes are the most in one call.")
+            raise ChainReadError(
+                Reason.TOO_MANY_READS,
+                f"The handler exceeded the limit of {MAX_BYTES} bytes of chain reads per call.",
+            )
 
     async def _patiently(self, read: Callable[[Block], Awaitable[T]]) -> T:
-        failed = ChainError(Reason.CHAIN_UNREACHABLE, "There was no answer in time.")
+        failed = ChainError(Reason.CHAIN_UNREACHABLE, "The RPC endpoint did not respond in time.")
         loop = asyncio.get_running_loop()
         enough = self.until
         try:
@@ -136,27 +143,31 @@ class ChainReads:
         raise ChainReadError(failed.reason, failed.detail) from failed
 
     async def _block(self) -> Block:
-        """The block, with its hash. Raises ChainError(ENDPOINT_LAGS) if the endpoint has yet to hear of it."""
+        """Return the pinned block's header. Raises ChainError(ENDPOINT_LAGS) if the endpoint does not have it yet."""
         if self._header is None:
             chain, at, more = self.point.chain, self.point.at, self.point.confirmations
             found = await chain.block(at.block)
             if found is None:
-                raise ChainError(Reason.ENDPOINT_LAGS, f"It does not have block {at.block} yet.")
+                raise ChainError(
+                    Reason.ENDPOINT_LAGS, f"The RPC endpoint does not have block {at.block} yet."
+                )
             if found.timestamp != at.time:
                 raise _replaced(at.block)
             if more and await chain.block(BlockNumber(at.block + more)) is None:
-                raise ChainError(Reason.ENDPOINT_LAGS, f"{more} blocks must stand on block {at.block}.")
+                raise ChainError(
+                    Reason.ENDPOINT_LAGS, f"Block {at.block} does not have {more} confirmations yet."
+                )
             self._header = found
         return self._header
 
     async def _check(self, block: Block) -> None:
-        """Raises ChainReadError if it is not the chain's any more."""
+        """Raise ChainReadError if a reorg has replaced the block."""
         found = await self.point.chain.block(block.number)
         if found is not None and found.hash != block.hash:
             raise _replaced(block.number)
 
     async def _check_state(self, failed: ChainError) -> None:
-        """Raises ChainReadError if it is useless to ask again."""
+        """Raise ChainReadError if a retry cannot succeed, because the block was reorged out or its state was pruned."""
         if self._header is None or failed.reason is not Reason.ENDPOINT_REFUSED:
             return
         try:
@@ -165,9 +176,9 @@ class ChainReads:
         except ChainError:
             return
         if age > KEPT_STATES:
-            detail = f"It reads at block {self._header.number}, {age} blocks ago. {failed.detail}"
+            detail = f"The handler reads at block {self._header.number}, {age} blocks ago. {failed.detail}"
             raise ChainReadError(Reason.STATE_UNAVAILABLE, detail) from failed
 
 
 def _replaced(number: BlockNumber) -> ChainReadError:
-    return ChainReadError(Reason.BLOCK_REPLACED, f"It was block {number}.")
+    return ChainReadError(Reason.BLOCK_REPLACED, f"Block {number} was replaced by a reorg.")

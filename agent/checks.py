@@ -1,8 +1,12 @@
-"""What an agent checks before it signs: columns of rules, each with its own reason, cheapest first.
+"""The validation rules that an agent applies before it signs. Each rule has its own reason code; cheap rules run first.
 
-Agents don't trust the aggregator. A request is believed only as far as the chain says the same; a proposal only
-as far as its observations carry their operators' own signatures. An `Objection` is a value, not an exception:
-refusing is ordinary work.
+Agents do not trust aggregators. A request is accepted only if it matches the chain state that the agent read through
+its own RPC endpoint. A proposal is accepted only if it comes from the round's leader and contains observations signed
+by a stake quorum of operators. A Byzantine aggregator can therefore delay a result, but cannot forge one. Protection
+against equivocation (double-signing) is a separate layer: see `agent.signer.signer`.
+
+A failed rule returns a `Rejection` instead of raising an exception, because rejecting messages is part of normal
+operation.
 """
 
 from collections.abc import Iterable, Mapping
@@ -51,45 +55,46 @@ from messages.types import (
 AggregatorMessage = PhaseRequest | Proposal | TickCertificate | SeriesProposal
 
 MAX_DETAIL = 256
-"""The most characters of a refusal's detail."""
+"""Maximum length of a refusal's detail text, in characters."""
 KEPT_END = 60
-"""The end of a longer one stays: there an exception's place in the author's file is named."""
+"""Number of trailing characters preserved when a detail is truncated. An exception's file and line appear there."""
 
 
 @dataclass(frozen=True, slots=True)
 class Identity:
-    """Who this agent is and where it works."""
+    """The agent's operator address, and the chain and contracts that the agent serves."""
 
     operator: Address
     chain_id: ChainId
     state_machine: Address
     mailbox: Address | None = None
-    """The contract whose plain tasks it takes, if any."""
+    """The `TaskMailbox` contract whose tasks the agent executes, if any."""
     reports: Address | None = None
-    """The contract whose reports to other chains it signs, if any."""
+    """The `Reports` contract whose cross-chain reports the agent signs, if any."""
     confirmations: int = 0
-    """Blocks that must stand on the one in which a phase's attempt started before it is worked, and on the event that
-    its condition waits for: a reorg may pin the same slot to another table or other inputs, or take the event back, and
-    what is signed is signed."""
+    """Confirmations required on the block that started a phase attempt, and on any event that its condition waits for.
+    A reorg can remove the event, or pin the same slot to another operator table or other inputs, and a signature cannot
+    be revoked.
+    """
     deliveries: Address | None = None
-    """The contract that calls consumers with results, as far as it knows one: for phases that wait for a delivery."""
+    """The `Deliveries` contract, if configured. Required for phases that wait for a delivery to a consumer contract."""
     public_keys: Mapping[tuple[OperatorSetId, CurveType], bytes] = field(default_factory=dict)
-    """What it signs with, as far as it knows: `OperatorSigner.public_keys`."""
+    """The operator's public keys by operator set and curve, if known. See `OperatorSigner.public_keys`."""
     is_committed: bool = False
-    """The setting `committed_to_judge`."""
+    """The value of the `committed_to_judge` setting."""
 
 
 @dataclass(frozen=True, slots=True)
 class Objection:
-    """Why a request or proposal is not followed."""
+    """The reason why the agent rejected a message or could not complete a step."""
 
     reason: Reason
     detail: str = ""
     advice: str = field(default="", compare=False)
-    """A remedy for the operator's log that is more specific than the reason's."""
+    """A remedy for the operator's log, if there is a more specific one than the reason code's default advice."""
 
     def refusal(self, slot: ObservationSlot, operator_set: OperatorSetId, operator: Address) -> Refusal:
-        """What the bus is told of it. Others read that, so the detail is short and without secrets."""
+        """Build the refusal to publish on the bus. Other parties read it, so the detail is redacted and truncated."""
         detail = without_secrets(self.detail)
         if len(detail) > MAX_DETAIL:
             detail = f"{detail[: MAX_DETAIL - KEPT_END - 3]} … {detail[-KEPT_END:]}"
@@ -98,38 +103,38 @@ class Objection:
 
 @dataclass(frozen=True, slots=True)
 class Evidence:
-    """What the chain says, gathered before judging: one `PhaseView`, the table that it pins, the phase's definition."""
+    """The chain state against which a message is verified: the phase's state, operator table and definition."""
 
     view: PhaseView
     table: AnyTable
     phase: PhaseDefinition
     payload: bytes | None = None
-    """Handlers get it in place of the request's, if that has only the hash of the event's data."""
+    """The payload with the full event data. Replaces the request's payload if that contains only the data's hash."""
     known_s: float = 0.0
-    """How long this node has known, by its own clock, that the slot is open."""
+    """Seconds since this node first saw the slot open, measured by the local clock."""
     clock: float = 0.0
-    """What `TickClock` said when this was read; 0: nobody asked it, and ticks follow the newest block."""
+    """The `TickClock` time at which this snapshot was read. If 0, ticks follow the latest block's timestamp."""
     execution_start: ChainTime | None = None
-    """The start of the execution, if the chain has yet to start the phase: the view is then simulated."""
+    """The execution's start time. Set only for speculative execution, where `view` is a simulated state."""
     builds_on: tuple[tuple[PhaseIndex, PhaseView], ...] = ()
-    """The phases that were completed in that simulation, or on the chain before it."""
+    """The completed phases that a speculative phase builds on, whether completed in the simulation or on-chain."""
     speculation_since: ChainTime | None = None
     """The earliest time at which this started attempt may have been signed speculatively. Read only for an operator
     that has committed to the judge."""
 
     @property
     def is_ahead(self) -> bool:
-        """Has the chain yet to start the phase?"""
+        """True if the phase has not started on-chain yet and is being executed speculatively."""
         return self.execution_start is not None
 
     @property
     def schedule(self) -> TickSchedule:
-        """The ticks of a CONTINUOUS phase. Raises ValueError for another type's metadata."""
+        """The tick schedule of a CONTINUOUS phase. Raises ValueError for the metadata of other phase types."""
         return tick_schedule_of(self.phase.metadata, self.view.started_at, self.view.deadline)
 
     @property
     def tick_time(self) -> float:
-        """The time by which ticks are due."""
+        """The current time for tick scheduling: the later of the tick clock and the block timestamp."""
         return max(self.clock, self.view.as_of)
 
     def seconds_until(self, tick: Tick) -> float:
@@ -139,7 +144,7 @@ class Evidence:
 
 @dataclass(frozen=True, slots=True)
 class ReportEvidence:
-    """A report for another chain, as the contract `Reports` returned it for a result that is final enough."""
+    """A cross-chain report as read from the `Reports` contract, for a result that has the required confirmations."""
 
     table: AnyTable
     signable: Mapping[bytes, bytes]
@@ -150,43 +155,54 @@ class ReportEvidence:
 
 
 def unless(holds: bool, reason: Reason, detail: str = "") -> Objection | None:
-    """A rule of one line. On the way of every request a detail that has to be put together costs more than the rule:
-    there it stands behind an `if`."""
+    """Return a rejection with the given reason and detail if `holds` is false.
+
+    The detail is built even when the rule passes. On the per-request path, use an `if` statement for details that need
+    formatting.
+    """
     return None if holds else Objection(reason, detail)
 
 
 def check_address(slot: ObservationSlot | Slot, me: Identity) -> Objection | None:
-    """Is it for this chain and this contract? Needs no look at the chain."""
+    """Check that the slot belongs to this agent's chain and contract. Needs no chain read."""
     if slot.chain_id != me.chain_id:
-        return Objection(Reason.WRONG_CHAIN, f"It says {slot.chain_id}, this is {me.chain_id}.")
+        return Objection(
+            Reason.WRONG_CHAIN,
+            f"The message is for chain {slot.chain_id}, but this agent serves chain {me.chain_id}.",
+        )
     contracts = {ContractKind.TASK: me.mailbox, ContractKind.REPORT: me.reports}
     ours = contracts.get(slot.kind, me.state_machine)
     if slot.state_machine != ours:
-        return Objection(Reason.WRONG_CONTRACT, f"It says {slot.state_machine}.")
+        return Objection(Reason.WRONG_CONTRACT, f"The message is for contract {slot.state_machine}.")
     return None
 
 
 def check_phase(message: AggregatorMessage, view: PhaseView) -> Objection | None:
-    """Is what it asks for open on-chain, and pinned as it says?"""
+    """Check that the phase attempt is open on-chain, with the operator set and inputs that the message claims."""
     attempt = message.slot.attempt
     if view.status is PhaseStatus.PENDING or attempt > view.attempt:
-        detail = f"Attempt {attempt} has not begun by block {view.block}."
+        detail = f"Attempt {attempt} has not started as of block {view.block}."
         return Objection(Reason.UNKNOWN_EXECUTION, detail)
     if message.operator_set != view.operator_set:
-        detail = f"The chain has {view.operator_set}."
+        detail = f"The phase's on-chain operator set is {view.operator_set}."
         return Objection(Reason.WRONG_OPERATOR_SET, detail)
     if view.execution_status is not ExecutionStatus.RUNNING or view.status is not PhaseStatus.ACTIVE:
-        detail = f"The phase is {view.status.name}, its execution {view.execution_status.name}."
+        detail = f"The phase is {view.status.name} and its execution is {view.execution_status.name}."
         return Objection(Reason.PHASE_NOT_OPEN, detail)
     if view.as_of > view.deadline:
-        return Objection(Reason.DEADLINE_PASSED, f"It was {view.deadline}; the chain says {view.as_of}.")
+        return Objection(
+            Reason.DEADLINE_PASSED, f"The deadline was {view.deadline}; the chain time is {view.as_of}."
+        )
     if attempt != view.attempt:
-        return Objection(Reason.WRONG_ATTEMPT, f"Attempt {attempt}; the chain is at {view.attempt}.")
+        return Objection(
+            Reason.WRONG_ATTEMPT,
+            f"The message is for attempt {attempt}; the chain is at attempt {view.attempt}.",
+        )
     return unless(message.inputs_hash == view.inputs_hash, Reason.INPUTS_MISMATCH)
 
 
 def check_request(request: PhaseRequest, evidence: Evidence, me: Identity) -> Objection | None:
-    """Everything that must hold before the handler runs."""
+    """Apply all rules that a request must pass before the handler runs."""
     view = evidence.view
     return (
         check_phase(request, view)
@@ -195,7 +211,7 @@ def check_request(request: PhaseRequest, evidence: Evidence, me: Identity) -> Ob
         or unless(
             not evidence.is_ahead or speculative_round(request) in HANDLER_ROUNDS_AHEAD,
             Reason.WRONG_ROUND,
-            "A handler's result has no such speculative round.",
+            "The requested round is not a valid speculative round for a handler result.",
         )
         or unless(request.reference_timestamp == view.reference_timestamp, Reason.WRONG_REFERENCE_TIMESTAMP)
         or unless(
@@ -225,46 +241,57 @@ def check_depth(slot: ObservationSlot | Slot, evidence: Evidence, me: Identity) 
         return None
     if view.block >= view.started_block + me.confirmations:
         return None
-    detail = f"It started in block {view.started_block}; {me.confirmations} must stand on it, this is {view.block}."
+    detail = (
+        f"The attempt started in block {view.started_block} and needs {me.confirmations} confirmations; the "
+        f"head is {view.block}."
+    )
     return Objection(Reason.PHASE_NOT_OPEN, detail)
 
 
 def check_ahead(
     evidence: Evidence, results: Iterable[tuple[PhaseIndex, bytes | None]] = ()
 ) -> Objection | None:
-    """May it be worked before the chain has started it?"""
+    """Reject speculative execution of a phase that is not eligible for it."""
     if not evidence.is_ahead or can_go_ahead(evidence.phase, results):
         return None
-    return Objection(Reason.NOT_AHEAD, "More than the results before it decides what is signed.")
+    return Objection(
+        Reason.NOT_AHEAD, "The phase's result depends on more than the results of earlier phases."
+    )
 
 
 def check_tick(tick: Tick, evidence: Evidence) -> Objection | None:
-    """Is this the time for that tick? Tick 0 is the whole phase, and always."""
+    """Check that the tick is due and its window has not closed. Tick 0 denotes the whole phase and always passes."""
     if tick == 0:
         return None
     if not PLANS[evidence.view.phase_type].ticks:
-        return Objection(Reason.WRONG_TICK, f"Tick {tick} of a {evidence.view.phase_type.name} phase.")
+        return Objection(
+            Reason.WRONG_TICK,
+            f"Tick {tick} was requested, but {evidence.view.phase_type.name} phases have no ticks.",
+        )
     schedule, now = evidence.schedule, evidence.tick_time
     if tick > schedule.ticks or now + TOLERANCE_S < schedule.due(tick):
-        return Objection(Reason.TICK_NOT_DUE, f"Tick {tick}; it is {int(now)}.")
-    # A block has to say so, and not this node's clock: operators of earlier releases sign no tick before its block has
-    # come, and without the others they may be no quorum.
+        return Objection(Reason.TICK_NOT_DUE, f"Tick {tick} is not due at time {int(now)}.")
+    # Close the window by block time, not by the local clock. Agents of earlier releases sign a tick only once a block
+    # shows that it is due, and they may be unable to reach a quorum without the other operators.
     return unless(
         evidence.view.as_of < schedule.closes(tick) + TOLERANCE_S,
         Reason.TICK_MISSED,
-        f"Tick {tick} was over at {schedule.closes(tick)}.",
+        f"The window of tick {tick} closed at {schedule.closes(tick)}.",
     )
 
 
 def check_membership(table: AnyTable, me: Identity) -> Objection | None:
-    """Does this operator's signature count at the pinned reference timestamp?"""
+    """Check that the operator is in the operator table, and is registered with the key that it signs with."""
     if table.index_of(me.operator) is None:
         where = f"in set {table.operator_set} at {table.reference_timestamp}"
-        return Objection(Reason.NOT_A_MEMBER, f"{me.operator} {where}.")
+        return Objection(
+            Reason.NOT_A_MEMBER,
+            f"is not in operator set {table.operator_set} at reference timestamp {table.reference_timestamp}",
+        )
     registered = key_in(table, me.operator)
     if me.public_keys.get((table.operator_set, table.curve), registered) == registered:
         return None
-    detail = f"Set {table.operator_set} has 0x{registered.hex()} for {me.operator}."
+    detail = f"Operator set {table.operator_set} has key 0x{registered.hex()} registered for {me.operator}."
     return Objection(Reason.KEY_UNREGISTERED, detail)
 
 
@@ -287,7 +314,7 @@ def check_report(request: ReportRequest, evidence: ReportEvidence, me: Identity)
 
 
 def check_proposal(proposal: Proposal, evidence: Evidence, me: Identity) -> Objection | None:
-    """Everything that must hold before its observations are reduced."""
+    """Apply all rules that a proposal must pass before its observations are reduced."""
     view, slot = evidence.view, proposal.slot
     return (
         check_phase(proposal, view)
@@ -297,7 +324,7 @@ def check_proposal(proposal: Proposal, evidence: Evidence, me: Identity) -> Obje
         or unless(
             PLANS[view.phase_type].observes and PLANS[view.phase_type].ticks == (slot.tick != 0),
             Reason.WRONG_ROUND,
-            "This phase takes none.",
+            "This phase or tick does not accept proposals.",
         )
         or check_tick(slot.tick, evidence)
         or check_round(slot, evidence)
@@ -308,10 +335,10 @@ def check_proposal(proposal: Proposal, evidence: Evidence, me: Identity) -> Obje
 
 
 def check_round(slot: Slot, evidence: Evidence) -> Objection | None:
-    """Is it not for a round that is still to come, by whichever clock of this node says more?"""
+    """Reject a round that is too far in the future, measured by chain time or local time, whichever is further along."""
     view = evidence.view
     if evidence.is_ahead:
-        # Each aggregator has one.
+        # Each aggregator has exactly one speculative round.
         is_ahead = 0 <= slot.round - FIRST_ROUND_AHEAD < len(view.aggregators)
         return unless(is_ahead, Reason.WRONG_ROUND, "The chain has not started the phase.")
     elapsed_s: float
@@ -324,12 +351,12 @@ def check_round(slot: Slot, evidence: Evidence) -> Objection | None:
     return unless(
         slot.round <= current + ROUND_LOOK_AHEAD,
         Reason.WRONG_ROUND,
-        f"It is for {round_name(slot.round)}; this is round {current}.",
+        f"The proposal is for {round_name(slot.round)}; the current round is {current}.",
     )
 
 
 def check_proposer(proposal: Proposal | SeriesProposal, view: PhaseView) -> Objection | None:
-    """Is it signed by the one aggregator that may propose in its round?"""
+    """Check that the proposal is signed by the round's leader, the only aggregator that may propose in that round."""
     if not view.aggregators:
         return Objection(Reason.WRONG_PROPOSER, "The contract lists no aggregator.")
     slot = proposal.slot
@@ -337,7 +364,7 @@ def check_proposer(proposal: Proposal | SeriesProposal, view: PhaseView) -> Obje
     return unless(
         recover_signer(digest_of(proposal), proposal.signature) == expected == proposal.aggregator,
         Reason.WRONG_PROPOSER,
-        f"{expected} proposes in {round_name(slot.round)}.",
+        f"The proposer of {round_name(slot.round)} is {expected}.",
     )
 
 
@@ -367,7 +394,7 @@ def _check_observation(
 
 
 def _observed_in(slot: Slot) -> ObservationSlot:
-    """The slot of the observations behind a proposal."""
+    """Return the slot in which a proposal's observations must have been signed."""
     observed = slot.observation_slot
     return observed.at_tick(OBSERVED_AHEAD) if slot.round >= FIRST_ROUND_AHEAD else observed
 
@@ -378,5 +405,5 @@ def _check_observation_quorum(proposal: Proposal, evidence: Evidence) -> Objecti
     return unless(
         quorum_reached(observed, table.total_weights, evidence.view.consensus_threshold),
         Reason.NOT_ENOUGH_OBSERVATIONS,
-        f"They hold {observed} of {table.total_weights}.",
+        f"The observations represent stake {observed} of {table.total_weights}.",
     )

@@ -1,8 +1,8 @@
-"""Whether a CONDITIONAL phase's condition holds, as this operator sees it: the gate before its handler.
+"""Evaluates a CONDITIONAL phase's trigger condition, which must hold before the handler runs.
 
-The condition's data comes from the workflow's own `watch`, where it has one, else from the result of the first
-dependency; a CHAIN_EVENT is looked for in the blocks since the attempt started, and a delivery since the phase began
-whose result it is. What holds is then decided by the very rules that the contract has.
+The compared value comes from the workflow's `watch` function if there is one, and otherwise from the first dependency's
+result. A CHAIN_EVENT is searched for in the blocks since the attempt started, and a delivery in the blocks since the
+start of the phase whose result is delivered. The condition is then evaluated by the same rules as in the contract.
 """
 
 from dataclasses import dataclass, replace
@@ -40,28 +40,28 @@ from messages.types import PhaseRequest
 
 @dataclass(frozen=True, slots=True)
 class Met:
-    """The condition holds."""
+    """The result of evaluating a trigger condition that holds."""
 
     awaited: SeenEvent | None = None
-    """The event for which it does, the same for every operator; None if it holds without one."""
+    """The event that satisfied the condition, identical for all operators. None if no event was needed."""
     held_since: ReadBlock | None = None
-    """The block as of which the handler reads the chain; None: that of the attempt's start."""
+    """The block at which the handler reads the chain. None means the block in which the attempt started."""
 
 
 @dataclass(frozen=True, slots=True)
 class _Look:
-    """What an operator sees when it looks at a condition."""
+    """A condition together with the data that this operator collected to evaluate it."""
 
     condition: Condition
     facts: Facts
     approvals: dict[bytes, Address]
     """The valid approvals among what `watch` returned, with their signers."""
     value: bytes | None
-    """What is compared, if it is one value."""
+    """The value that the condition compares, if there is exactly one."""
     found: Found
 
     def holds(self) -> bool:
-        """Whether that is enough. Raises TriggerDataError."""
+        """Return True if the collected data satisfies the condition. Raises TriggerDataError."""
         logs = {event: encode_log(log.emitter, log.topics, log.data) for event, log in self.found.items()}
         data = watched_data(self.condition, self.value, tuple(self.approvals), logs.get, self.approvals.get)
         return holds(self.condition, self.facts, data, lambda _, approval: self.approvals.get(approval))
@@ -70,7 +70,7 @@ class _Look:
 async def judge(
     code: CodeRun, chain: Chain, handlers: Handlers, me: Identity, searched: Searched
 ) -> Met | Objection:
-    """Does the phase's condition hold, or why not? Raises HandlerError and ChainError."""
+    """Evaluate the phase's trigger condition, and return a rejection unless it holds. Raises HandlerError, ChainError."""
     view, phase = code.evidence.view, code.evidence.phase
     start = attempt_start(chain, view, me.confirmations)
     from_start = replace(code, point=start)
@@ -84,7 +84,7 @@ async def judge(
     if me.deliveries is None and any(one.chain_id is None for one in awaited_deliveries(condition)):
         return Objection(Reason.DELIVERIES_UNKNOWN, f"{describe(condition)}.")
     watched = await handlers.watch(replace(code, point=newest(chain, view)))
-    # What is signed is signed, also if a reorg takes the event back.
+    # Search only confirmed blocks: a signature cannot be revoked if a reorg removes the event.
     confirmed = BlockNumber(view.block - me.confirmations)
     events = EventSearch(from_start, chain, handlers, me.deliveries, searched)
     found, value = await events.find(condition, confirmed), _watched_value(code.request, watched)
@@ -93,7 +93,7 @@ async def judge(
     approvals = await verified_approvals(watched or (), facts.approval_digest, approvers(condition), check)
     look = _Look(condition, facts, approvals, value, found)
     words = describe(condition)
-    waits = f"It waits until {words[:1].lower()}{words[1:]}"
+    waits = f"The phase waits until {words[:1].lower()}{words[1:]}"
     try:
         if look.holds():
             met = await _met(look, code.evidence, chain, confirmed)
@@ -106,14 +106,17 @@ async def judge(
 
 
 def _seen_number(condition: Condition, value: bytes | None) -> str:
-    """At the very edge of a condition its author wonders what was compared."""
+    """Describe the compared value, to help the workflow author debug a condition that narrowly fails."""
     if value is None or len(value) != WORD_BYTES or not compares_value(condition):
         return ""
-    return f"It saw {int.from_bytes(value, 'big', signed=True)}."
+    return f"The observed value is {int.from_bytes(value, 'big', signed=True)}."
 
 
 async def met_then(code: CodeRun, chain: Chain, handlers: Handlers, me: Identity) -> Met:
-    """What operators found by this view, when it held: a replay cannot watch again. Raises HandlerError, ChainError."""
+    """Reconstruct the event and read block of a condition that held in the past. Raises HandlerError, ChainError.
+
+    Replays use this function because they cannot run `watch` again.
+    """
     view, phase = code.evidence.view, code.evidence.phase
     from_start = replace(code, point=attempt_start(chain, view, 0))
     condition = decode(phase.trigger_condition, phase.dependencies)
@@ -132,11 +135,11 @@ def _first(found: Found) -> ChainLog | None:
 
 
 async def _met(look: _Look, evidence: Evidence, chain: Chain, confirmed: BlockNumber) -> Met | Objection:
-    """The event for which it holds. Operators look at different moments, and all must name the same.
+    """Select the event that satisfied the condition. All operators must select the same event, whenever they poll.
 
-    So it is the first in the chain's order that the condition waits for, since the attempt began: later ones change
-    nothing. Where something else may let the condition hold, as in any_of(event, time), the event counts only if that
-    was not so in the block before: operators who looked then have seen no event.
+    The selected event is the earliest awaited event since the attempt started. If the condition can also hold without
+    an event, as in any_of(event, time), the event counts only if the condition did not already hold in the preceding
+    block. Operators that polled at that block saw no event.
     """
     awaited = chain_events(look.condition)
     if not awaited:
@@ -145,14 +148,14 @@ async def _met(look: _Look, evidence: Evidence, chain: Chain, confirmed: BlockNu
     others = {event: log for event, log in look.found.items() if event not in awaited}
     if first is not None and not replace(look, found=others).holds():
         return Met(seen(first))
-    # Up to here all events are known.
+    # `last` is the latest block that is known to precede every awaited event.
     last, facts = confirmed if first is None else BlockNumber(first.block - 1), look.facts
     if first is not None and last < evidence.view.started_block:
         return Met(seen(first))
     if last < evidence.view.block:
         block = await chain.block(last)
         if block is None:
-            raise ChainError(Reason.ENDPOINT_LAGS, f"It does not have block {last} yet.")
+            raise ChainError(Reason.ENDPOINT_LAGS, f"The RPC endpoint does not have block {last} yet.")
         facts = replace(facts, timestamp=block.timestamp, block_number=last)
     before = {event: log for event, log in others.items() if log.block <= last}
     if replace(look, found=before, facts=facts).holds():
@@ -160,7 +163,8 @@ async def _met(look: _Look, evidence: Evidence, chain: Chain, confirmed: BlockNu
     if first is not None:
         return Met(seen(first))
     return Objection(
-        Reason.CONDITION_UNMET, f"It holds, and an event in a block after {last} may come before that."
+        Reason.CONDITION_UNMET,
+        f"The condition holds, but an awaited event may still be confirmed in a block after {last}.",
     )
 
 
@@ -174,7 +178,7 @@ async def _contract_accepts(
     """
     block = await chain.block(BlockNumber(max(confirmed, 0)))
     if block is None:
-        raise ChainError(Reason.ENDPOINT_LAGS, f"It does not have block {confirmed} yet.")
+        raise ChainError(Reason.ENDPOINT_LAGS, f"The RPC endpoint does not have block {confirmed} yet.")
     return await chain.accepts_approval(digest, account, signature, block)
 
 

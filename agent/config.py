@@ -1,4 +1,4 @@
-"""The settings of an agent, and of a signer in a process of its own: one YAML file each per operator."""
+"""Settings of an agent and of a standalone signer process. Each is read from one YAML file per operator."""
 
 from pydantic import Field, field_validator, model_validator
 
@@ -18,11 +18,12 @@ class BlsKeyConfig(StrictModel):
     """A BN254 key: a keystore and its password, or a key in a Cerberus server."""
 
     keystore: FilePath | None = None
-    """The keystore: EIP-2335 or an older form."""
+    """Path of the keystore file, in EIP-2335 or a legacy format."""
     password_file: FilePath | None = None
-    """The keystore's password. Without a file or variable it is empty."""
+    """File that contains the keystore password. If neither a file nor a variable is set, the password is empty."""
     password_env: str | None = None
-    """An environment variable with the password, instead of a file. No child process inherits it."""
+    """Environment variable that contains the password, as an alternative to a file. Child processes do not inherit it.
+    """
     cerberus: CerberusConfig | None = None
 
     @model_validator(mode="after")
@@ -38,15 +39,16 @@ class BlsKeyConfig(StrictModel):
 
 
 class OperatorSetConfig(StrictModel):
-    """An operator set of this operator, of any AVS that uses the state machine."""
+    """An operator set that the operator belongs to. It can be in any AVS that uses the state machine."""
 
     avs: WrittenAddress
     """The AVS's address."""
     number: int = Field(ge=0, lt=2**32)
-    """The set's number in that AVS."""
+    """The operator set's ID within the AVS."""
     bls_key: BlsKeyConfig | None = None
-    """The operator's BN254 key in this set. Default: the `bls_key` for all sets. A key can be registered in one set
-    only."""
+    """The operator's BN254 key for this operator set. Defaults to the top-level `bls_key`. A key can be registered in
+    only one operator set.
+    """
     ecdsa_key: KeyConfig | None = None
     """The operator's secp256k1 key in this set, if the set uses ECDSA."""
 
@@ -56,54 +58,62 @@ class AgentConfig(StrictModel):
 
     chain: ChainConfig
     chains: tuple[WatchedChainConfig, ...] = ()
-    """Other chains, for phases that wait until a result has taken effect there."""
+    """Destination chains to watch, for phases that wait until a result has been delivered there."""
     bus: BusConfig
     operator_key: KeyConfig | None = None
-    """The key of the operator's address. It signs observations."""
+    """The private key of the operator's address, used to sign observations."""
     bls_key: BlsKeyConfig | None = None
-    """The BN254 key for all operator sets without one of their own."""
+    """The default BN254 key, used for operator sets that have no `bls_key` of their own."""
     journal: FilePath | None = None
-    """The file that records what this operator has signed; `<journal>.mark` is beside it. It protects the operator's
-    stake: never delete it, never restore it from a backup, never share it."""
+    """Path of the journal, the slashing-protection database that records what this operator has signed. Its high-water
+    mark is stored in `<journal>.mark`. Never delete the journal, restore it from a backup or share it: doing so puts
+    the operator's stake at risk.
+    """
     key_locks: FilePath | None = None
-    """Folder for the locks by which processes on one host notice that they use the same key. Default: the system's
-    folder for temporary files. Containers and services with a /tmp of their own need a shared folder here."""
+    """Directory for the lock files that stop two processes on one host from using the same key. Defaults to the
+    system's temporary directory. Containers and services with a private /tmp need a shared directory here.
+    """
     signer: RemoteSignerConfig | None = None
-    """A process of `hourglass signer serve`, which holds the keys and the journal instead of the agent."""
+    """A remote signer (`hourglass signer serve`) that holds the keys and the journal instead of the agent."""
     journal_trusted_s: int = Field(default=60, ge=0)
-    """A journal that was unused for longer, by the chain's clock, may be an outdated copy. The agent then signs nothing
-    for attempts that began before it came back, except what the journal already has."""
+    """Maximum downtime, in chain time, after which the journal is still trusted. After a longer gap the journal may be
+    an outdated copy, so the agent signs nothing new for attempts that started before the restart.
+    """
     committed_to_judge: bool = False
-    """Set this before `hourglass evidence commit`, and keep it for as long as the operator exists. The agent then
-    rejects a `signer` of an earlier release. With a new or outdated journal, it also skips round 0 of phases that it
-    may have signed speculatively. Agents of earlier releases do not start with this setting."""
+    """Set this before running `hourglass evidence commit`, and never unset it for this operator. The agent then rejects
+    a `signer` of an earlier release. With a new or outdated journal, the agent also skips round 0 of phases that it may
+    have signed speculatively. Agents of earlier releases do not start with this setting.
+    """
     operator_sets: tuple[OperatorSetConfig, ...] = Field(min_length=1)
     workflows: tuple[str, ...] = ()
-    """Python workflows: `module:name` or `path/to/file.py:name`. Required without a `performer`."""
+    """Python workflows to load, as `module:name` or `path/to/file.py:name`. Required unless `performer` is set."""
     reload: bool = False
-    """Whether the agent loads changed files of `workflows` without a restart, as under `hourglass dev`. In production
-    restart all operators' agents at once: until most have the new code, those that have it are outvoted."""
+    """Reload changed `workflows` files without a restart, as `hourglass dev` does. In production, restart all
+    operators' agents together instead: agents with the new code are outvoted until most operators run it.
+    """
     performer: PerformerConfig | None = None
-    """The AVS's gRPC performer. It works all plain tasks, and phases that none of the `workflows` defines."""
+    """The AVS's gRPC performer. It executes all TaskMailbox tasks, and any phase that is not defined in `workflows`."""
     environment: dict[str, str] = Field(default={})
-    """Variables for the handlers' process, besides PATH, HOME, LANG, LC_ALL, TZ, SSL_CERT_FILE, SSL_CERT_DIR,
-    PYTHONPATH and VIRTUAL_ENV. Never put the agent's secrets here. The handlers' own secrets are redacted in all
-    output, unless a variable named `PUBLIC_…` has the same value."""
+    """Environment variables for the handler process, in addition to PATH, HOME, LANG, LC_ALL, TZ, SSL_CERT_FILE,
+    SSL_CERT_DIR, PYTHONPATH and VIRTUAL_ENV. Never put the agent's secrets here. The handlers' own secrets are redacted
+    in all output, unless a variable named `PUBLIC_…` has the same value.
+    """
     handler_timeout_s: float = Field(default=600.0, gt=0)
-    """The longest that a handler may run. A phase's deadline may end it sooner."""
+    """Maximum run time of a handler. The phase's deadline can end the handler sooner."""
     api: ApiConfig | None = None
-    """The address of the read-only status API. Without it, the agent opens no port."""
+    """Listen address of the read-only status API. If unset, the agent opens no port."""
     alerts: AlertsConfig | None = None
     """A webhook that receives this node's alerts."""
     tracing: TracingConfig | None = None
-    """A collector that receives traces."""
+    """An OpenTelemetry collector that receives traces."""
     stop_grace_s: float = Field(default=7.0, ge=0)
-    """How long a stopping agent may take to finish its work. Docker kills a container after 10 s, Kubernetes after 30
-    s."""
+    """Time allowed for in-flight work to finish during shutdown. By default, Docker kills a container after 10 s and
+    Kubernetes after 30 s.
+    """
 
     @property
     def handler_environment(self) -> dict[str, str]:
-        """The same, and on which chain the contracts are that `contract_address` names."""
+        """The handlers' environment: `environment`, plus the chain ID that `contract_address` uses to find contracts."""
         return {CHAIN: str(self.chain.chain_id)} | self.environment
 
     @field_validator("workflows")
@@ -136,29 +146,39 @@ class AgentConfig(StrictModel):
 
 
 class SignerConfig(StrictModel):
-    """Everything that `hourglass signer serve` needs to know. It signs for one operator, and about one state machine,
-    one mailbox and one `Reports` of one chain: of a task's slot nothing but its hash is in the digest."""
+    """The settings of `hourglass signer serve`.
+
+    A signer serves one operator on one chain, with one state machine, at most one `TaskMailbox` and at most one
+    `Reports` contract. The restriction matters because a task's digest includes only the task hash, not the rest of its
+    slot.
+    """
 
     listen: SignerListenConfig
     chain_id: int = Field(gt=0, lt=2**64)
-    """The only chain whose digests it signs."""
+    """ID of the only chain that the signer signs for."""
     state_machine: WrittenAddress
-    """Address of the `WorkflowStateMachine` whose phases it signs."""
+    """Address of the `WorkflowStateMachine` contract whose phases the signer signs."""
     task_mailbox: WrittenAddress | None = None
-    """Address of the `TaskMailbox` whose plain tasks it signs."""
+    """Address of the `TaskMailbox` contract whose tasks the signer signs."""
     reports: WrittenAddress | None = None
-    """Address of the `Reports` whose reports to other chains it signs."""
+    """Address of the `Reports` contract whose cross-chain reports the signer signs."""
     operator_key: KeyConfig
-    """The key of the operator's address. It signs observations."""
+    """The private key of the operator's address, used to sign observations."""
     bls_key: BlsKeyConfig | None = None
-    """The BN254 key for all operator sets without one of their own."""
+    """The default BN254 key, used for operator sets that have no `bls_key` of their own."""
     journal: FilePath
-    """The file that records what this operator has signed; `<journal>.mark` is beside it. It protects the operator's
-    stake: never delete it, never restore it from a backup, never share it."""
+    """Path of the journal, the slashing-protection database that records what this operator has signed. Its high-water
+    mark is stored in `<journal>.mark`. Never delete the journal, restore it from a backup or share it: doing so puts
+    the operator's stake at risk.
+    """
     key_locks: FilePath | None = None
-    """The same as in an agent's settings."""
+    """Directory for the lock files that stop two processes on one host from using the same key. Defaults to the
+    system's temporary directory.
+    """
     journal_trusted_s: int = Field(default=60, ge=0)
-    """The same as in an agent's settings."""
+    """Maximum downtime, in chain time, after which the journal is still trusted. After a longer gap the signer signs
+    nothing new for attempts that started before the restart.
+    """
     operator_sets: tuple[OperatorSetConfig, ...] = Field(min_length=1)
 
     @model_validator(mode="after")
@@ -170,7 +190,7 @@ class SignerConfig(StrictModel):
     def _keeps_kinds_apart(self) -> "SignerConfig":
         named = [one for one in (self.state_machine, self.task_mailbox, self.reports) if one is not None]
         if len(set(named)) < len(named):
-            raise ValueError("state_machine, task_mailbox and reports are different contracts")
+            raise ValueError("state_machine, task_mailbox and reports must be different contracts")
         return self
 
 

@@ -1,26 +1,28 @@
-"""What an operator does about one phase attempt: read its journal, verify the message, run the code, sign, answer.
+"""An operator's logic for one phase attempt: read the journal, verify the message, run the code, sign and respond.
 
-An aggregator sends one of four messages. Each passes the verification pipeline (`agent/verification/pipeline.py`)
+An aggregator sends four kinds of message. Each passes the verification pipeline (`agent/verification/pipeline.py`)
 before the duty stores anything from it or acts on it:
 
-    PhaseRequest     journal ─▶ pipeline ─▶ condition ─▶ handler ─▶ signature ─▶ answer
+    PhaseRequest     journal ─▶ pipeline ─▶ condition ─▶ handler ─▶ signature ─▶ response
                      Speculative if it carries the certificates that will start the phase.
-    Proposal         pipeline ─▶ reducer ─▶ signature ─▶ answer
-    SeriesProposal   pipeline ─▶ signature ─▶ answer
-    TickCertificate  pipeline ─▶ kept: no series may leave the tick out
+    Proposal         pipeline ─▶ reducer ─▶ signature ─▶ response
+    SeriesProposal   pipeline ─▶ signature ─▶ response
+    TickCertificate  pipeline ─▶ stored, so that a series that omits the tick is rejected
 
-Phase types differ in few places:
+The phase types differ as follows:
 
-    IMMEDIATE      what the handler returns is the result. A plain task is worked in the same way.
-    CONDITIONAL    the same, once the phase's condition holds
-    COORDINATION   what the handler returns is an observation. Results are signed when they are proposed.
-    CONTINUOUS     each tick has a duty of its own, and is worked like a COORDINATION phase. The whole phase's duty, of
-                   tick 0, signs the series of certified ticks when it is proposed.
+    IMMEDIATE      The handler returns the result. TaskMailbox tasks are executed the same way.
+    CONDITIONAL    Like IMMEDIATE, once the phase's trigger condition holds.
+    COORDINATION   The handler returns an observation. The result is signed when an aggregator proposes it.
+    CONTINUOUS     Each tick has its own duty and runs like a COORDINATION phase. The duty for tick 0 covers
+                   the whole phase, and signs the series of certified ticks when it is proposed.
 
-A duty knows no clock, socket, file, key or chance: whatever is slow or may fail is a method of `OperatorIO`. An
-aggregator that lacks an answer asks again, and the duty then does what is still missing. So a lost message, a crashed
-handler or a restart costs time and nothing else. A duty may be dropped at any moment and made anew: the journal
-remembers what was signed.
+Liveness: a duty does all I/O through `OperatorIO` and uses no clock, key or randomness. Aggregators resend a request
+until they get a response, and the duty then performs only the steps that are still missing. A lost message, a crashed
+handler or a restart therefore only causes a delay.
+
+Safety: protection against equivocation (double-signing) does not depend on a duty's memory. The signer checks every
+result against the journal, its slashing-protection database, so a duty can be discarded and recreated at any time.
 """
 
 from collections.abc import Callable, Iterable, Mapping
@@ -73,41 +75,44 @@ from messages.types import (
 )
 
 NOT_WORTH_SAYING = frozenset({Reason.WRONG_CHAIN, Reason.WRONG_CONTRACT})
-"""No aggregator waits for a refusal of these: the phase never was ours."""
+"""Reasons for which no refusal is published: the message was not addressed to this agent, so no aggregator is waiting.
+"""
 TOO_LATE = frozenset({Reason.PHASE_NOT_OPEN, Reason.DEADLINE_PASSED})
-"""Nobody waits for these either. Of the whole phase they are said once all the same: whoever was away is then known to
-be back, and counts as late, not as silent."""
+"""Reasons that mean the phase is already over. The refusal is published once per attempt, and never for ticks, so that
+an operator returning from downtime is recorded as late rather than unresponsive.
+"""
 MAX_WAITING = 64
-"""Aggregators that are told, when they ask again, that this operator is still at work: more than there ever are."""
+"""Maximum number of aggregators per duty that get a STILL_WORKING refusal when they resend. Real networks have fewer.
+"""
 MAX_ROUNDS_ANSWERED = 8
-"""A repeated request is answered with the attestations of this many latest rounds: older ones are lost causes."""
+"""Number of most recent rounds whose attestations are resent for a repeated request. Older rounds are abandoned."""
 
 Answer = Observation | Attestation | Refusal
 Outcome = Answer | Objection | None
-"""What comes of a message; None: nothing that anybody waits for."""
+"""The result of handling a message. None means that there is nothing to publish."""
 
 
 class OperatorIO(PipelineIO, Protocol):
-    """The steps that take time or may fail. They raise for nothing that comes from outside: an `Objection` says why."""
+    """The I/O that a duty needs. External failures are returned as a `Rejection`, never raised."""
 
     async def recall(self, slot: ObservationSlot) -> SignedBefore | Objection:
-        """What the journal has of this slot and its rounds."""
+        """Return the observation and attestations that the journal holds for this slot, across all rounds."""
         ...
 
     async def judge(self, request: PhaseRequest, evidence: Evidence) -> Met | Objection:
-        """Whether the phase's condition holds."""
+        """Evaluate the phase's trigger condition."""
         ...
 
     def look_again_later(self, request: PhaseRequest, evidence: Evidence) -> bool:
-        """Whether the phase's author says how often to look at its condition: `Duty.look_again` is then called."""
+        """Schedule `Duty.poll_condition` if the workflow sets a polling interval. Return True if it was scheduled."""
         ...
 
     async def work(self, request: PhaseRequest, evidence: Evidence, met: Met) -> bytes | Objection:
-        """What the phase's handler returns, encoded."""
+        """Run the phase's handler and return its encoded value."""
         ...
 
     async def reduce(self, proposal: Proposal, evidence: Evidence) -> bytes | Objection:
-        """What the phase's reducer makes of the proposed observations, encoded."""
+        """Run the phase's reducer on the proposed observations and return the encoded result."""
         ...
 
     def begin_tick_later(self, request: PhaseRequest, after_s: float) -> None:
@@ -119,19 +124,19 @@ class OperatorIO(PipelineIO, Protocol):
         ...
 
     def built_on(self, slot: ObservationSlot) -> PhaseView | None:
-        """Return this phase as it was completed in the simulation for a speculative phase."""
+        """Return the completed state of this phase that a speculative phase was built on, if any."""
         ...
 
     def count_on(self, series: ObservationSlot, count: int) -> None:
-        """Keep in mind how many values a stream has had: its next observation says so."""
+        """Record how many values a stream has certified. The stream's next observation includes this count."""
         ...
 
     async def publish(self, answer: Answer) -> None:
-        """Send it to the aggregators."""
+        """Publish a response to the aggregators."""
         ...
 
     def report(self, slot: ObservationSlot, objection: Objection) -> None:
-        """Tell the operator, in log and metrics, why something was not done."""
+        """Record a rejection in the operator's log and metrics."""
         ...
 
 
@@ -145,7 +150,7 @@ class HandlerResult(NamedTuple):
 
 @dataclass(slots=True)
 class Duty:
-    """One phase attempt, seen by one operator. Its messages may be answered at the same time."""
+    """One operator's state for one phase attempt or tick. Several messages may be handled concurrently."""
 
     me: Identity
     io: OperatorIO
@@ -155,37 +160,44 @@ class Duty:
     _is_recalling: bool = False
     _is_recalled: bool = False
     _looking_at: list[AggregatorMessage] = field(default_factory=list)
-    """Messages for which the chain is being read. Who is slow is asked again, and must not get slower by it."""
+    """Messages whose verification is in progress. Duplicates are dropped, so resends do not add load to a slow agent.
+    """
     _is_working: bool = False
     _asked_by: tuple[Address, ...] = ()
     _unmet: Objection | None = None
-    """Why the condition does not hold, until it is looked at again by itself. Whoever asks meanwhile is told this."""
+    """The cached rejection for an unmet condition. Requests receive it until the next scheduled poll."""
     _came_late: bool = False
     _worked: HandlerResult | None = None
-    """What the handler gave, until it is signed: a disk that is full has no handler run again every few seconds."""
+    """The handler's result, cached until it is signed, so that a signing failure such as a full disk does not rerun the
+    handler on every request.
+    """
     _observation: Observation | None = None
     _observed_ahead: Observation | None = None
-    """What it saw before the chain had started the phase."""
+    """The observation signed speculatively, before the phase started on-chain."""
     _attestations: dict[Round, Attestation] = field(default_factory=dict)
     _accepted: dict[Round, Proposal | SeriesProposal] = field(default_factory=dict)
     _ticks: dict[Tick, CertifiedTick] = field(default_factory=dict)
-    """The ticks of the series that this agent has seen certified; of a phase that keeps the latest value, that one."""
+    """The series' verified tick certificates. For a stream, only the latest is kept."""
     _scope: TickScope | None = None
-    """What they were certified under. A reorg may start the very same attempt again under another."""
+    """The scope under which the stored ticks were certified. A reorg can restart the same attempt with another scope.
+    """
     _is_stream: bool = False
 
     @property
     def is_worth_keeping(self) -> bool:
-        """Does it hold what no journal gives back, and nobody can make up who is no quorum?"""
+        """True if the duty holds tick certificates.
+
+        The node evicts such duties last: certificates are not journaled, and only a quorum can create them.
+        """
         return bool(self._ticks)
 
     @property
     def has_stopped(self) -> bool:
-        """Has it seen the certified tick with which operators ended the series?"""
+        """True if the duty holds a certified tick with which the operators stopped the series early."""
         return any(certified_value(one.value).stop for one in self._ticks.values())
 
     async def answer(self, message: AggregatorMessage) -> None:
-        """Do what an aggregator asks for, and say what came of it. Raises nothing for what came from outside."""
+        """Handle an aggregator's message and publish the response. Invalid input and I/O failures do not raise."""
         await self._say(check_address(message.slot, self.me) or await self._outcome(message), message)
 
     async def _outcome(self, message: AggregatorMessage) -> Outcome:
@@ -201,7 +213,7 @@ class Duty:
     # ── Requests ──────────────────────────────────────────────────────────────────────────────────────
 
     async def _answer_request(self, request: PhaseRequest) -> Outcome:
-        """Read the journal. Say again what was said before; begin the work if nothing was."""
+        """Resend what the journal already holds for the request, or start the work if nothing has been signed."""
         if request.wanted and self.me.operator not in request.wanted:
             return None
         if not self._is_recalled:
@@ -235,7 +247,7 @@ class Duty:
             # The chain has started the phase, so the certificates played no part and were not verified.
             request = replace(request, certified=None)
         if self._is_working or self._has_answered(request):
-            return None  # another request was quicker
+            return None  # a concurrent request already started or finished the work
         if PLANS[evidence.view.phase_type].ticks and self.slot.tick == 0:
             return None  # a series is signed when it is proposed
         if early_s := evidence.seconds_until(self.slot.tick):
@@ -249,7 +261,7 @@ class Duty:
         return answer
 
     async def _work(self, request: PhaseRequest, verified: Verified[Evidence]) -> Answer | Objection:
-        """Run the handler, once the phase's condition holds, and sign what it returns."""
+        """Wait for the phase's condition if it has one, then run the handler and sign its value."""
         evidence = verified.evidence
         view, plan, met = evidence.view, PLANS[evidence.view.phase_type], Met()
         if not plan.observes and (known := self._known_result(evidence)) is not None:
@@ -258,7 +270,7 @@ class Duty:
             judged = await self.io.judge(request, evidence)
             if isinstance(judged, Objection):
                 if not evidence.is_ahead and self.io.look_again_later(request, evidence):
-                    # It was here in time: if the phase ends before it looks again, nobody need hear that it came late.
+                    # The agent joined in time, so suppress the late refusal if the phase ends before the next poll.
                     self._unmet, self._came_late = judged, True
                 return judged
             met = judged
@@ -291,17 +303,20 @@ class Duty:
         elif signed.inputs_hash == verified.evidence.view.inputs_hash:
             self._observed_ahead = signed
         else:
-            return Objection(Reason.NOT_AHEAD, "It has observed for other certificates before.")
+            return Objection(
+                Reason.NOT_AHEAD,
+                "This operator already signed a speculative observation for other certificates.",
+            )
         return signed
 
     async def look_again(self, request: PhaseRequest) -> None:
-        """Look at the phase's condition again, as its author wants it by now."""
+        """Re-evaluate the phase's condition. Called when the workflow's polling interval has elapsed."""
         self._unmet = None
         if not self._is_working and not self._has_answered(request):
             await self._say(await self._check_and_work(request), request)
 
     async def begin_tick(self, request: PhaseRequest) -> None:
-        """Observe a tick that is due by now, though nobody has asked. If it is not, or no more, nobody need hear it."""
+        """Observe a tick on schedule, without waiting for a request. Rejections due to timing are not published."""
         outcome = await self._answer_request(request)
         if not isinstance(outcome, Objection) or outcome.reason not in NO_NEWS | {Reason.TICK_NOT_DUE}:
             await self._say(outcome, request)
@@ -316,20 +331,28 @@ class Duty:
         return self._observation if request.certified is None else self._observed_ahead
 
     def _rounds_for(self, request: PhaseRequest) -> list[Round]:
-        """The rounds in which it has signed what is asked for: ahead of the phase's start, or after it."""
+        """Return the signed rounds that match the request: speculative rounds if it is speculative, else regular
+        rounds.
+        """
         is_ahead = request.certified is not None
         rounds = [round for round in sorted(self._attestations) if (round >= FIRST_ROUND_AHEAD) == is_ahead]
         return [round for round in rounds if not is_ahead or request.round in (None, round)]
 
     async def _repeat(self, request: PhaseRequest) -> Observation | None:
-        """Publish what was signed before, the observation last: an aggregator that restarted learns that a round is
-        used up before it has a quorum of observations to propose with in that same round."""
+        """Republish earlier attestations, and return the earlier observation for the caller to publish last.
+
+        In this order, a restarted aggregator learns that a round is already used before it collects enough observations
+        to propose in that round.
+        """
         for round in self._rounds_for(request)[-MAX_ROUNDS_ANSWERED:]:
             await self.io.publish(self._attestations[round])
         return self._observation_for(request)
 
     def _still_working(self, request: PhaseRequest) -> Refusal | None:
-        """What an aggregator hears that asks again. Others do not: whoever is as quick as they has answered by then."""
+        """Return a STILL_WORKING refusal if this aggregator has sent the request before.
+
+        An aggregator's first request gets no refusal, because a fast handler responds before the aggregator resends.
+        """
         if request.aggregator in self._asked_by:
             return self._refusal(Objection(Reason.STILL_WORKING), request)
         if len(self._asked_by) < MAX_WAITING:
@@ -339,10 +362,10 @@ class Duty:
     # ── Proposals ─────────────────────────────────────────────────────────────────────────────────────
 
     async def _answer_proposal(self, proposal: Proposal | SeriesProposal) -> Outcome:
-        """Sign the first valid proposal of each round; the journal would refuse a second one anyway."""
+        """Sign the first valid proposal of each round. The signer's slashing protection would reject a second result."""
         signed = self._attestations.get(proposal.slot.round)
         if signed is not None:
-            # Only a verified proposal shows that its aggregator proposed twice.
+            # Report a second proposal only after verifying it, so that a forgery cannot implicate the aggregator.
             second = self._check_first(proposal)
             if second is not None and isinstance(await self._verify(proposal), Verified):
                 await self._say(second, proposal)
@@ -367,30 +390,33 @@ class Duty:
         return value
 
     def _check_built_on(self, evidence: Evidence, result: bytes) -> Objection | None:
-        """Reject a result that would waste speculative work on another, already certified one.
+        """Reject a result that differs from a certified result on which speculative phases were built.
 
-        This only saves a block, so it ends halfway through the attempt: the certificate's holder may never submit it.
+        This optimization only saves a block, and the aggregator that holds the certificate may never submit it. The
+        check therefore applies only during the first half of the attempt.
         """
         certified, view = self.io.built_on(self.slot), evidence.view
         if certified is None or self.slot.tick or certified.result_hash == keccak(result):
             return None
         if _pinned(certified) != _pinned(view) or 2 * view.as_of > view.started_at + view.deadline:
             return None
-        return Objection(Reason.BUILT_ON_ANOTHER, f"Its hash is 0x{certified.result_hash.hex()}.")
+        return Objection(
+            Reason.BUILT_ON_ANOTHER, f"The certified result has hash 0x{certified.result_hash.hex()}."
+        )
 
     def _check_first(self, proposal: Proposal | SeriesProposal) -> Objection | None:
-        """Was nothing else proposed in its round?"""
+        """Reject the proposal if a different proposal was already accepted in the same round."""
         accepted = self._accepted.get(proposal.slot.round, proposal)
         if _content(accepted) == _content(proposal):
             return None
-        detail = f"In {round_name(proposal.slot.round)}, by {proposal.aggregator}."
+        detail = f"Aggregator {proposal.aggregator} proposed twice in {round_name(proposal.slot.round)}."
         return Objection(Reason.SECOND_PROPOSAL, detail)
 
     def _accept(self, proposal: Proposal | SeriesProposal) -> Objection | None:
         objection = self._check_first(proposal)
         self._accepted.setdefault(proposal.slot.round, proposal)
         while len(self._accepted) > MAX_ROUNDS_ANSWERED:
-            # The journal still refuses a second digest in a round that is forgotten here.
+            # Eviction is safe: the signer still rejects a second digest for the evicted round.
             del self._accepted[min(self._accepted)]
         return objection
 
@@ -416,7 +442,7 @@ class Duty:
             self._ticks.setdefault(tick.tick, tick)
 
     def _keep_latest(self, one: CertifiedTick) -> None:
-        """Another may have come while this one's signature was checked."""
+        """Store a stream's tick unless a later tick arrived while its signature was being verified."""
         if one.tick > max(self._ticks, default=0):
             self._ticks = {one.tick: one}
             self.io.count_on(self.slot, StreamValue.decode(one.value).count)
@@ -449,7 +475,7 @@ class Duty:
         return signed
 
     async def _say(self, answer: Outcome, message: AggregatorMessage) -> None:
-        """Publish an answer. An objection is reported, and published as a refusal if anybody waits for that."""
+        """Publish a response. A rejection is logged, and also published as a refusal if an aggregator may be waiting."""
         if isinstance(answer, Objection):
             self.io.report(self.slot, answer)
             if answer.reason in NOT_WORTH_SAYING:
@@ -469,19 +495,19 @@ class Duty:
 
 
 def _pinned(view: PhaseView) -> tuple[object, ...]:
-    """Return what a reorg or a retry can change about a phase attempt."""
+    """Return the fields of a phase attempt that a reorg or a retry can change."""
     return view.attempt, view.inputs_hash, view.reference_timestamp
 
 
 def _without_sender(message: AggregatorMessage) -> AggregatorMessage:
-    """Requests differ for each aggregator that asks, and each time."""
+    """Clear the fields that vary between aggregators and resends, so that duplicate requests compare equal."""
     if isinstance(message, PhaseRequest):
         return replace(message, wanted=(), aggregator=ZERO_ADDRESS)
     return message
 
 
 def _content(proposal: Proposal | SeriesProposal) -> tuple[object, ...]:
-    """What two proposals of one round must have in common to be the same."""
+    """Return the fields that determine whether two proposals for the same round are identical."""
     match proposal:
         case Proposal():
             return proposal.observations

@@ -1,4 +1,4 @@
-"""Looks for the events and deliveries that a condition waits for: on this chain in the blocks that may hold them."""
+"""Searches the chain for the events and deliveries that a trigger condition waits for."""
 
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
@@ -20,36 +20,42 @@ from hourglass.workflow.trigger_conditions import ChainEvent, Condition, Filtere
 from hourglass.workflow.trigger_rules import awaited_deliveries, chain_events
 
 MAX_SEARCHES = 1_024
-"""The most attempts and events that are remembered: of the oldest beyond it, all blocks are read again."""
+"""Maximum number of searches whose progress is cached. An evicted search rescans from its first block."""
 
 Search = tuple[ObservationSlot, BlockNumber, Address, tuple[bytes | None, ...], int | None]
-"""An attempt, its first block, and an event: its emitter and topics, None for any, and its place if the workflow's code
-looks at its arguments. A reorg may start the attempt again in another block."""
+"""Identifies a search: the attempt, its first block, the event's emitter and topics (None matches any), and the filter
+index if workflow code filters the event. The block is included because a reorg can restart the attempt in another
+block.
+"""
 Found = dict[ChainEvent, ChainLog]
-"""The first log of each event that a condition waits for. A delivery's is as the condition says it."""
+"""The first log of each awaited event. A delivery is represented by a synthetic log that matches the condition."""
 
 
 @dataclass(slots=True)
 class Searched:
-    """The blocks in which no event was found that a condition waits for. It may wait for weeks, and is looked at every
-    few seconds: only those blocks are read again that may still be replaced."""
+    """Caches which blocks have been searched without finding an awaited event.
+
+    A condition can wait for weeks and is polled every few seconds, so only blocks that a reorg could still replace are
+    rescanned.
+    """
 
     others: OtherChains = field(default_factory=WatchedChains)
-    """Where deliveries on other chains are looked for."""
+    """Checks for deliveries on destination chains."""
     _next: BoundedCache[Search, BlockNumber] = field(default_factory=lambda: BoundedCache(MAX_SEARCHES))
     _given: BoundedCache[tuple[ObservationSlot, BlockNumber], Condition] = field(
         default_factory=lambda: BoundedCache(MAX_SEARCHES)
     )
-    """What the workflow's code gave last as an attempt's condition. It may have read the chain as of the attempt's
-    start, a state that endpoints soon let go of."""
+    """The condition that workflow code last returned for each attempt. The code may read chain state at the attempt's
+    start, which endpoints soon prune, so this copy serves as a fallback.
+    """
 
     async def given(
         self, slot: ObservationSlot, start: BlockNumber, ask: Callable[[], Awaitable[Condition]]
     ) -> Condition:
-        """The condition of an attempt that started in this block. Raises HandlerError."""
+        """Load the condition of the attempt that started in block `start`. Raises HandlerError."""
         which = slot, start
         try:
-            # Each time, since its author may have changed it.
+            # Reload on every poll, because the workflow's code may have changed.
             self._given[which] = await ask()
         except HandlerError as error:
             if error.reason is not Reason.STATE_UNAVAILABLE or which not in self._given:
@@ -57,27 +63,27 @@ class Searched:
         return self._given[which]
 
     def first(self, search: Search) -> BlockNumber:
-        """The first block that has to be read."""
+        """Return the first block that still has to be scanned."""
         return max(search[1], self._next.get(search, search[1]))
 
     def nothing_before(self, search: Search, block: BlockNumber) -> None:
-        """In no block before this one, none of which is replaced any more."""
+        """Record that all blocks before `block` are settled and contain no match."""
         self._next.put_newest(search, block)
 
 
 @dataclass(frozen=True, slots=True)
 class EventSearch:
-    """Looks for what one phase attempt waits for."""
+    """Searches for the events and deliveries that one phase attempt waits for."""
 
     code: CodeRun
     chain: Chain
     handlers: Handlers
     deliveries: Address | None
-    """The contract that calls consumers."""
+    """Address of the `Deliveries` contract, which calls consumer contracts."""
     searched: Searched
 
     async def find(self, condition: Condition, last: BlockNumber) -> Found:
-        """What has happened by this block of all that the condition waits for."""
+        """Return the awaited events and deliveries that have occurred up to block `last`."""
         found: Found = {}
         slot = self.code.request.slot
         for event in chain_events(condition):
@@ -97,12 +103,12 @@ class EventSearch:
     async def _delivered(
         self, awaited: ResultDelivered, given_by: PhaseIndex, since: BlockNumber, last: BlockNumber
     ) -> BlockNumber | None:
-        """The block in which the consumer acted; None if it has not."""
+        """Return the block in which the result was delivered to the consumer, or None if it has not been delivered."""
         code = self.code
         slot, view = code.request.slot, code.evidence.view
         if awaited.chain_id is not None:
             which = view.workflow_id, slot.execution_id, given_by
-            # Operators have no block here in common: it counts from the attempt's start, as in `first_held`.
+            # A remote delivery has no source-chain block that operators agree on, so use the attempt's start block.
             return (
                 view.started_block
                 if await self.searched.others.is_delivered(awaited.chain_id, *which)
@@ -115,8 +121,11 @@ class EventSearch:
         return None if log is None else log.block
 
     async def _given_by(self, index: PhaseIndex) -> tuple[PhaseIndex, BlockNumber] | None:
-        """Which phase has given this one's result, itself or a fallback, and the block in which that began; None if
-        none has."""
+        """Return the index and start block of the phase that produced this phase's result, or None if there is no
+        result.
+
+        The producer is either the phase itself or one of its fallback phases.
+        """
         workflow = await self.chain.workflow(self.code.evidence.view.workflow_id)
         while (view := await self.chain.phase(self.code.request.slot.execution_id, index)) is not None:
             if view.status is PhaseStatus.COMPLETED:
@@ -130,14 +139,14 @@ class EventSearch:
     async def _first(
         self, which: Search, last: BlockNumber, filtered: FilteredEvent | None = None
     ) -> ChainLog | None:
-        """The first log that matches, and that the author's code accepts if it filters them."""
+        """Return the first log that matches the search and passes the workflow's event filter, if there is one."""
         _, _, emitter, topics, _ = which
         read = partial(self.chain.logs_matching, emitter, topics)
         view = self.code.evidence.view
         block_s = (view.as_of - view.started_at) / max(1, view.block - view.started_block)
         settled = BlockNumber(last - SETTLED.blocks(block_s))
         async for start, logs in in_ranges(read, self.searched.first(which), last):
-            # Noted on the way: an endpoint may give up before the end.
+            # Save progress after each range, because the endpoint may fail before the scan ends.
             self.searched.nothing_before(which, min(start, settled))
             place: int | None = 0
             if logs and filtered is not None:

@@ -1,12 +1,13 @@
-"""Decides which messages of a backlog an agent skips without reading the chain. Pure."""
+"""Decides which backlogged messages an agent can skip without reading the chain."""
 
 from hourglass.workflow.series import MAX_TICKS
 from messages.types import TickCertificate
 from messages.wire import Message
 
 EXPIRED_S = 60.0
-"""Aggregators repeat a request for as long as they need its answer, by default at least every 16 s. So an older request
-has either been repeated or is no longer needed."""
+"""Age at which a backlogged request expires. Aggregators resend a request while they need a response, by default at
+least every 16 s, so an older request has been resent or is no longer needed.
+"""
 
 
 def is_expired(message: Message, backlog_age_s: float) -> bool:

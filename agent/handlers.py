@@ -1,4 +1,4 @@
-"""From a checked request to a handler's bytes: which code, with what inputs, for how long."""
+"""Runs workflow code for a verified request: builds the inputs, and enforces timeouts and size limits."""
 
 import asyncio
 from collections.abc import Sequence
@@ -24,35 +24,35 @@ from hourglass.workflow.trigger_conditions import Condition, FilteredEvent
 from messages.types import PhaseRequest, Proposal
 
 REDUCE_TIMEOUT_S = 10.0
-"""Reducers are arithmetic over at most 1,024 values."""
+"""Timeout for a reducer call. Reducers only do arithmetic over at most 1,024 values."""
 EVENTS_AT_ONCE = 256
-"""The most that the author's code is asked about at once: other handlers get a turn in between."""
+"""Maximum number of events passed to a workflow's event filter per call, so that other handlers can run in between."""
 READ_SHARE = 0.9
-"""The share of a handler's time for which its reads may wait."""
+"""Fraction of a handler's timeout after which its chain reads time out."""
 WATCH_TIMEOUT_S = 10.0
-"""A condition is mostly looked at every few seconds: a slower look is of no use."""
+"""Timeout for evaluating a condition. Conditions are usually polled every few seconds, so a slower result is stale."""
 
 
 @dataclass(frozen=True, slots=True)
 class CodeRun:
-    """What an author's code is run for."""
+    """The inputs for one invocation of workflow code."""
 
     request: PhaseRequest
     evidence: Evidence
     operator: Address
     point: ReadPoint | None = None
-    """The block as of which it may read the chain; None: it can't."""
+    """The block at which the code reads the chain. None if the code has no chain access."""
     awaited: SeenEvent | None = None
-    """The event for which the phase's condition holds."""
+    """The event that satisfied the phase's trigger condition."""
     count: int = 0
-    """The values of its stream that this operator has seen certified."""
+    """The number of certified values that this operator has seen in the stream."""
 
     def work(self, timeout_s: float, ends: ChainTime | None = None) -> Work:
-        """What a performer gets. `ends`: the code's deadline, if it is not the phase's."""
+        """Build the input for a performer. `ends` overrides the phase's deadline."""
         request, evidence, chain = self.request, self.evidence, None
         slot, phase, view = request.slot, evidence.phase, evidence.view
         if self.point is not None:
-            # A read that gives up before the code's time is over has a reason that says more than that it was.
+            # Time out reads before the handler, so that the failure has a more specific reason than a handler timeout.
             until = asyncio.get_running_loop().time() + timeout_s * READ_SHARE
             at = self.point.at
             chain = ChainReader(at.block, at.time, ChainReads(self.point, until))
@@ -79,19 +79,21 @@ class CodeRun:
 
 @dataclass(frozen=True, slots=True)
 class Handlers:
-    """Runs the AVS's code through a performer, within the time that the phase has left. All raise HandlerError."""
+    """Runs the AVS's code through a performer, within the phase's remaining time. Failures raise HandlerError."""
 
     performer: Performer
     timeout_s: float
     files: CodeFiles = field(default_factory=CodeFiles)
-    """The files that the code is from."""
+    """Tracks the source files from which the handlers were loaded."""
 
     async def run(self, code: CodeRun) -> bytes:
-        """The handler's encoded value; of a tick, its `TickValue`."""
+        """Run the handler and return its encoded value. For a tick, the value is an encoded `TickValue` or
+        `StreamValue`.
+        """
         evidence, slot = code.evidence, code.request.slot
         view = evidence.view
         ends = evidence.schedule.closes(slot.tick) if slot.tick else view.deadline
-        # A tick is late only once a block says so.
+        # A tick's window closes by block time, not by the local clock.
         now = evidence.tick_time if slot.tick and evidence.tick_time < ends else view.as_of
         timeout_s = min(self.timeout_s, max(ends - now, 1.0))
         most = MAX_OBSERVATION_BYTES if PLANS[view.phase_type].observes else slot.kind.max_result_bytes
@@ -104,21 +106,21 @@ class Handlers:
         return observed(seen.value, seen.stop, evidence.schedule.due(slot.tick), code.count)
 
     async def watch(self, code: CodeRun) -> list[bytes] | None:
-        """What the phase's own `watch` sees: one value, or the approvals for a MULTI_SIG; None without one."""
+        """Run the phase's `watch` function and return its value or MULTI_SIG approvals, or None if it has no `watch`."""
         return await self.performer.watch(code.work(self._watch_s), self._watch_s)
 
     def look_every_s(self, request: PhaseRequest, evidence: Evidence) -> int | None:
-        """How often the author wants the phase's condition looked at; None: as often as somebody asks."""
+        """Return the condition's polling interval in seconds, or None to evaluate the condition on every request."""
         return self.performer.look_every_s(evidence.view.definition_hash, request.slot.phase_index)
 
     async def condition(self, code: CodeRun) -> Condition:
-        """What the workflow's code gives as the phase's condition."""
+        """Run the workflow code that computes the phase's condition."""
         return await self.performer.condition(code.work(self._watch_s), self._watch_s)
 
     async def first_accepted(
         self, code: CodeRun, filtered: FilteredEvent, events: Sequence[SeenEvent]
     ) -> int | None:
-        """Which of these the code accepts first, for one event of the condition that it gave."""
+        """Return the index of the first event that the condition's filter accepts, or None."""
         for start in range(0, len(events), EVENTS_AT_ONCE):
             some = events[start : start + EVENTS_AT_ONCE]
             work = code.work(self._watch_s)
@@ -132,7 +134,7 @@ class Handlers:
         return min(self.timeout_s, WATCH_TIMEOUT_S)
 
     async def reduce(self, proposal: Proposal, evidence: Evidence) -> bytes:
-        """The agreed value, encoded; of a tick, its `TickValue`. The first stake column weighs."""
+        """Reduce the proposed observations to an encoded result, weighting them by the first stake weight type."""
         view, table, tick = evidence.view, evidence.table, proposal.slot.tick
         observations = [
             (observation.value, table.operator(observation.operator).weights[0])
@@ -147,7 +149,7 @@ class Handlers:
         require_no_secret(value, (observation for observation, _ in observations))
         if tick == 0:
             return _bounded(value, MAX_RESULT_BYTES)
-        # Refused at its tick, where it can still be seen and mended: a series that is too long ends nowhere.
+        # Reject an oversized value now, while it can still be diagnosed: an oversized series could never be submitted.
         _bounded(value, evidence.schedule.largest_value)
         if streamed is not None:
             return StreamValue(evidence.schedule.due(tick), count_after(streamed, tick), value).encode()
@@ -155,7 +157,7 @@ class Handlers:
 
 
 def _wish_to_stop(proposal: Proposal, evidence: Evidence) -> bool:
-    """Does the same quorum of stake that certifies a tick wish to end the series with it?"""
+    """Return True if a stake quorum of the observations votes to end the series at this tick."""
     stopping = [one.operator for one in proposal.observations if _stops(one.value)]
     table = evidence.table
     return bool(stopping) and quorum_reached(
@@ -172,5 +174,5 @@ def _stops(observed: bytes) -> bool:
 
 def _bounded(value: bytes, most: int) -> bytes:
     if len(value) > most:
-        raise HandlerError(Reason.RESULT_TOO_LARGE, f"It has {len(value)} bytes; {most} are allowed here.")
+        raise HandlerError(Reason.RESULT_TOO_LARGE, f"The value has {len(value)} bytes; the limit is {most}.")
     return value

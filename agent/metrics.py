@@ -1,4 +1,4 @@
-"""What an agent counts and times."""
+"""The agent's Prometheus metrics."""
 
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sized
@@ -23,12 +23,12 @@ from messages.wire import Message
 
 COMMON = CommonMetrics.for_node("agent")
 MESSAGES = Metric(
-    "hourglass_agent_messages_total", MetricType.COUNTER, "Messages from aggregators.", ("kind",)
+    "hourglass_agent_messages_total", MetricType.COUNTER, "Messages received from aggregators.", ("kind",)
 )
 ANSWERS = Metric(
     "hourglass_agent_answers_total",
     MetricType.COUNTER,
-    "Answers sent to the bus, repeated ones included.",
+    "Responses published on the bus, including resends.",
     ("kind",),
 )
 REFUSALS = Metric(
@@ -40,7 +40,7 @@ REFUSALS = Metric(
 STEPS = Metric(
     "hourglass_agent_step_seconds",
     MetricType.HISTOGRAM,
-    "Duration of each step from a request to its answer.",
+    "Duration of each step between receiving a request and responding.",
     ("step",),
 )
 DUTIES = Metric(
@@ -50,7 +50,7 @@ UNDER_WAY = Metric("hourglass_agent_steps_under_way", MetricType.GAUGE, "Steps i
 COUNTED = Metric(
     "hourglass_agent_operator_set_counts",
     MetricType.GAUGE,
-    "1 if the operator is in the newest table of the set with its key, 0 if not.",
+    "1 if the operator and its key are in the operator set's latest table, otherwise 0.",
     ("operator_set",),
 )
 METRICS = (*COMMON.all, MESSAGES, ANSWERS, REFUSALS, STEPS, DUTIES, UNDER_WAY, COUNTED)
@@ -72,31 +72,31 @@ STEP_NAMES = ("recall", "check", "condition", "ticks", "handler", "reduce", "sig
 
 
 class MetricSources(Protocol):
-    """What the numbers of the moment are read from."""
+    """The node state from which metrics are read at scrape time."""
 
     @property
     def duties(self) -> Sized:
-        """One for each slot."""
+        """The duties in memory, one per slot."""
         ...
 
     @property
     def under_way(self) -> int:
-        """Messages that are being answered, each at one step."""
+        """The number of messages being handled."""
         ...
 
     @property
     def refused(self) -> Mapping[Reason, int]:
-        """How often it was done, by reason."""
+        """The number of rejections and failures, by reason."""
         ...
 
     @property
     def membership(self) -> SetMembership:
-        """Whether it counts in its operator sets."""
+        """The operator's membership status in each of its operator sets."""
         ...
 
 
 class AgentMetrics:
-    """What one agent has counted and timed."""
+    """One agent's message counters and step durations."""
 
     def __init__(self) -> None:
         self._messages: Counter[str] = Counter()
@@ -104,19 +104,19 @@ class AgentMetrics:
         self._durations = {name: self._steps.labels(name) for name in STEP_NAMES}
 
     def heard(self, message: Message) -> None:
-        """A message was read."""
+        """Count a received message."""
         self._messages[KINDS[type(message)]] += 1
 
     def step_ended(self, name: str, seconds: float) -> None:
-        """A step took so long."""
+        """Record the duration of a step."""
         self._durations[name].observe(seconds)
 
     def answered(self, answer: Observation | Attestation | Refusal) -> None:
-        """An answer was given to the bus."""
+        """Count a published response."""
         self._messages[KINDS[type(answer)]] += 1
 
     def families(self, node: MetricSources) -> Iterator[Family]:
-        """An agent's own metrics, as of now."""
+        """Yield the current values of the agent-specific metrics."""
         yield MESSAGES.counted({(kind,): self._messages[kind] for kind in READ})
         yield ANSWERS.counted({(kind,): self._messages[kind] for kind in SAID})
         yield reasons_counted(REFUSALS, node.refused)

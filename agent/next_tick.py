@@ -1,4 +1,4 @@
-"""Which tick comes next, so that an operator observes it when it is due, and not when somebody asks."""
+"""Computes the next tick, so that an agent can observe it on schedule without waiting for a request."""
 
 from dataclasses import replace
 
@@ -8,9 +8,9 @@ from messages.types import PhaseRequest
 
 
 def next_tick(request: PhaseRequest, evidence: Evidence) -> tuple[PhaseRequest, float] | None:
-    """The request for the next tick, as an aggregator would send it, and the seconds until then; None after the last.
+    """Return a request for the next tick and the seconds until it is due, or None after the last tick.
 
-    `request`: a checked one, for a tick that is due.
+    `request` must be a verified request for a tick that is already due.
     """
     schedule, now = evidence.schedule, evidence.tick_time
     tick = schedule.tick_at(now)

@@ -1,11 +1,13 @@
-"""The agent's wiring: one page, and the map of its tasks.
+"""Assembles an agent and manages its asyncio tasks.
 
-    bus PHASES ──▶ decode ──▶ Duty.answer, ReportSigner ──▶ NodeIO ──▶ chain, handlers, signer, bus
+    bus PHASES ──▶ decode ──▶ Duty.handle, ReportSigner ──▶ NodeIO ──▶ chain, handlers, signer, bus
 
-Tasks, each kind in a group of its own: the one that receives messages, one for each message that is being answered, and
-the journal's notes of the time. A duty is touched by the event loop only and is forgotten when many newer ones have
-come: the journal remembers all that matters. `run` ends by being cancelled, or once it is told to stop: then no message
-is received any more, those under way are answered, and the notes end last. The connections belong to the caller.
+One task receives messages, one task runs per message being handled, and one task writes the journal's heartbeat. Each
+kind has its own task group. Duties are accessed only from the event loop. Old duties are evicted, which is safe because
+the journal records every signature.
+
+`run` ends when it is cancelled or asked to stop. On a graceful stop, the agent stops receiving, finishes in-flight
+messages, and stops the heartbeat last. The caller owns the connections.
 """
 
 import asyncio
@@ -50,15 +52,17 @@ from messages.types import PhaseRequest, ReportRequest
 from messages.wire import decode
 
 MAX_DUTIES = 4_096
-"""Phase attempts remembered at once. Older ones are made anew from the journal if anybody still asks; the last to go
-are those that have seen ticks certified, which nobody can make them forget by asking for what does not exist."""
+"""Maximum number of duties in memory. An evicted duty is rebuilt from the journal on the next request. Duties that hold
+tick certificates are evicted last, so a flood of other requests cannot displace them.
+"""
 THREADS = 32
-"""Threads for journal, keys and pairings. Python's own default goes by the processors: on a small machine six questions
-to a remote key that is slow would hold up what every other key signs."""
+"""Size of the thread pool for journal access, signing and pairing checks. Python's default depends on the CPU count: on
+a small machine, six requests to a slow remote key would block signing with all other keys.
+"""
 KEYS_S = 1.0
-"""The time for the signer to say which keys it has: a readiness check has 2 s in all."""
+"""Timeout for fetching the signer's public keys. A whole readiness check must finish within 2 s."""
 MAX_UNDER_WAY = 1_024
-"""Effects under way at once; beyond it the agent stops taking requests until some have ended."""
+"""Maximum number of messages handled concurrently. At the limit, the agent stops receiving until a message finishes."""
 
 log = structlog.get_logger(__name__)
 
@@ -69,9 +73,10 @@ async def run(
     ready: Callable[["AgentNode"], None] | None = None,
     stopping: asyncio.Event | None = None,
 ) -> None:
-    """Be an operator's agent until cancelled. `ready` gets the node once requests are being taken.
+    """Run an agent until cancelled. `ready` is called with the node once it accepts requests.
 
-    Once `stopping` is set, it takes nothing new and returns when what is under way is done, however long that takes.
+    Once `stopping` is set, the agent accepts no new requests and returns when all in-flight work is done, with no time
+    limit.
     """
     asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(THREADS))
     chain, bus, signer = connections.chain, connections.bus, connections.signer
@@ -106,7 +111,8 @@ async def run(
         ):
             await until_streams(bus, STREAMS)
             met_another = await node.other_agents.until_alone(partial(node.listeners, config))
-            # Only now: until it can be asked, another process may have signed, and in a journal of its own.
+            # Check journal freshness only now: while this agent waited, another process may have signed with another
+            # journal.
             head_age_s = MAX_HEAD_AGE_S if config.chain.quorum > 1 else 0
             await vouch(chain, signer, 0 if met_another else config.journal_trusted_s, head_age_s)
             async with node.noting_time(READ_EVERY_POLLS * config.chain.poll_interval_s), group:
@@ -115,28 +121,30 @@ async def run(
 
 
 class AgentStatus(TypedDict):
-    """An operator's agent, as of now."""
+    """The current status of an operator's agent."""
 
     agent: str
-    """Its operator's address."""
+    """The operator's address."""
     chain_id: int
     state_machine: str
-    """Its address."""
+    """The address of the `WorkflowStateMachine` contract."""
     duties: int
-    """Phase attempts and tasks that it remembers."""
+    """The number of phase attempts, ticks and tasks in memory."""
     under_way: int
-    """What it has begun and not finished."""
+    """The number of messages being handled."""
     refused: dict[str, int]
-    """How often it did not do what it was asked, by the reason's code."""
+    """The number of refusals and failures, by reason code."""
     changed_files: list[str]
-    """Files of its handlers that have changed since it loaded the code that is at work."""
+    """Handler source files that have changed since the running code was loaded."""
     operator_sets: dict[str, str]
-    """Does it count in each newest table? `counts`, or the reason's code; those not looked at yet are left out."""
+    """For each operator set, `counts` if the operator's signature counts in the latest operator table, otherwise a
+    reason code. Sets that have not been checked yet are omitted.
+    """
 
 
 @dataclass(slots=True)
 class AgentNode:
-    """Gives each message to its phase attempt's duty. Everything here is owned by the event loop."""
+    """Routes each message to the duty for its slot. Must be used only from the event loop."""
 
     me: Identity
     connections: Connections
@@ -152,20 +160,20 @@ class AgentNode:
     port: int | None = field(default=None, init=False)
     """The status API's port, while it is served."""
     main_tasks: tuple[asyncio.Task[None], ...] = ()
-    """The task that takes requests, while it does."""
+    """The task that receives requests. Empty while the agent is starting or stopping."""
     signers_keys: Mapping[tuple[OperatorSetId, CurveType], bytes] = field(default_factory=dict)
-    """What the signer said last."""
+    """The public keys that the signer last reported."""
     journal_failure: SignerError | None = None
-    """Why the signer took no note when it was last given one."""
+    """The error from the latest journal heartbeat, or None if it succeeded."""
     under_way: int = 0
-    """Messages that are being answered."""
+    """The number of messages being handled."""
     _unconfirmed: dict[ObservationSlot, Duty] = field(default_factory=dict)
-    """All other duties, for as long as a task is answering one of their messages."""
+    """Duties whose slot is not confirmed yet. Each is kept only while a task is handling one of its messages."""
     _tasks_of: Counter[ObservationSlot] = field(default_factory=Counter)
     _has_room: asyncio.Event = field(default_factory=asyncio.Event)
-    """Set when one of them is answered."""
+    """Set whenever an in-flight message finishes."""
     _looks: dict[ObservationSlot, asyncio.TimerHandle] = field(default_factory=dict)
-    """The next look at each condition whose author says how often, and the next tick of each series."""
+    """Timers for the next condition poll or the next tick, by slot."""
 
     def __post_init__(self) -> None:
         self.io = NodeIO(self.me, self.connections, self._look_later, self.tracer)
@@ -174,7 +182,7 @@ class AgentNode:
     async def take_requests(
         self, config: AgentConfig, ready: Callable[["AgentNode"], None] | None, port: int | None = None
     ) -> None:
-        """Until told to stop."""
+        """Subscribe to requests and handle them until `stopping` is set."""
         self.port = port
         sets = sets_of(config)
         async with (
@@ -195,7 +203,7 @@ class AgentNode:
                 task.cancel()
 
     async def listeners(self, config: AgentConfig) -> int:
-        """How many processes take this operator's requests with this key. Raises BusError."""
+        """Return the number of processes subscribed to this operator's requests. Raises BusError."""
         return await self.connections.bus.listeners(*self._consumer(config))
 
     def _consumer(self, config: AgentConfig) -> tuple[str, str, tuple[str, ...], Notes]:
@@ -208,7 +216,7 @@ class AgentNode:
 
     @asynccontextmanager
     async def noting_time(self, read_every_s: float) -> AsyncIterator[None]:
-        """The journal is in use for as long as anything may be signed: also by an agent that was told to stop."""
+        """Run the journal heartbeat for the duration of the context, which must include the graceful shutdown."""
         async with asyncio.TaskGroup() as group:
             notes = group.create_task(self._stay_alive(read_every_s), name="journal")
             try:
@@ -221,7 +229,7 @@ class AgentNode:
             self.journal_failure = failure
 
     async def receive(self, delivery: Delivery) -> None:
-        """One message from the bus: decoded, given to its duty, and acknowledged."""
+        """Decode a message from the bus, pass it to its duty and acknowledge it."""
         refusals = self.io.refusals
         try:
             message = decode(delivery.data)
@@ -240,13 +248,15 @@ class AgentNode:
                 self.io.metrics.heard(message)
                 self.reports.answer(message, self.group)
             else:
-                refusals.note(Reason.UNKNOWN_MESSAGE, "It is not a request.", subject=delivery.subject)
-        # Acknowledged before the work is done: an aggregator asks again for whatever does not arrive,
-        # and the journal, not the bus, is what this operator may rely on.
+                refusals.note(
+                    Reason.UNKNOWN_MESSAGE, "The message is not a request.", subject=delivery.subject
+                )
+        # Acknowledge before the work is done. Aggregators resend unanswered requests, and safety depends on the
+        # journal, not on redelivery by the bus.
         await delivery.ack()
 
     async def _answer(self, message: AggregatorMessage) -> None:
-        """In a task of its own, as soon as there is room."""
+        """Handle the message in a new task, after waiting for capacity."""
         while self.under_way >= MAX_UNDER_WAY:
             self._has_room.clear()
             await self._has_room.wait()
@@ -255,7 +265,7 @@ class AgentNode:
         self._start(duty, partial(duty.answer, message))
 
     def duty(self, slot: ObservationSlot) -> Duty:
-        """Return the slot's duty. A new one displaces no other until its slot is confirmed."""
+        """Return the slot's duty, creating it if needed. A new duty evicts no other duty until its slot is confirmed."""
         duty = self.duties.get(slot) or self._unconfirmed.get(slot)
         if duty is None:
             duty = self._unconfirmed[slot] = Duty(self.me, self.io, slot, self._keep)
@@ -267,7 +277,7 @@ class AgentNode:
             return
         self.duties[slot] = self._unconfirmed.pop(slot)
         if slot.tick > MAX_TICKS:
-            # A stream may have a tick each second for a week: the journal remembers the latest.
+            # A stream can tick every second for a week. Evict old ticks; the journal holds the recent signatures.
             self._forget(slot.at_tick(Tick(slot.tick - MAX_TICKS)))
         if len(self.duties) > MAX_DUTIES:
             others = (key for key, kept in self.duties.items() if not kept.is_worth_keeping and key != slot)
@@ -289,7 +299,7 @@ class AgentNode:
         try:
             await work()
         except Exception:
-            # One phase must not take the others along; when it is asked for again, the duty is made anew.
+            # Isolate the failure from other phases. The duty is recreated on the next request.
             log.exception(
                 "a duty failed", execution=duty.slot.execution_id.hex(), phase=duty.slot.phase_index
             )
@@ -303,7 +313,7 @@ class AgentNode:
             self._has_room.set()
 
     def _look_later(self, request: PhaseRequest, after_s: float) -> None:
-        """A timer, and no task: nobody waits for it when the agent stops."""
+        """Schedule a condition poll or a tick. Uses a timer instead of a task, so that shutdown does not wait for it."""
 
         def look() -> None:
             self._looks.pop(request.slot, None)
@@ -318,7 +328,7 @@ class AgentNode:
             self._looks[request.slot] = asyncio.get_running_loop().call_later(after_s, look)
 
     def _begin_tick(self, request: PhaseRequest) -> None:
-        """Unless the series has ended, or this agent is busy: it is asked for the tick, too."""
+        """Start a scheduled tick unless the series has ended or the agent is busy. Aggregators also request each tick."""
         series = self.duties.get(request.slot.at_tick(Tick(0)))
         if self.under_way < MAX_UNDER_WAY and not (series is not None and series.has_stopped):
             duty = self.duty(request.slot)
@@ -327,7 +337,7 @@ class AgentNode:
     # ── Views ─────────────────────────────────────────────────────────────────────────────────────────
 
     async def status(self) -> AgentStatus:
-        """The node, as plain data."""
+        """Return the node's status as JSON-serializable data."""
         return {
             "agent": str(self.me.operator),
             "chain_id": self.me.chain_id,
@@ -341,11 +351,11 @@ class AgentNode:
 
     @property
     def refused(self) -> Mapping[Reason, int]:
-        """How often it did not do what it was asked, by reason."""
+        """The number of rejections and failures, by reason."""
         return self.io.refusals.counts
 
     def obstacle(self) -> Reason | None:
-        """What keeps it from its work, as far as it knows itself."""
+        """Return the reason why the node is not ready (stopping, starting or busy), or None."""
         if self.stopping.is_set():
             return Reason.STOPPING
         if not self.main_tasks:
@@ -353,7 +363,7 @@ class AgentNode:
         return Reason.BUSY if self.under_way >= MAX_UNDER_WAY else None
 
     async def with_keys(self) -> Identity:
-        """This operator, with the keys that its signer has now."""
+        """Return the agent's identity with the signer's current public keys."""
         # An unreachable signer is reported by the journal's check.
         with suppress(SignerError, TimeoutError):
             async with asyncio.timeout(KEYS_S):
@@ -361,16 +371,16 @@ class AgentNode:
         return replace(self.me, public_keys=self.signers_keys)
 
     async def ask_sets(self) -> None:
-        """Raises HourglassError if it counts in none of its operator sets."""
+        """Raise HourglassError if the operator's signature counts in none of its operator sets."""
         self.membership.judge(await self.with_keys())
         await self.membership.ask()
 
     async def ask_journal(self) -> None:
-        """Raises SignerError if the signer did not take the latest note."""
+        """Raise SignerError if the latest journal heartbeat failed."""
         if self.journal_failure is not None:
             raise self.journal_failure
 
 
 def sets_of(config: AgentConfig) -> tuple[OperatorSetId, ...]:
-    """The operator sets that the settings name."""
+    """Return the operator sets listed in the configuration."""
     return tuple(OperatorSetId(Address.parse(one.avs), one.number) for one in config.operator_sets)

@@ -1,5 +1,4 @@
-"""An agent's steps from a message to its answer: what a duty asks for is done here, through chain, handlers, signer and
-bus. Each step is timed, and told to whoever watches the agent."""
+"""Implements a duty's I/O with the chain, handlers, signer and bus, and records metrics and traces for each step."""
 
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
@@ -43,27 +42,27 @@ from messages.types import PhaseRequest, Proposal, ReportRequest, TickCertificat
 from messages.wire import encode
 
 LookLater = Callable[[PhaseRequest, float], None]
-"""Brings the request back to its duty after so many seconds."""
+"""Schedules a request to be passed back to its duty after the given number of seconds."""
 
 MAX_BUILT_ON = 4_096
-"""Results. The chain takes most of them with its next block."""
+"""Maximum number of cached results that speculative phases were built on. Most are on-chain one block later."""
 
 MAX_STREAMS = 4_096
-"""Streams whose values are counted."""
+"""Maximum number of streams whose value count is tracked."""
 
 log = structlog.get_logger(__name__)
 
 
 @dataclass(slots=True)
 class Connections:
-    """All that an agent works with, and does not own."""
+    """The external resources that an agent uses. The caller opens and closes them."""
 
     chain: Chain
     bus: Bus
     signer: OperatorSigner
     handlers: Handlers
     mailbox: TaskMailbox | None = None
-    """The contract of plain tasks; None: the agent takes only phases."""
+    """The `TaskMailbox` contract. If None, the agent executes only workflow phases."""
     others: OtherChains = field(default_factory=WatchedChains)
     initiators: Accounts | None = None
     """None: only a workflow's creator is authorized to start its streams, or to cause its `after` executions."""
@@ -84,13 +83,13 @@ class NodeIO:
     spans: AgentSpans = field(init=False)
     signing: NodeSigning = field(init=False)
     _publishing: set[bytes] = field(default_factory=set)
-    """Answers that the bus has not taken yet, encoded."""
+    """Encoded responses that are currently being published."""
     _built_on: BoundedCache[tuple[ExecutionId, PhaseIndex], PhaseView] = field(
         default_factory=lambda: BoundedCache(MAX_BUILT_ON)
     )
-    """The latest results on which later phases were worked."""
+    """The most recent results that speculative phases were built on."""
     _counts: BoundedCache[ObservationSlot, int] = field(default_factory=lambda: BoundedCache(MAX_STREAMS))
-    """How many values the latest streams have had."""
+    """The number of certified values in each recently active stream."""
     _searched: Searched = field(init=False)
     _reports: ReportReader = field(init=False)
     _causes: CauseChecks = field(init=False)
@@ -111,7 +110,7 @@ class NodeIO:
 
     @step("recall")
     async def recall(self, slot: ObservationSlot) -> SignedBefore | Objection:
-        """What the journal has. It is not asked if it says at once that it has nothing."""
+        """Return what the journal holds for the slot. Skips the disk read if the in-memory filter rules the slot out."""
         signer = self.connections.signer
         try:
             if not signer.may_recall(slot):
@@ -142,7 +141,7 @@ class NodeIO:
 
     @step("condition")
     async def judge(self, request: PhaseRequest, evidence: Evidence) -> Met | Objection:
-        """Whether the phase's condition holds."""
+        """Evaluate the phase's trigger condition."""
         try:
             code = CodeRun(request, evidence, self.me.operator)
             return await judge(code, self.reader.chain, self.connections.handlers, self.me, self._searched)
@@ -154,7 +153,7 @@ class NodeIO:
         self.look_later(request, after_s)
 
     def look_again_later(self, request: PhaseRequest, evidence: Evidence) -> bool:
-        """Whether the phase's author says how often its condition is looked at."""
+        """Schedule the next condition poll if the workflow sets an interval. Return True if a poll was scheduled."""
         after_s = self.connections.handlers.look_every_s(request, evidence)
         if after_s is not None:
             self.look_later(request, after_s)
@@ -162,7 +161,7 @@ class NodeIO:
 
     @step("handler")
     async def work(self, request: PhaseRequest, evidence: Evidence, met: Met) -> bytes | Objection:
-        """What the phase's handler returns."""
+        """Run the phase's handler and return its encoded value. For a tick, also schedule the next tick."""
         chain, me = self.reader.chain, self.me
         if request.slot.tick and (following := next_tick(request, evidence)) is not None:
             self.look_later(*following)
@@ -182,7 +181,7 @@ class NodeIO:
 
     @step("reduce")
     async def reduce(self, proposal: Proposal, evidence: Evidence) -> bytes | Objection:
-        """What the phase's reducer returns."""
+        """Run the phase's reducer and return the encoded result."""
         try:
             return await self.connections.handlers.reduce(proposal, evidence)
         except HandlerError as error:
@@ -190,7 +189,7 @@ class NodeIO:
 
     @step("ticks")
     async def verify(self, ticks: tuple[CertifiedTick, ...], scope: TickScope) -> bool:
-        """Whether the ticks' signatures hold."""
+        """Return True if the aggregate signatures of all ticks are valid."""
         return await self._checks.are_signed(ticks, scope, default_backend())
 
     def build_on(self, execution: ExecutionId, completed: Iterable[tuple[PhaseIndex, PhaseView]]) -> None:
@@ -199,16 +198,18 @@ class NodeIO:
             self._built_on.put_newest((execution, index), view)
 
     def built_on(self, slot: ObservationSlot) -> PhaseView | None:
-        """Return the latest view that `build_on` received for this phase."""
+        """Return the latest state recorded for this phase by `record_speculation_base`."""
         return self._built_on.get((slot.execution_id, slot.phase_index))
 
     def count_on(self, series: ObservationSlot, count: int) -> None:
-        """A restart forgets it, until the next certificate comes: the others' counts decide meanwhile."""
+        """Record a stream's value count in memory. After a restart, other operators' counts apply until the next
+        certificate.
+        """
         self._counts.put_newest(series, count)
 
     @step("publish")
     async def publish(self, answer: Answer) -> None:
-        """Each answer is on its way once: a bus that is slow would get slower by every aggregator that asks again."""
+        """Publish a response, unless an identical one is in flight, so that resends do not add load to a slow bus."""
         data = encode(answer)
         if data not in self._publishing:
             self._publishing.add(data)
@@ -224,5 +225,5 @@ class NodeIO:
         self.missed.answered(answer)
 
     def report(self, slot: ObservationSlot, objection: Objection) -> None:
-        """Count it, and tell the log."""
+        """Count and log a rejection."""
         self.refusals.note(objection.reason, objection.detail, slot=slot, advice=objection.advice)

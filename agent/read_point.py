@@ -1,7 +1,8 @@
-"""Chooses the block as of which a handler reads the chain.
+"""Chooses the block at which a handler reads the chain.
 
-Operators work at different moments, and where they have to agree, all must read as of one block. So it is the one in
-which the phase's attempt started; of a CONDITIONAL phase, the one with the time, event or trigger that it waited for.
+Operators run a handler at different times, so they must read at the same block to compute the same result. By default
+this is the block in which the attempt started. A CONDITIONAL phase uses the block that contains the time, event or
+trigger that it waited for.
 """
 
 from collections.abc import Mapping
@@ -28,12 +29,12 @@ from hourglass.workflow.trigger_conditions import (
 )
 
 GUESSES = 8
-"""Blocks come at a nearly even pace: after so many guesses by it, the rest is halved."""
+"""Number of interpolation steps when searching for a block by timestamp, before falling back to bisection."""
 
 
 @dataclass(frozen=True, slots=True)
 class ReadBlock:
-    """One block."""
+    """A block's number and timestamp."""
 
     block: BlockNumber
     time: ChainTime
@@ -41,30 +42,31 @@ class ReadBlock:
 
 @dataclass(frozen=True, slots=True)
 class ReadPoint:
-    """A block and the chain on which a handler reads as of it."""
+    """The chain and block at which a handler reads."""
 
     chain: Chain
     at: ReadBlock
     confirmations: int = 0
-    """So many blocks must stand on it before anything is read: a reorg would have others read something else."""
+    """Confirmations that the block needs before it is read. After a reorg, operators could read different state."""
 
 
 def newest(chain: Chain, view: PhaseView) -> ReadPoint:
-    """The block in which the phase was last looked at, for whoever observes."""
+    """Return the block at which the phase was last read. Used for observations, which may differ between operators."""
     return ReadPoint(chain, ReadBlock(view.block, view.as_of))
 
 
 def attempt_start(chain: Chain, view: PhaseView, confirmations: int) -> ReadPoint:
-    """The block in which the attempt started, for whatever every operator has to compute alike."""
+    """Return the block in which the attempt started. Used for results that all operators must compute identically."""
     return ReadPoint(chain, ReadBlock(view.started_block, view.started_at), confirmations)
 
 
 async def read_point_of(
     slot: ObservationSlot, evidence: Evidence, chain: Chain, held_since: ReadBlock | None, confirmations: int
 ) -> ReadPoint | None:
-    """The block for a phase's handler; None for a plain task, of which the mailbox tells no block. Raises ChainError.
+    """Return the block at which a phase's handler reads. Raises ChainError.
 
-    `held_since`: of a condition that operators watch, what `first_held` says.
+    Returns None for a TaskMailbox task, because the mailbox does not record a task's block. For a condition that
+    operators watch, `held_since` is the result of `first_held`.
     """
     view = evidence.view
     if slot.kind is ContractKind.TASK:
@@ -78,7 +80,7 @@ async def read_point_of(
 
 
 async def _triggered(slot: ObservationSlot, chain: Chain) -> ReadBlock:
-    """The block in which a source opened the gate, or the attempt's first if that found it open."""
+    """Return the block in which a trigger source activated the phase, or the attempt's first block if already active."""
     view = await chain.phase(slot.execution_id, slot.phase_index)
     if view is None:
         raise ChainError(Reason.UNKNOWN_EXECUTION)
@@ -101,15 +103,15 @@ async def _triggered(slot: ObservationSlot, chain: Chain) -> ReadBlock:
 async def first_held(
     condition: Condition, found: Mapping[ChainEvent, ChainLog], view: PhaseView, chain: Chain
 ) -> ReadBlock:
-    """Since when a condition that holds may have held, the same whenever an operator looks. Raises ChainError.
+    """Return the earliest block at which a satisfied condition may have held. Raises ChainError.
 
-    What operators see differently, as a watched price, counts from the attempt's start: nobody can tell its moment.
-    `found`: the first log of each event that the condition waits for.
+    The result does not depend on when an operator polls. Off-chain data, such as a watched price, has no agreed block
+    and counts from the attempt's start. `found` holds the first log of each awaited event.
     """
     started, now = ReadBlock(view.started_block, view.started_at), ReadBlock(view.block, view.as_of)
 
     async def since(one: Condition) -> BlockNumber | None:
-        """None: not yet."""
+        """Return the first block at which the condition held, or None if it does not hold yet."""
         match one:
             case AllOf(conditions):
                 all_of = [await since(part) for part in conditions]
@@ -134,14 +136,14 @@ async def first_held(
 
 
 async def first_from(when: ChainTime, early: ReadBlock, late: ReadBlock, chain: Chain) -> ReadBlock | None:
-    """The first block with this timestamp or a later one, from `early` to `late`; None: there is none yet."""
+    """Return the first block from `early` to `late` whose timestamp is at least `when`, or None if there is none."""
     if when <= early.time:
         return early
     if when > late.time:
         return None
     guesses = 0
     while late.block - early.block > 1:
-        # `early` is before it, `late` is it or after it.
+        # Invariant: early.time < when <= late.time.
         blocks, seconds = late.block - early.block, late.time - early.time
         step = blocks // 2 if guesses >= GUESSES else (when - early.time) * blocks // seconds
         guesses += 1
@@ -156,5 +158,5 @@ async def first_from(when: ChainTime, early: ReadBlock, late: ReadBlock, chain: 
 async def _moment(number: BlockNumber, chain: Chain) -> ReadBlock:
     block = await chain.block(number)
     if block is None:
-        raise ChainError(Reason.ENDPOINT_LAGS, f"It does not have block {number} yet.")
+        raise ChainError(Reason.ENDPOINT_LAGS, f"The RPC endpoint does not have block {number} yet.")
     return ReadBlock(block.number, block.timestamp)

@@ -1,4 +1,4 @@
-"""What an agent did not do, and why: counted for its metrics, told in its log."""
+"""Counts an agent's rejections and failures for metrics, and logs them with rate limiting."""
 
 from collections import Counter
 from dataclasses import dataclass, field
@@ -14,7 +14,7 @@ log = structlog.get_logger(__name__)
 
 @dataclass(slots=True)
 class RefusalLog:
-    """Counts and logs what one agent did not do."""
+    """Counts and logs one agent's rejections and failures."""
 
     counts: Counter[Reason] = field(default_factory=Counter)
     repeated: RepeatedLines = field(default_factory=RepeatedLines)
@@ -27,13 +27,13 @@ class RefusalLog:
         subject: str | None = None,
         advice: str = "",
     ) -> None:
-        """`slot`: what it was asked for; `subject`: where on the bus it was said, or was to be."""
+        """Count and log a rejection. `slot` is the requested slot, and `subject` is the bus subject involved."""
         self.counts[reason] += 1
         about = None if slot is None else (slot.execution_id, slot.phase_index)
         times = self.repeated.times((reason, about))
         if not times:
             return
-        # What is nobody's fault, like a condition that does not hold yet, needs nobody's attention.
+        # Reasons that are nobody's fault, such as a condition that does not hold yet, are logged at info level.
         tell = log.info if reason.fault is Fault.NOBODY else log.warning
         tell(
             reason.summary,

@@ -1,4 +1,4 @@
-"""Whether results have taken effect on other chains, for phases that wait for it."""
+"""Checks whether results have been delivered on destination chains, for phases that wait for a delivery."""
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -10,16 +10,16 @@ from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import ChainId, ExecutionId, PhaseIndex, WorkflowId
 
 MAX_NUMBERS = 1_024
-"""Executions whose numbers are remembered: to find one anew takes some hashing."""
+"""Maximum number of cached execution sequence numbers. Looking a number up again requires some hashing."""
 
 
 class OtherChains(Protocol):
-    """The other chains, as far as this operator sees them."""
+    """This operator's view of deliveries on destination chains."""
 
     async def is_delivered(
         self, chain_id: ChainId, workflow_id: WorkflowId, execution_id: ExecutionId, phase_index: PhaseIndex
     ) -> bool:
-        """Has the consumer there acted on the phase's result? Raises ChainError if this operator can't tell."""
+        """Return True if the phase's result was delivered to the consumer on that chain. Raises ChainError if unknown."""
         ...
 
 
@@ -45,21 +45,23 @@ class DestinationChain(Protocol):
 
 @dataclass(slots=True)
 class WatchedChains:
-    """Those that the agent's settings name."""
+    """The destination chains listed in the agent's `chains` setting."""
 
     home: ExecutionNumbers | None = None
-    """On the workflow's own chain, which knows the executions' numbers."""
+    """The source chain's `Deliveries` contract, which stores each execution's sequence number."""
     remotes: Mapping[ChainId, DestinationChain] = field(default_factory=dict)
     _numbers: BoundedCache[ExecutionId, int] = field(default_factory=lambda: BoundedCache(MAX_NUMBERS))
 
     async def is_delivered(
         self, chain_id: ChainId, workflow_id: WorkflowId, execution_id: ExecutionId, phase_index: PhaseIndex
     ) -> bool:
-        """The newest block there decides: what a reorg takes back is delivered again."""
+        """Check delivery at the destination chain's latest block. A delivery that is reorged out is submitted again."""
         if self.home is None or chain_id not in self.remotes:
-            raise ChainError(Reason.DELIVERIES_UNKNOWN, f"Its settings name no chain {chain_id} in `chains`.")
+            raise ChainError(
+                Reason.DELIVERIES_UNKNOWN, f"Chain {chain_id} is not listed in the agent's `chains` setting."
+            )
         remote = self.remotes[chain_id]
-        # Once: an endpoint of a third chain would know nothing of the contract, or of another one there.
+        # Verify the endpoint first (cached): an endpoint for the wrong chain would report on the wrong contract.
         await remote.terms()
         if execution_id not in self._numbers:
             self._numbers[execution_id] = await self.home.number_of(execution_id)
@@ -67,10 +69,10 @@ class WatchedChains:
 
 
 class NoOtherChains:
-    """There are none, as in tests and replays: what would go there counts as delivered."""
+    """A stub for tests and replays that treats every cross-chain result as delivered."""
 
     async def is_delivered(
         self, chain_id: ChainId, workflow_id: WorkflowId, execution_id: ExecutionId, phase_index: PhaseIndex
     ) -> bool:
-        """Always."""
+        """Return True."""
         return True

@@ -1,7 +1,7 @@
-"""Reads a report for another chain from the contract `Reports`, and checks that its result is final enough.
+"""Reads a cross-chain report from the `Reports` contract, and checks that its result has enough confirmations.
 
-The report is read at the latest block, so a replaced consumer or a withdrawn starter counts at once. Finality is a
-property of the result's event, so no archive state is needed.
+The report is read at the latest block, so replacing a consumer or revoking a starter takes effect immediately. Finality
+is checked from the result's event, so no archive node is needed.
 """
 
 from collections.abc import Sequence
@@ -22,7 +22,7 @@ from messages.types import ReportRequest
 CONSUMER, CERTIFIED = 1, 3
 """Field positions in the contract's `Report`."""
 CONFIRMATIONS, PAYLOAD = 3, 10
-"""Field positions in its `Consumer` and its `CertifiedResult`."""
+"""Field positions in the contract's `Consumer` and `CertifiedResult` structs."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,7 +31,7 @@ class ReportReader:
 
     chain: Chain
     confirmations: int
-    """The operator's own minimum. A workflow's creator can require more."""
+    """The operator's minimum number of confirmations. A workflow's creator can require more."""
 
     async def read(self, request: ReportRequest) -> ReportEvidence | Objection:
         """Return the report that the request points to. Raises ChainError."""
@@ -50,7 +50,7 @@ class ReportReader:
         if required or self.confirmations:
             if objection := await self._check_final(request, view, required):
                 return objection
-            # The first answer may come from a fork that lost before the finality check.
+            # The first read may have come from a fork that was reorged out before the finality check.
             if await self._report(request) != found:
                 return Objection(Reason.RESULT_NOT_FINAL, "The report changed while it was being read.")
         return ReportEvidence(

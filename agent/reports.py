@@ -1,9 +1,9 @@
-"""What an operator signs for another chain: what the contract `Reports` says of a phase's result, plus an expiry.
+"""Signs cross-chain reports: a phase's result as encoded by the `Reports` contract, plus an expiry.
 
-    ReportRequest ─▶ journal ─▶ verification pipeline ─▶ signature ─▶ answer
+    ReportRequest ─▶ journal ─▶ verification pipeline ─▶ signature ─▶ response
 
-No handler has a part in it, and the request is believed in nothing: it only names what to ask the contract. An
-aggregator that kept a phase's certificate back gets no report, since the home chain does not hold that result.
+No handler runs, and the request is not trusted: it only identifies the report to read from the contract. An aggregator
+that withholds a phase's certificate cannot obtain a report, because the source chain does not have that result.
 """
 
 import asyncio
@@ -20,38 +20,40 @@ from hourglass.workflow.identifiers import ZERO_ADDRESS
 from messages.types import Attestation, Refusal, ReportRequest
 
 MAX_UNDER_WAY = 64
-"""Reports that are being signed at once. What is asked for beyond that is asked for again."""
+"""Maximum number of reports signed concurrently. Further requests are dropped, and aggregators resend them."""
 
 log = structlog.get_logger(__name__)
 
 
 class ReportIO(PipelineIO, Protocol):
-    """What `agent.node_io.NodeIO` does, which says what each of these promises."""
+    """The I/O needed to sign reports. Implemented by `agent.node_io.NodeIO`."""
 
     async def recall(self, slot: ObservationSlot) -> SignedBefore | Objection:
-        """What the journal has of this slot."""
+        """Return what the journal holds for this slot."""
         ...
 
     async def publish(self, answer: Attestation | Refusal) -> None:
-        """Send it to the aggregators."""
+        """Publish a response to the aggregators."""
         ...
 
     def report(self, slot: ObservationSlot, objection: Objection) -> None:
-        """Tell the operator why something was not done."""
+        """Record a rejection in the operator's log and metrics."""
         ...
 
 
 @dataclass(slots=True)
 class ReportSigner:
-    """One operator's reports. Owned by the event loop."""
+    """Handles one operator's cross-chain report requests. Must be used only from the event loop."""
 
     me: Identity
     io: ReportIO
     _under_way: set[ReportRequest] = field(default_factory=set)
-    """Whole requests without their senders, so that a forged one cannot hide the real one for its slot."""
+    """In-flight requests, without sender fields. Keyed by content, so a forged request cannot block the real one for
+    its slot.
+    """
 
     def answer(self, request: ReportRequest, group: asyncio.TaskGroup) -> None:
-        """Answer it in a task of the group. Whoever asks again meanwhile gets the same answer."""
+        """Handle the request in a new task of the group. Duplicates of an in-flight request share its response."""
         is_wanted = not request.wanted or self.me.operator in request.wanted
         request = replace(request, wanted=(), aggregator=ZERO_ADDRESS)
         if is_wanted and request not in self._under_way and len(self._under_way) < MAX_UNDER_WAY:
@@ -62,7 +64,7 @@ class ReportSigner:
         try:
             objection = check_address(request.slot, self.me)
             if objection is not None:
-                # It never was for this operator: no aggregator waits for a refusal.
+                # The request is for another chain or contract, so no aggregator is waiting for a refusal.
                 self.io.report(request.slot, objection)
                 return
             signed = await self._signed(request)
@@ -72,7 +74,7 @@ class ReportSigner:
             else:
                 await self.io.publish(signed)
         except Exception:
-            # One report must not take all phases along.
+            # Isolate the failure, so that one report cannot cancel the other tasks in the group.
             log.exception("a report failed", report=request.slot.execution_id.hex())
         finally:
             self._under_way.discard(request)

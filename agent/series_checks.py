@@ -1,7 +1,7 @@
-"""What an agent checks before it believes a certified tick, and before it signs a series of them.
+"""The rules that an agent applies before it accepts a tick certificate or signs a series of ticks.
 
-An aggregator can delay, but neither invent nor leave out: every tick that it claims carries its quorum's signature, and
-a tick that this agent has seen certified cannot be called missed.
+An aggregator can delay a series, but cannot forge or omit ticks. Every proposed tick must carry a quorum's signature,
+and the agent rejects a series that omits a tick whose certificate it has seen.
 """
 
 from collections.abc import Mapping
@@ -29,13 +29,13 @@ from messages.types import SeriesProposal, TickCertificate
 
 
 def scope_of(slot: ObservationSlot, evidence: Evidence) -> TickScope:
-    """What the ticks' signatures of this phase attempt commit to, by the chain's word."""
+    """Return the on-chain values that the tick signatures of this phase attempt commit to."""
     view = evidence.view
     return TickScope(slot, view.inputs_hash, evidence.table, view.consensus_threshold)
 
 
 def check_tick_certificate(message: TickCertificate, evidence: Evidence) -> Objection | None:
-    """Everything but the signature."""
+    """Apply all rules for a tick certificate except signature verification."""
     return (
         check_phase(message, evidence.view)
         or _check_ticking(message.slot.tick, evidence)
@@ -49,7 +49,10 @@ def check_series_proposal(
     me: Identity,
     known: Mapping[Tick, CertifiedTick],
 ) -> Objection | None:
-    """Everything but the ticks' signatures. `known`: the certified ticks that this agent has seen itself."""
+    """Apply all rules for a series proposal except verification of the tick signatures.
+
+    `known` holds the tick certificates that this agent has already verified.
+    """
     view, slot = evidence.view, proposal.slot
     return (
         check_phase(proposal, view)
@@ -66,7 +69,7 @@ def check_series_proposal(
 
 
 def series_bytes(proposal: SeriesProposal, evidence: Evidence) -> bytes:
-    """The result that a checked proposal's ticks make. Every honest operator gets the same."""
+    """Encode the result of a verified series proposal. All honest operators compute the same bytes."""
     return evidence.schedule.result(_values(proposal, evidence), Tick(proposal.ticks))
 
 
@@ -79,19 +82,21 @@ def _check_ticking(tick: Tick, evidence: Evidence) -> Objection | None:
     return unless(
         PLANS[evidence.view.phase_type].ticks and tick == 0,
         Reason.WRONG_TICK,
-        f"It is about tick {tick} of a {evidence.view.phase_type.name} phase.",
+        f"A series message cannot refer to tick {tick} of a {evidence.view.phase_type.name} phase.",
     )
 
 
 def _check_order(proposal: SeriesProposal, evidence: Evidence) -> Objection | None:
     ticks = [one.tick for one in proposal.certified]
     if evidence.schedule.keeps_latest and len(ticks) > 1:
-        return Objection(Reason.WRONG_SERIES, "The phase keeps the latest value, and it has more.")
+        return Objection(
+            Reason.WRONG_SERIES, "The phase keeps only the latest value, but the proposal has several ticks."
+        )
     rising = all(before < after for before, after in pairwise(ticks))
     return unless(
         rising and (not ticks or ticks[-1] <= proposal.ticks),
         Reason.WRONG_SERIES,
-        "Its ticks are not in rising order.",
+        "The proposed ticks are not in ascending order, or exceed the series length.",
     )
 
 
@@ -99,10 +104,12 @@ def _check_claims(proposal: SeriesProposal, evidence: Evidence) -> Objection | N
     slot, now = proposal.slot.observation_slot, evidence.tick_time + TOLERANCE_S
     for one in proposal.certified:
         objection = _check_claim(one, slot, evidence)
-        # Where any stake suffices one operator could sign the last tick at once, and so end the series. A certificate
-        # alone is kept even so: it comes once, and this agent's endpoint may be a block behind.
+        # With a very low threshold, one operator could certify the last tick early and end the series. Standalone
+        # certificates skip this check, because they are sent only once and this agent's endpoint may lag by a block.
         if objection is None and now < evidence.schedule.due(one.tick):
-            objection = Objection(Reason.TICK_NOT_DUE, f"Tick {one.tick}; it is {int(evidence.tick_time)}.")
+            objection = Objection(
+                Reason.TICK_NOT_DUE, f"Tick {one.tick} is not due at time {int(evidence.tick_time)}."
+            )
         if objection is not None:
             return objection
     return None
@@ -119,25 +126,32 @@ def _check_claim(one: CertifiedTick, slot: ObservationSlot, evidence: Evidence) 
     return unless(
         has_quorum(one, scope_of(slot, evidence)),
         Reason.TICK_NOT_CERTIFIED,
-        f"Tick {one.tick} has too little stake behind it.",
+        f"The signers of tick {one.tick} do not form a stake quorum.",
     )
 
 
 def _check_end(proposal: SeriesProposal, evidence: Evidence) -> Objection | None:
     ends = ended_at(evidence.schedule, _values(proposal, evidence), evidence.tick_time + TOLERANCE_S)
     if ends is None:
-        return Objection(Reason.SERIES_NOT_OVER, f"It is {int(evidence.tick_time)}.")
+        return Objection(
+            Reason.SERIES_NOT_OVER, f"The series has not ended at time {int(evidence.tick_time)}."
+        )
     return unless(
-        ends == proposal.ticks, Reason.WRONG_SERIES, f"It ends with tick {ends}, not {proposal.ticks}."
+        ends == proposal.ticks,
+        Reason.WRONG_SERIES,
+        f"The series ends with tick {ends}, not {proposal.ticks}.",
     )
 
 
 def check_nothing_left_out(
     proposal: SeriesProposal, known: Mapping[Tick, CertifiedTick], evidence: Evidence
 ) -> Objection | None:
-    """Does it claim every tick that this agent has seen certified? If only the latest value stays: one as late."""
+    """Check that the proposal includes every tick that this agent has seen certified.
+
+    If the phase keeps only the latest value, the proposed tick must be at least as recent.
+    """
     claimed = {one.tick for one in proposal.certified}
     if claimed and evidence.schedule.keeps_latest:
         claimed |= {tick for tick in known if tick <= max(claimed)}
     left_out = sorted(tick for tick in known if tick <= proposal.ticks and tick not in claimed)
-    return unless(not left_out, Reason.TICK_LEFT_OUT, f"It calls {left_out} missed; they are certified.")
+    return unless(not left_out, Reason.TICK_LEFT_OUT, f"The proposal omits the certified ticks {left_out}.")

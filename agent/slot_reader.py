@@ -1,4 +1,4 @@
-"""What an agent sees of a slot on the chain, and for how long it has known that the slot is open."""
+"""Reads a slot's state from the chain, and tracks how long the agent has seen the slot open."""
 
 import asyncio
 from collections import OrderedDict
@@ -20,11 +20,11 @@ from hourglass.workflow.identifiers import BlockNumber, ChainTime, ExecutionId, 
 from hourglass.workflow.tick_clock import TickClock
 
 MAX_EXECUTIONS = 1_024
-"""Executions whose starts are remembered."""
+"""Maximum number of cached execution start times."""
 MAX_SLOTS = 4_096
-"""Open slots that are remembered: as many as the node has duties."""
+"""Maximum number of open slots tracked. Matches the node's limit on duties."""
 SHARED_S = 1.0
-"""How long one read serves the steps of a stream's tick: no longer than any endpoint may lag."""
+"""How long the steps of a stream's tick can reuse one chain read. This is within normal RPC endpoint lag."""
 
 
 @dataclass(slots=True)
@@ -33,23 +33,23 @@ class SlotReader:
 
     chain: Chain
     mailbox: TaskMailbox | None
-    """The contract of plain tasks; None: the agent takes none."""
+    """The `TaskMailbox` contract, or None if the agent executes no tasks."""
     tick_clock: TickClock = field(default_factory=TickClock)
     is_committed: bool = False
-    """True: also read `Evidence.speculation_since`, which costs one request per execution."""
+    """If True, also read `ChainSnapshot.speculation_since`, which costs one RPC request per execution."""
     _open_since: BoundedCache[ObservationSlot, float] = field(default_factory=lambda: BoundedCache(MAX_SLOTS))
     """The loop time at which the chain first showed each slot as open."""
     _triggered: BoundedCache[ObservationSlot, tuple[InputsHash, BlockNumber]] = field(
         default_factory=lambda: BoundedCache(MAX_SLOTS)
     )
-    """The inputs that a source's trigger has fixed, and the earliest block in which this node saw them."""
+    """For source-triggered slots, the inputs hash and the earliest block at which this node saw it."""
     _began: BoundedCache[ExecutionId, ChainTime] = field(default_factory=lambda: BoundedCache(MAX_EXECUTIONS))
     """The start times of the latest executions with speculative phases."""
     _streams: OrderedDict[ObservationSlot, tuple[Evidence, float]] = field(default_factory=OrderedDict)
-    """Each stream's latest read, and its loop time; the oldest first."""
+    """Each stream's latest snapshot and the loop time at which it was read, oldest first."""
 
     def forget(self, slot: ObservationSlot) -> None:
-        """Drop all that is remembered of it."""
+        """Drop the cached state for a slot."""
         self._open_since.pop(slot, None)
         self._triggered.pop(slot, None)
 
@@ -89,7 +89,8 @@ class SlotReader:
         views = await self.chain.phases_after(slot.execution_id, certified, indices, before=indices)
         if views is None:
             raise ChainError(
-                Reason.NOT_AHEAD, "Neither state machine nor endpoint can tell how it will start."
+                Reason.NOT_AHEAD,
+                "Neither the state machine nor the RPC endpoint can simulate the start of the phase.",
             )
         (real, *real_others), (view, *others) = views[: len(indices)], views[len(indices) :]
         if real.status is not PhaseStatus.PENDING or view.status is not PhaseStatus.ACTIVE:
@@ -116,7 +117,9 @@ class SlotReader:
         return self._began[execution_id]
 
     def _known_s(self, slot: ObservationSlot, evidence: Evidence) -> float:
-        """Count from the first read that shows the slot as open: a message can name it long before that."""
+        """Return the seconds since a chain read first showed the slot open. Messages can name a slot long before it
+        opens.
+        """
         now, since = asyncio.get_running_loop().time(), self._open_since.get(slot)
         if since is not None:
             return now - since
@@ -129,7 +132,7 @@ class SlotReader:
         if view is None:
             raise ChainError(Reason.UNKNOWN_EXECUTION)
         evidence = await self._evidence(slot, view)
-        # Only a pending phase is signed speculatively, so only its first attempt.
+        # Only pending phases are signed speculatively, so only the first attempt is affected.
         if self.is_committed and slot.tick == 0 and slot.attempt == 1:
             evidence = replace(evidence, speculation_since=await self._execution_start(slot.execution_id))
         if slot.tick and slot.attempt == view.attempt and evidence.phase.is_stream:
@@ -155,7 +158,9 @@ class SlotReader:
         return Evidence(view, table, phase)
 
     def _triggered_by(self, slot: ObservationSlot, view: PhaseView) -> BlockNumber:
-        """The block by which it was triggered: the contract only says when its attempt began to wait."""
+        """Return the earliest block at which this node saw the trigger. The contract stores only the attempt's start
+        block.
+        """
         inputs, block = self._triggered.get(slot, (view.inputs_hash, view.block))
         block = min(block, view.block) if inputs == view.inputs_hash else view.block
         if _is_open(slot, view) and slot.tick == 0:

@@ -1,8 +1,9 @@
-"""Binds an execution to the event that it was started for.
+"""Checks that an event-triggered execution started at a valid time relative to its event.
 
-Anybody may start an execution for an event, and no contract can see the event's block. So operators reject an execution
-that started before its event or long after it, and an event that is older than its schedule. The first schedules also
-take a result twice: as it is logged, and with the topics that name its origin.
+Anyone can start an execution for an event, and contracts cannot see the event's block. Operators therefore reject an
+execution that started before its event or long after it, and an event that predates its schedule. Early versions of the
+schedule contract also accept a workflow result in two forms, as logged and with extra topics that identify its origin,
+so operators accept only the form that the schedule waits for.
 """
 
 from dataclasses import dataclass, field
@@ -20,16 +21,20 @@ from hourglass.workflow.identifiers import Address, BlockNumber, ExecutionId
 from hourglass.workflow.starting_event import MAX_EVENT_AGE_S, StartingEvent, is_result
 
 MAX_JUDGED = 1_024
-"""Executions whose answer is kept. Beyond it, the oldest are judged again."""
+"""Maximum number of cached verdicts. Evicted executions are checked again."""
 MAX_RESUMED = 8
-"""How often a schedule may have been resumed since it started an execution."""
+"""Maximum number of schedule resumptions to trace back when looking for the state at an execution's start."""
 BLOCKS_PER_SECOND = 8
-"""The first range that is searched for a start in its event's second. Base has five."""
+"""Initial block range when searching for an execution that started in the same second as its event. Base produces five
+blocks per second.
+"""
 
 
 @dataclass(slots=True)
 class StartingEvents:
-    """Judges each execution by its schedule as it was at the start: the owner may pause and resume it later."""
+    """Checks each execution against its schedule's state at the start. The owner may pause and resume the schedule
+    later.
+    """
 
     chain: Chain
     _judged: BoundedCache[tuple[ExecutionId, Block], Objection | None] = field(
@@ -50,7 +55,9 @@ class StartingEvents:
             return self._judged[key]
         execution, head = await self.chain.execution(execution_id), await _block(self.chain, seen)
         if execution is None:
-            raise ChainError(Reason.ENDPOINT_LAGS, f"It does not have execution 0x{execution_id.hex()} yet.")
+            raise ChainError(
+                Reason.ENDPOINT_LAGS, f"The RPC endpoint does not have execution 0x{execution_id.hex()} yet."
+            )
         if await _started_before(self.chain, execution, event_block, head):
             # Not cached: the verdict may rest on a log that the endpoint has omitted.
             return Objection(Reason.STARTED_BEFORE_EVENT, f"The event is in block {at}.")
@@ -73,7 +80,7 @@ class StartingEvents:
 async def _block(chain: Chain, number: BlockNumber) -> Block:
     block = await chain.block(number)
     if block is None:
-        raise ChainError(Reason.ENDPOINT_LAGS, f"It does not have block {number} yet.")
+        raise ChainError(Reason.ENDPOINT_LAGS, f"The RPC endpoint does not have block {number} yet.")
     return block
 
 
@@ -97,28 +104,33 @@ async def _started_before(chain: Chain, execution: ExecutionView, event_block: B
 async def _check_not_late(
     chain: Chain, execution: ExecutionView, event_block: Block, head: Block
 ) -> Objection | None:
-    """Reject an event that was too old when the execution started, by the clock or for its schedule."""
+    """Reject an event that exceeded the maximum age when the execution started, or that predates its schedule."""
     age_s = execution.started_at - event_block.timestamp
     if age_s > MAX_EVENT_AGE_S:
         workflow = await chain.workflow(execution.workflow_id)
         if workflow is None or workflow.creator != execution.initiator:
             detail = (
-                f"It started {age_s} s after block {event_block.number}; the limit is {MAX_EVENT_AGE_S} s."
+                f"The execution started {age_s} s after block {event_block.number}; the limit is {MAX_EVENT_AGE_S} "
+                "s."
             )
             return Objection(Reason.EVENT_TOO_OLD, detail)
     since = await _since(chain, execution, event_block.number, head)
     if since is None:
         return None
-    detail = f"It is in block {event_block.number}; schedule {execution.initiator} counts events from block {since} on."
+    detail = (
+        f"The event is in block {event_block.number}; schedule {execution.initiator} counts events from block "
+        f"{since} on."
+    )
     return Objection(Reason.EVENT_UNSEEN, detail)
 
 
 async def _since(
     chain: Chain, execution: ExecutionView, event: BlockNumber, seen: Block
 ) -> BlockNumber | None:
-    """The first block whose events counted when the schedule started the execution, if the event is older.
+    """Return the block from which the schedule accepted events at the execution's start, if the event is older.
 
-    None also if the initiator is not a schedule, or if the endpoint has discarded the state from before a resumption.
+    Returns None otherwise, and also if the initiator is not a schedule or the endpoint has pruned the state from before
+    a resumption.
     """
     since = await chain.schedule_since(execution.initiator, seen)
     for _ in range(MAX_RESUMED):
@@ -137,7 +149,7 @@ async def _since(
 
 
 async def _awaits_logs(chain: Chain, initiator: Address, seen: Block) -> bool:
-    """Is it a schedule for events as they are logged, rather than for another workflow's results?"""
+    """Return True if the initiator is a schedule that waits for raw event logs rather than for workflow results."""
     contract = load_contract("EventSchedule")
     if await chain.schedule_since(initiator, seen) is None:
         return False

@@ -1,7 +1,8 @@
-"""What operators observe and sign at a tick of a phase that keeps the latest value. Pure.
+"""Encodes and combines the tick values of a stream, a CONTINUOUS phase that keeps only its latest value.
 
-An observation says how many values its operator has seen certified. The operators' median, by stake, counts one more
-with each value: so the last value proves how many there were, and nobody has to keep them.
+Each observation includes the number of certified values that its operator has seen. A tick's count is the
+stake-weighted median of these numbers plus one. The latest value therefore proves how many values there were, and
+earlier values need not be stored.
 """
 
 from collections.abc import Sequence
@@ -18,29 +19,30 @@ Weighted = tuple[bytes, StakeWeight]
 
 
 def observed(value: bytes, stop: bool, due: ChainTime, count: int) -> bytes:
-    """The observation of this value. `count`: the values that the operator has seen certified. Raises HandlerError."""
+    """Encode a stream observation. `count` is the number of certified values seen so far. Raises HandlerError."""
     if stop:
         raise HandlerError(
-            Reason.HANDLER_FAILED, 'It raised EarlyStop. A phase with keep="latest" lasts until its timeout.'
+            Reason.HANDLER_FAILED,
+            'The handler raised EarlyStop, but a phase with keep="latest" runs until its timeout.',
         )
     if len(value) > LARGEST_VALUE:
-        detail = f"It has {len(value)} bytes; {LARGEST_VALUE} are allowed here."
+        detail = f"The value has {len(value)} bytes; the limit is {LARGEST_VALUE}."
         raise HandlerError(Reason.RESULT_TOO_LARGE, detail)
     return StreamValue(due, count, value).encode()
 
 
 def readable(observations: Sequence[Weighted]) -> list[tuple[StreamValue, StakeWeight]]:
-    """Those that can be read. The others do not count. Raises HandlerError if none can."""
+    """Decode stream observations, skipping malformed ones. Raises HandlerError if all are malformed."""
     found = []
     for raw, weight in observations:
         with suppress(ValueError):
             found.append((StreamValue.decode(raw), weight))
     if not found:
-        raise HandlerError(Reason.REDUCER_FAILED, "No observation is a stream's value.")
+        raise HandlerError(Reason.REDUCER_FAILED, "None of the observations is a valid stream value.")
     return found
 
 
 def count_after(seen: Sequence[tuple[StreamValue, StakeWeight]], tick: Tick) -> int:
-    """How many values there are with this tick's."""
+    """Return the stream's value count including this tick."""
     counts = [Weighed(one.count, weight) for one, weight in seen]
     return min(stake_weighted_median.reduce(counts) + 1, tick)

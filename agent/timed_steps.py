@@ -24,7 +24,7 @@ Step = Callable[Concatenate[S, P], Coroutine[Any, Any, T]]
 
 
 def step(name: str) -> Callable[[Step[S, P, T]], Step[S, P, T]]:
-    """Record a method's duration and outcome under this name."""
+    """Return a decorator that records a method's duration and outcome under the given step name."""
 
     def mark(method: Step[S, P, T]) -> Step[S, P, T]:
         @wraps(method)

@@ -1,7 +1,7 @@
-"""What an agent tells of its work, if anybody is told: a span for each message that it answers, and for each step.
+"""Emits the agent's trace spans, if tracing is configured: one span per handled message and one per step.
 
-Which message a step belongs to is known by the task that does it: what a task starts inherits its context. What is
-asked again is told again only if something else came of it, so that waiting for hours is told once.
+A context variable links each step to its message, and child tasks inherit it. A resent request is traced only if its
+outcome differs, so a condition that stays unmet for hours produces one trace.
 """
 
 from collections.abc import Iterator
@@ -18,23 +18,25 @@ from messages.types import Attestation, Observation, Refusal
 from messages.wire import Message
 
 MAX_TOLD = 1_024
-"""Slots of which it is remembered what was told."""
+"""Maximum number of slots for which traced outcomes are remembered."""
 
 UNTOLD = ("recall", "publish")
-"""The first takes no time, and why it failed is said by the answer; the second is told by `publishing`."""
+"""Steps that get no span here. A journal lookup is fast and its failure appears in the response; `publishing` traces
+the publish step.
+"""
 
 Outcome = tuple[object, ...]
-"""What came of a message: its kind, the last step and whether that failed, and the answer."""
+"""The key for deduplicating traces: the message type, the last step and its failure reason, and the response."""
 
 
 @dataclass(slots=True)
 class _Work:
-    """What one message has made the agent do."""
+    """The spans collected while handling one message."""
 
     span: Span
     slot: ObservationSlot | Slot
     steps: list[Span] = field(default_factory=list)
-    """Kept until there is an answer: without one, nobody is told."""
+    """Step spans, buffered until a response is published. Without a response they are not exported."""
     is_answered: bool = False
 
 
@@ -43,7 +45,7 @@ _work: ContextVar[_Work | None] = ContextVar("work", default=None)
 
 @dataclass(slots=True)
 class AgentSpans:
-    """What one agent tells its collector."""
+    """Creates and exports one agent's trace spans."""
 
     operator: Address
     tracer: Tracer = NOBODY
@@ -52,7 +54,7 @@ class AgentSpans:
     )
 
     def heard(self, message: Message, traceparent: str | None) -> None:
-        """From here on, this task works on this message."""
+        """Start a span for the message and make it current for this task."""
         if self.tracer is NOBODY:
             return
         execution = message.slot.execution_id
@@ -65,7 +67,7 @@ class AgentSpans:
         _work.set(_Work(whole, message.slot))
 
     def step_ended(self, name: str, began: float, reason: Reason | None) -> None:
-        """A step has ended; `reason`: why it failed."""
+        """Record the span of a finished step. `reason` is set if the step failed."""
         work = _work.get()
         if work is not None and name not in UNTOLD:
             done = work.span.child(name)
@@ -73,7 +75,7 @@ class AgentSpans:
             work.steps.append(done)
 
     def publishing(self, answer: Observation | Attestation | Refusal) -> AbstractContextManager[str | None]:
-        """Around the publishing of an answer; gives the `traceparent` that goes with it."""
+        """Return a context manager that traces the publishing of a response and yields its `traceparent` header."""
         work = _work.get()
         is_told = work is not None and self._is_news(work, answer)
         return self._telling(work, answer) if work is not None and is_told else nullcontext()

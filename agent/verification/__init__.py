@@ -1,1 +1,1 @@
-"""The only path from a message to a signature. Start with `pipeline.py`."""
+"""Verifies aggregator messages against the chain before anything is signed. Start with `pipeline.py`."""

@@ -1,10 +1,13 @@
-"""The verification pipeline: the only path from a message to a signature. Pure.
+"""The verification pipeline, which every message must pass before the agent can sign for it.
 
     message ─▶ address ─▶ chain state ─▶ rules ─▶ cause of the execution ─▶ embedded certificates ─▶ Verified
 
-Every message takes every stage. Regular phases, speculative phases, ticks, tasks and reports differ only in how
-`PipelineIO.look` reads the chain. A `Verified` is the right to sign in the message's slot. It takes the operator set,
-inputs and stake table from the chain state, so its holder chooses nothing but the handler's or reducer's result.
+Aggregators are untrusted, so every message goes through every stage. Regular phases, speculative phases, ticks, tasks
+and reports differ only in how `PipelineIO.read_snapshot` reads the chain. This module does no I/O itself.
+
+The result, `Verified`, is a capability to sign in the message's slot. Its operator set, inputs hash and operator table
+come from the chain state, so the caller can choose only the handler's or reducer's result. The signer then applies
+slashing protection, which prevents equivocation (signing two results for one slot).
 """
 
 from collections.abc import Callable, Mapping
@@ -57,11 +60,12 @@ from messages.types import (
 )
 
 NO_INPUTS = InputsHash(bytes(WORD_BYTES))
-"""A report's inputs hash: no handler computes a report."""
+"""The inputs hash of a cross-chain report. It is zero because no handler computes a report."""
 ABOVE_ANY_WATERMARK = ChainTime(2**40)
-"""A report's `began`. The journal's watermark protects against slashing, and reports are not slashable. This is the
-largest time that remote signers of all releases accept."""
-NOT_CERTIFIED = Objection(Reason.TICK_NOT_CERTIFIED, "Its aggregate signature does not verify.")
+"""The `began` time of a cross-chain report, which bypasses the journal's watermark. The watermark protects against
+slashing, and reports are not slashable. This is the largest time that remote signers of all releases accept.
+"""
+NOT_CERTIFIED = Objection(Reason.TICK_NOT_CERTIFIED, "The tick's aggregate signature does not verify.")
 
 Message = AggregatorMessage | ReportRequest
 E = TypeVar("E", Evidence, ReportEvidence)
@@ -83,10 +87,10 @@ class Origin:
 
 
 class SigningIO(Protocol):
-    """The operator's signer."""
+    """The pipeline's asynchronous interface to the operator's signer."""
 
     async def observe(self, unsigned: UnsignedObservation) -> Observation | Objection:
-        """Journal and sign an observation. Return the earlier one if the slot has one."""
+        """Sign and journal an observation. If the slot already has an observation, return that one."""
         ...
 
     async def attest(self, unsigned: UnsignedAttestation) -> Attestation | Objection:
@@ -103,7 +107,7 @@ class PipelineIO(Protocol):
         ...
 
     async def look(self, slot: ObservationSlot, message: Message) -> Evidence | ReportEvidence | Objection:
-        """Read the slot's state from the chain. The message only says where to look."""
+        """Read the slot's state from the chain. The message only identifies what to read and is not trusted."""
         ...
 
     async def check_cause(self, origin: Origin) -> bytes | Objection | None:
@@ -120,7 +124,7 @@ class PipelineIO(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class Verified(Generic[E]):
-    """The right to sign in one slot. It is useless without the unsigned values, which only this package can create."""
+    """A capability to sign in one slot, issued by `verify`. Only this package can create the unsigned values it needs."""
 
     evidence: E
     """The chain state against which the message was verified."""
@@ -150,7 +154,7 @@ async def verify(
 async def verify(
     message: Message, me: Identity, io: PipelineIO, known: KnownTicks = lambda _scope: {}
 ) -> Verified[Evidence] | Verified[ReportEvidence] | Objection:
-    """Verify a message against the chain, and return the right to sign for it or the reason for rejecting it."""
+    """Verify a message against the chain. Return a capability to sign in its slot, or the reason for rejecting it."""
     slot = message.slot.observation_slot if isinstance(message.slot, Slot) else message.slot
     if objection := check_address(slot, me) or _check_kind(message):
         return objection
@@ -170,7 +174,7 @@ async def verify(
 
 
 def _check_kind(message: Message) -> Objection | None:
-    """The slot's kind selects the digest, so a mismatch would get a result signed as something else."""
+    """Check that the message type matches the slot kind. The kind selects the digest format that gets signed."""
     kind = message.slot.kind
     if isinstance(message, ReportRequest) == (kind is ContractKind.REPORT):
         return None
@@ -227,7 +231,7 @@ async def _check_tick_signatures(
 
 
 def _grant(message: Message, evidence: Evidence, signing: SigningIO) -> Verified[Evidence]:
-    """Grant what the message calls for: a result, an observation, or nothing."""
+    """Build the capability that the message needs: to sign a result, to sign an observation, or to sign nothing."""
     view, plan, tick = evidence.view, PLANS[evidence.view.phase_type], message.slot.tick
     match message:
         case Proposal() | SeriesProposal():

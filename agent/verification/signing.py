@@ -1,4 +1,4 @@
-"""Passes the pipeline's values to the operator's signer without blocking the event loop."""
+"""Passes verified values to the operator's signer without blocking the event loop."""
 
 from dataclasses import dataclass
 

@@ -1,4 +1,4 @@
-"""What operators and users type: the settings of each node, and the commands."""
+"""Generates the configuration reference, the JSON schemas of the settings, and the command reference."""
 
 import json
 import re
@@ -39,7 +39,8 @@ SHARED: dict[type[BaseModel], tuple[str, str]] = {
     AlertsConfig: ("Block `alerts`", "alerts."),
     TracingConfig: ("Block `tracing`", "tracing."),
 }
-"""Blocks that several files have: the heading of the one table that each has, and how its settings begin there."""
+"""Settings blocks that appear in several files, each with the heading of its table and the prefix of its setting names.
+"""
 HEAD = ("setting", "type", "default", "meaning")
 NAMES: dict[Any, str] = {str: "text", Path: "path", int: "integer", float: "number", bool: "boolean"}
 INTRODUCTION = """\
@@ -51,7 +52,7 @@ Editors and tools can use the JSON schemas in [schemas](schemas).
 
 
 def settings() -> str:
-    """docs/reference/configuration.md."""
+    """Render docs/reference/configuration.md."""
     lines = [NOTE + "# Configuration\n", INTRODUCTION]
     for kind, title in TITLES.items():
         lines += [f"## {title}\n"]
@@ -62,7 +63,7 @@ def settings() -> str:
 
 
 def schema(kind: SettingsKind) -> Callable[[], str]:
-    """Writes docs/reference/schemas/KIND.json."""
+    """Return a function that renders docs/reference/schemas/KIND.json."""
     return lambda: json.dumps(schema_of(kind), indent=2) + "\n"
 
 
@@ -89,7 +90,7 @@ def _rows(model: type[BaseModel], prefix: str = "") -> Iterator[tuple[str, ...]]
 
 
 def _plain(default: object) -> object:
-    """A default as a reader of YAML writes it."""
+    """Format a default value for the settings table."""
     match default:
         case None:
             return "none"
@@ -104,7 +105,7 @@ def _plain(default: object) -> object:
 
 
 def _name(annotation: Any) -> str:
-    """A type as a reader of YAML knows it."""
+    """Return the YAML-oriented name of a type annotation."""
     kind = required(annotation)
     if is_list(annotation):
         return f"list of {_name(get_args(kind)[0])}"
@@ -114,7 +115,7 @@ def _name(annotation: Any) -> str:
 
 
 SHARED_BY = 10
-"""Commands that must have an option alike before it is described only once."""
+"""Minimum number of commands that must share an option for it to be listed once, as a common option."""
 COMPLETION = """\
 `hourglass --install-completion` adds completion to your shell: bash, zsh, fish or PowerShell. It completes commands,
 options and their values, operators, and recent executions of the network in use.
@@ -122,7 +123,7 @@ options and their values, operators, and recent executions of the network in use
 
 
 def commands() -> str:
-    """docs/reference/commands.md: every command, as `--help` has it."""
+    """Render docs/reference/commands.md from each command's `--help` text."""
     root: Any = typer.main.get_command(app)
     found = [(path, command, _options(command)) for path, command in _walk(root, "hourglass")]
     used = Counter(row for _, _, rows in found for row in rows)
@@ -131,7 +132,7 @@ def commands() -> str:
         NOTE + "# Commands\n",
         "Exit codes: 0 success, 1 workflow failed, 2 usage error, 3 service unreachable, 4 timeout.\n",
         COMPLETION,
-        "Many commands have these options:\n",
+        "The following options are common to many commands:\n",
         *table(("option", "meaning"), common),
     ]
     for path, command, rows in found:
