@@ -74,12 +74,12 @@ class CauseChecks:
             return _Cause(None)
         execution, workflow = await self._execution(origin.execution_id)
         creator = workflow.creator
-        is_creators = execution.initiator == creator
+        started_by_creator = execution.initiator == creator
         named = event_in(execution.payload)
         event = None if named is None else await self._find(named, origin)
         if isinstance(event, Objection):
             return event
-        if event is not None and is_result(event.topics) and not is_creators:
+        if event is not None and is_result(event.topics) and not started_by_creator:
             upstream = await self.authorization.unauthorized_cause(creator, event)
             if upstream is not None:
                 return self._unauthorized(f"Upstream execution 0x{upstream.execution_id.hex()}", upstream)
@@ -88,7 +88,7 @@ class CauseChecks:
         if (origin.is_stream or has_stream) and not await self.authorization.sponsors(creator, execution):
             return self._unauthorized("The stream", execution)
         if named is None or event is None:
-            return _Cause(None if is_creators or not origin.is_stream else origin.head)
+            return _Cause(None if started_by_creator or not origin.is_stream else origin.head)
         return _Cause(origin.head, whole_payload(event) if named.is_by_hash else None)
 
     async def _execution(self, execution_id: ExecutionId) -> tuple[ExecutionView, RegisteredWorkflow]:
@@ -104,9 +104,9 @@ class CauseChecks:
         found = await found_on(self.chain, event)
         if found is None:
             where = f"log {event.index} of transaction 0x{event.transaction_hash.hex()}"
-            whose = "" if event.is_by_hash else f" of {event.emitter}"
+            emitter_text = "" if event.is_by_hash else f" of {event.emitter}"
             return Objection(
-                Reason.EVENT_UNSEEN, f"The execution refers to {where}{whose}, which was not found."
+                Reason.EVENT_UNSEEN, f"The execution refers to {where}{emitter_text}, which was not found."
             )
         (whole, block), (head, _time) = found, origin.head
         if head < block + self.confirmations:
@@ -116,5 +116,7 @@ class CauseChecks:
 
     def _unauthorized(self, subject: str, execution: ExecutionView) -> Objection:
         detail = f"{subject} was started by {execution.initiator}."
-        is_blind = self.authorization.accounts is None
-        return Objection(Reason.STARTERS_UNKNOWN if is_blind else Reason.START_UNAUTHORIZED, detail)
+        lacks_accounts_contract = self.authorization.accounts is None
+        return Objection(
+            Reason.STARTERS_UNKNOWN if lacks_accounts_contract else Reason.START_UNAUTHORIZED, detail
+        )

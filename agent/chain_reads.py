@@ -55,9 +55,9 @@ class ChainReads:
 
     async def call(self, to: Address, data: bytes) -> bytes:
         """Call a contract at the pinned block and return the raw result."""
-        answer = await self._read(partial(self.point.chain.call_at, to, data))
-        self._count_bytes(len(data) + len(answer))
-        return answer
+        result = await self._read(partial(self.point.chain.call_at, to, data))
+        self._count_bytes(len(data) + len(result))
+        return result
 
     async def balance(self, account: Address) -> int:
         """Return the account's balance in wei at the pinned block."""
@@ -94,7 +94,7 @@ class ChainReads:
         read = partial(self.point.chain.logs_matching, emitter, topics)
         found: list[ChainLog] = []
         async for _, logs in in_ranges(read, first, last.number, size=wide_ranges()):
-            self._count_bytes(sum(len(one.data) + WORD_BYTES * len(one.topics) for one in logs))
+            self._count_bytes(sum(len(log.data) + WORD_BYTES * len(log.topics) for log in logs))
             found += logs
         # Logs are fetched by block number, so confirm afterwards that the pinned block is still canonical.
         await self._check(last)
@@ -111,8 +111,8 @@ class ChainReads:
         async with self._turn:
             return await self._patiently(read)
 
-    def _count_bytes(self, more: int) -> None:
-        self.bytes_read += more
+    def _count_bytes(self, size: int) -> None:
+        self.bytes_read += size
         if self.bytes_read > MAX_BYTES:
             raise ChainReadError(
                 Reason.TOO_MANY_READS,
@@ -122,7 +122,7 @@ class ChainReads:
     async def _patiently(self, read: Callable[[Block], Awaitable[T]]) -> T:
         failed = ChainError(Reason.CHAIN_UNREACHABLE, "The RPC endpoint did not respond in time.")
         loop = asyncio.get_running_loop()
-        enough = self.until
+        retry_until = self.until
         try:
             async with asyncio.timeout_at(self.until):
                 while True:
@@ -134,8 +134,8 @@ class ChainReads:
                         failed = error
                     if failed.reason is not Reason.ENDPOINT_LAGS:
                         await self._check_state(failed)
-                        enough = min(enough, loop.time() + PATIENCE_S)
-                        if loop.time() + PAUSE_S > enough:
+                        retry_until = min(retry_until, loop.time() + PATIENCE_S)
+                        if loop.time() + PAUSE_S > retry_until:
                             break
                     await asyncio.sleep(PAUSE_S)
         except TimeoutError:
@@ -145,7 +145,7 @@ class ChainReads:
     async def _block(self) -> Block:
         """Return the pinned block's header. Raises ChainError(ENDPOINT_LAGS) if the endpoint does not have it yet."""
         if self._header is None:
-            chain, at, more = self.point.chain, self.point.at, self.point.confirmations
+            chain, at, confirmations = self.point.chain, self.point.at, self.point.confirmations
             found = await chain.block(at.block)
             if found is None:
                 raise ChainError(
@@ -153,9 +153,9 @@ class ChainReads:
                 )
             if found.timestamp != at.time:
                 raise _replaced(at.block)
-            if more and await chain.block(BlockNumber(at.block + more)) is None:
+            if confirmations and await chain.block(BlockNumber(at.block + confirmations)) is None:
                 raise ChainError(
-                    Reason.ENDPOINT_LAGS, f"Block {at.block} does not have {more} confirmations yet."
+                    Reason.ENDPOINT_LAGS, f"Block {at.block} does not have {confirmations} confirmations yet."
                 )
             self._header = found
         return self._header

@@ -163,16 +163,16 @@ def unless(holds: bool, reason: Reason, detail: str = "") -> Objection | None:
     return None if holds else Objection(reason, detail)
 
 
-def check_address(slot: ObservationSlot | Slot, me: Identity) -> Objection | None:
+def check_address(slot: ObservationSlot | Slot, identity: Identity) -> Objection | None:
     """Check that the slot belongs to this agent's chain and contract. Needs no chain read."""
-    if slot.chain_id != me.chain_id:
+    if slot.chain_id != identity.chain_id:
         return Objection(
             Reason.WRONG_CHAIN,
-            f"The message is for chain {slot.chain_id}, but this agent serves chain {me.chain_id}.",
+            f"The message is for chain {slot.chain_id}, but this agent serves chain {identity.chain_id}.",
         )
-    contracts = {ContractKind.TASK: me.mailbox, ContractKind.REPORT: me.reports}
-    ours = contracts.get(slot.kind, me.state_machine)
-    if slot.state_machine != ours:
+    contracts = {ContractKind.TASK: identity.mailbox, ContractKind.REPORT: identity.reports}
+    expected_contract = contracts.get(slot.kind, identity.state_machine)
+    if slot.state_machine != expected_contract:
         return Objection(Reason.WRONG_CONTRACT, f"The message is for contract {slot.state_machine}.")
     return None
 
@@ -201,15 +201,15 @@ def check_phase(message: AggregatorMessage, view: PhaseView) -> Objection | None
     return unless(message.inputs_hash == view.inputs_hash, Reason.INPUTS_MISMATCH)
 
 
-def check_request(request: PhaseRequest, evidence: Evidence, me: Identity) -> Objection | None:
+def check_request(request: PhaseRequest, snapshot: Evidence, identity: Identity) -> Objection | None:
     """Apply all rules that a request must pass before the handler runs."""
-    view = evidence.view
+    view = snapshot.view
     return (
         check_phase(request, view)
-        or check_depth(request.slot, evidence, me)
-        or check_ahead(evidence, request.dependency_results)
+        or check_depth(request.slot, snapshot, identity)
+        or check_ahead(snapshot, request.dependency_results)
         or unless(
-            not evidence.is_ahead or speculative_round(request) in HANDLER_ROUNDS_AHEAD,
+            not snapshot.is_ahead or speculative_round(request) in HANDLER_ROUNDS_AHEAD,
             Reason.WRONG_ROUND,
             "The requested round is not a valid speculative round for a handler result.",
         )
@@ -220,8 +220,8 @@ def check_request(request: PhaseRequest, evidence: Evidence, me: Identity) -> Ob
             Reason.INPUTS_MISMATCH,
             "The payload, a dependency's result or the trigger's data was altered.",
         )
-        or check_membership(evidence.table, me)
-        or check_tick(request.slot.tick, evidence)
+        or check_membership(snapshot.table, identity)
+        or check_tick(request.slot.tick, snapshot)
     )
 
 
@@ -230,78 +230,80 @@ def speculative_round(request: PhaseRequest) -> Round:
     return FIRST_ROUND_AHEAD if request.round is None else request.round
 
 
-def check_depth(slot: ObservationSlot | Slot, evidence: Evidence, me: Identity) -> Objection | None:
+def check_depth(slot: ObservationSlot | Slot, snapshot: Evidence, identity: Identity) -> Objection | None:
     """Require `chain.confirmations` blocks on top of the attempt's start.
 
     A speculative phase counts from the latest real start among the phases that it builds on. The mailbox does not
     record a task's block, so a task counts as confirmed.
     """
-    view = evidence.view
+    view = snapshot.view
     if slot.kind is ContractKind.TASK:
         return None
-    if view.block >= view.started_block + me.confirmations:
+    if view.block >= view.started_block + identity.confirmations:
         return None
     detail = (
-        f"The attempt started in block {view.started_block} and needs {me.confirmations} confirmations; the "
+        f"The attempt started in block {view.started_block} and needs {identity.confirmations} confirmations; the "
         f"head is {view.block}."
     )
     return Objection(Reason.PHASE_NOT_OPEN, detail)
 
 
 def check_ahead(
-    evidence: Evidence, results: Iterable[tuple[PhaseIndex, bytes | None]] = ()
+    snapshot: Evidence, results: Iterable[tuple[PhaseIndex, bytes | None]] = ()
 ) -> Objection | None:
     """Reject speculative execution of a phase that is not eligible for it."""
-    if not evidence.is_ahead or can_go_ahead(evidence.phase, results):
+    if not snapshot.is_ahead or can_go_ahead(snapshot.phase, results):
         return None
     return Objection(
         Reason.NOT_AHEAD, "The phase's result depends on more than the results of earlier phases."
     )
 
 
-def check_tick(tick: Tick, evidence: Evidence) -> Objection | None:
+def check_tick(tick: Tick, snapshot: Evidence) -> Objection | None:
     """Check that the tick is due and its window has not closed. Tick 0 denotes the whole phase and always passes."""
     if tick == 0:
         return None
-    if not PLANS[evidence.view.phase_type].ticks:
+    if not PLANS[snapshot.view.phase_type].ticks:
         return Objection(
             Reason.WRONG_TICK,
-            f"Tick {tick} was requested, but {evidence.view.phase_type.name} phases have no ticks.",
+            f"Tick {tick} was requested, but {snapshot.view.phase_type.name} phases have no ticks.",
         )
-    schedule, now = evidence.schedule, evidence.tick_time
+    schedule, now = snapshot.schedule, snapshot.tick_time
     if tick > schedule.ticks or now + TOLERANCE_S < schedule.due(tick):
         return Objection(Reason.TICK_NOT_DUE, f"Tick {tick} is not due at time {int(now)}.")
     # Close the window by block time, not by the local clock. Agents of earlier releases sign a tick only once a block
     # shows that it is due, and they may be unable to reach a quorum without the other operators.
     return unless(
-        evidence.view.as_of < schedule.closes(tick) + TOLERANCE_S,
+        snapshot.view.as_of < schedule.closes(tick) + TOLERANCE_S,
         Reason.TICK_MISSED,
         f"The window of tick {tick} closed at {schedule.closes(tick)}.",
     )
 
 
-def check_membership(table: AnyTable, me: Identity) -> Objection | None:
+def check_membership(table: AnyTable, identity: Identity) -> Objection | None:
     """Check that the operator is in the operator table, and is registered with the key that it signs with."""
-    if table.index_of(me.operator) is None:
+    if table.index_of(identity.operator) is None:
         where = f"in set {table.operator_set} at {table.reference_timestamp}"
         return Objection(
             Reason.NOT_A_MEMBER,
             f"is not in operator set {table.operator_set} at reference timestamp {table.reference_timestamp}",
         )
-    registered = key_in(table, me.operator)
-    if me.public_keys.get((table.operator_set, table.curve), registered) == registered:
+    registered = key_in(table, identity.operator)
+    if identity.public_keys.get((table.operator_set, table.curve), registered) == registered:
         return None
-    detail = f"Operator set {table.operator_set} has key 0x{registered.hex()} registered for {me.operator}."
+    detail = (
+        f"Operator set {table.operator_set} has key 0x{registered.hex()} registered for {identity.operator}."
+    )
     return Objection(Reason.KEY_UNREGISTERED, detail)
 
 
-def check_report(request: ReportRequest, evidence: ReportEvidence, me: Identity) -> Objection | None:
+def check_report(request: ReportRequest, snapshot: ReportEvidence, identity: Identity) -> Objection | None:
     """Check everything that must hold before a report is signed."""
-    size = len(evidence.signable.get(request.slot.execution_id, b""))
+    size = len(snapshot.signable.get(request.slot.execution_id, b""))
     return (
-        check_membership(evidence.table, me)
+        check_membership(snapshot.table, identity)
         or unless(
-            request.slot.execution_id in evidence.signable,
+            request.slot.execution_id in snapshot.signable,
             Reason.RESULT_NOT_FINAL,
             "The slot belongs to another report: the consumer or starter changed, or the expiry is not permitted.",
         )
@@ -313,41 +315,41 @@ def check_report(request: ReportRequest, evidence: ReportEvidence, me: Identity)
     )
 
 
-def check_proposal(proposal: Proposal, evidence: Evidence, me: Identity) -> Objection | None:
+def check_proposal(proposal: Proposal, snapshot: Evidence, identity: Identity) -> Objection | None:
     """Apply all rules that a proposal must pass before its observations are reduced."""
-    view, slot = evidence.view, proposal.slot
+    view, slot = snapshot.view, proposal.slot
     return (
         check_phase(proposal, view)
-        or check_depth(slot, evidence, me)
-        or check_ahead(evidence)
-        or check_membership(evidence.table, me)
+        or check_depth(slot, snapshot, identity)
+        or check_ahead(snapshot)
+        or check_membership(snapshot.table, identity)
         or unless(
             PLANS[view.phase_type].observes and PLANS[view.phase_type].ticks == (slot.tick != 0),
             Reason.WRONG_ROUND,
             "This phase or tick does not accept proposals.",
         )
-        or check_tick(slot.tick, evidence)
-        or check_round(slot, evidence)
+        or check_tick(slot.tick, snapshot)
+        or check_round(slot, snapshot)
         or check_proposer(proposal, view)
-        or _check_observations(proposal, evidence.table)
-        or _check_observation_quorum(proposal, evidence)
+        or _check_observations(proposal, snapshot.table)
+        or _check_observation_quorum(proposal, snapshot)
     )
 
 
-def check_round(slot: Slot, evidence: Evidence) -> Objection | None:
+def check_round(slot: Slot, snapshot: Evidence) -> Objection | None:
     """Reject a round that is too far in the future, measured by chain time or local time, whichever is further along."""
-    view = evidence.view
-    if evidence.is_ahead:
+    view = snapshot.view
+    if snapshot.is_ahead:
         # Each aggregator has exactly one speculative round.
-        is_ahead = 0 <= slot.round - FIRST_ROUND_AHEAD < len(view.aggregators)
-        return unless(is_ahead, Reason.WRONG_ROUND, "The chain has not started the phase.")
+        is_speculative_round = 0 <= slot.round - FIRST_ROUND_AHEAD < len(view.aggregators)
+        return unless(is_speculative_round, Reason.WRONG_ROUND, "The chain has not started the phase.")
     elapsed_s: float
     if slot.tick == 0:
         elapsed_s, length_s = view.as_of - view.started_at, view.deadline - view.started_at
     else:
-        elapsed_s = evidence.tick_time - evidence.schedule.due(slot.tick)
-        length_s = evidence.schedule.interval_s
-    current = round_at(max(evidence.known_s, elapsed_s), length_s)
+        elapsed_s = snapshot.tick_time - snapshot.schedule.due(slot.tick)
+        length_s = snapshot.schedule.interval_s
+    current = round_at(max(snapshot.known_s, elapsed_s), length_s)
     return unless(
         slot.round <= current + ROUND_LOOK_AHEAD,
         Reason.WRONG_ROUND,
@@ -381,15 +383,15 @@ def _check_observations(proposal: Proposal, table: AnyTable) -> Objection | None
 def _check_observation(
     observation: SignedObservation, proposal: Proposal, table: AnyTable, seen: set[Address]
 ) -> Objection | None:
-    who = str(observation.operator)
+    operator = str(observation.operator)
     if observation.operator in seen:
-        return Objection(Reason.DUPLICATE_OBSERVATION, who)
+        return Objection(Reason.DUPLICATE_OBSERVATION, operator)
     if table.index_of(observation.operator) is None:
-        return Objection(Reason.NOT_A_MEMBER, who)
+        return Objection(Reason.NOT_A_MEMBER, operator)
     return unless(
         is_authentic(observation, _observed_in(proposal.slot), proposal.operator_set, proposal.inputs_hash),
         Reason.FORGED_OBSERVATION,
-        who,
+        operator,
     )
 
 
@@ -399,11 +401,11 @@ def _observed_in(slot: Slot) -> ObservationSlot:
     return observed.at_tick(OBSERVED_AHEAD) if slot.round >= FIRST_ROUND_AHEAD else observed
 
 
-def _check_observation_quorum(proposal: Proposal, evidence: Evidence) -> Objection | None:
-    table = evidence.table
+def _check_observation_quorum(proposal: Proposal, snapshot: Evidence) -> Objection | None:
+    table = snapshot.table
     observed = table.weight_of(observation.operator for observation in proposal.observations)
     return unless(
-        quorum_reached(observed, table.total_weights, evidence.view.consensus_threshold),
+        quorum_reached(observed, table.total_weights, snapshot.view.consensus_threshold),
         Reason.NOT_ENOUGH_OBSERVATIONS,
         f"The observations represent stake {observed} of {table.total_weights}.",
     )

@@ -68,35 +68,37 @@ class _Look:
 
 
 async def judge(
-    code: CodeRun, chain: Chain, handlers: Handlers, me: Identity, searched: Searched
+    code: CodeRun, chain: Chain, handlers: Handlers, identity: Identity, searched: Searched
 ) -> Met | Objection:
     """Evaluate the phase's trigger condition, and return a rejection unless it holds. Raises HandlerError, ChainError."""
     view, phase = code.evidence.view, code.evidence.phase
-    start = attempt_start(chain, view, me.confirmations)
+    start = attempt_start(chain, view, identity.confirmations)
     from_start = replace(code, point=start)
     try:
         condition = decode(phase.trigger_condition, phase.dependencies)
         if isinstance(condition, DecidedByCode):
-            ask = partial(handlers.condition, from_start)
-            condition = await searched.given(code.request.slot, start.at.block, ask)
+            load_condition = partial(handlers.condition, from_start)
+            condition = await searched.given(code.request.slot, start.at.block, load_condition)
     except DefinitionError as error:
         return Objection(error.reason, error.detail)
-    if me.deliveries is None and any(one.chain_id is None for one in awaited_deliveries(condition)):
+    if identity.deliveries is None and any(
+        delivery.chain_id is None for delivery in awaited_deliveries(condition)
+    ):
         return Objection(Reason.DELIVERIES_UNKNOWN, f"{describe(condition)}.")
     watched = await handlers.watch(replace(code, point=newest(chain, view)))
     # Search only confirmed blocks: a signature cannot be revoked if a reorg removes the event.
-    confirmed = BlockNumber(view.block - me.confirmations)
-    events = EventSearch(from_start, chain, handlers, me.deliveries, searched)
+    confirmed = BlockNumber(view.block - identity.confirmations)
+    events = EventSearch(from_start, chain, handlers, identity.deliveries, searched)
     found, value = await events.find(condition, confirmed), _watched_value(code.request, watched)
     facts = _facts(code.request, code.evidence)
     check = partial(_contract_accepts, chain, confirmed)
     approvals = await verified_approvals(watched or (), facts.approval_digest, approvers(condition), check)
-    look = _Look(condition, facts, approvals, value, found)
+    inputs = _Look(condition, facts, approvals, value, found)
     words = describe(condition)
     waits = f"The phase waits until {words[:1].lower()}{words[1:]}"
     try:
-        if look.holds():
-            met = await _met(look, code.evidence, chain, confirmed)
+        if inputs.holds():
+            met = await _met(inputs, code.evidence, chain, confirmed)
             if isinstance(met, Met):
                 return replace(met, held_since=await first_held(condition, found, view, chain))
             return met
@@ -112,7 +114,7 @@ def _seen_number(condition: Condition, value: bytes | None) -> str:
     return f"The observed value is {int.from_bytes(value, 'big', signed=True)}."
 
 
-async def met_then(code: CodeRun, chain: Chain, handlers: Handlers, me: Identity) -> Met:
+async def met_then(code: CodeRun, chain: Chain, handlers: Handlers, identity: Identity) -> Met:
     """Reconstruct the event and read block of a condition that held in the past. Raises HandlerError, ChainError.
 
     Replays use this function because they cannot run `watch` again.
@@ -122,7 +124,7 @@ async def met_then(code: CodeRun, chain: Chain, handlers: Handlers, me: Identity
     condition = decode(phase.trigger_condition, phase.dependencies)
     if isinstance(condition, DecidedByCode):
         condition = await handlers.condition(from_start)
-    events = EventSearch(from_start, chain, handlers, me.deliveries, Searched(NoOtherChains()))
+    events = EventSearch(from_start, chain, handlers, identity.deliveries, Searched(NoOtherChains()))
     found = await events.find(condition, view.block)
     held_since = await first_held(condition, found, view, chain)
     first = _first({event: found[event] for event in chain_events(condition) if event in found})
@@ -134,31 +136,31 @@ def _first(found: Found) -> ChainLog | None:
     return min(found.values(), key=lambda log: (log.block, log.log_index), default=None)
 
 
-async def _met(look: _Look, evidence: Evidence, chain: Chain, confirmed: BlockNumber) -> Met | Objection:
+async def _met(inputs: _Look, snapshot: Evidence, chain: Chain, confirmed: BlockNumber) -> Met | Objection:
     """Select the event that satisfied the condition. All operators must select the same event, whenever they poll.
 
     The selected event is the earliest awaited event since the attempt started. If the condition can also hold without
     an event, as in any_of(event, time), the event counts only if the condition did not already hold in the preceding
     block. Operators that polled at that block saw no event.
     """
-    awaited = chain_events(look.condition)
+    awaited = chain_events(inputs.condition)
     if not awaited:
         return Met()
-    first = _first({event: log for event, log in look.found.items() if event in awaited})
-    others = {event: log for event, log in look.found.items() if event not in awaited}
-    if first is not None and not replace(look, found=others).holds():
+    first = _first({event: log for event, log in inputs.found.items() if event in awaited})
+    others = {event: log for event, log in inputs.found.items() if event not in awaited}
+    if first is not None and not replace(inputs, found=others).holds():
         return Met(seen(first))
     # `last` is the latest block that is known to precede every awaited event.
-    last, facts = confirmed if first is None else BlockNumber(first.block - 1), look.facts
-    if first is not None and last < evidence.view.started_block:
+    last, facts = confirmed if first is None else BlockNumber(first.block - 1), inputs.facts
+    if first is not None and last < snapshot.view.started_block:
         return Met(seen(first))
-    if last < evidence.view.block:
+    if last < snapshot.view.block:
         block = await chain.block(last)
         if block is None:
             raise ChainError(Reason.ENDPOINT_LAGS, f"The RPC endpoint does not have block {last} yet.")
         facts = replace(facts, timestamp=block.timestamp, block_number=last)
     before = {event: log for event, log in others.items() if log.block <= last}
-    if replace(look, found=before, facts=facts).holds():
+    if replace(inputs, found=before, facts=facts).holds():
         return Met()
     if first is not None:
         return Met(seen(first))
@@ -188,8 +190,8 @@ def _watched_value(request: PhaseRequest, seen: list[bytes] | None) -> bytes | N
     return next((result for _, result in request.dependency_results if result is not None), None)
 
 
-def _facts(request: PhaseRequest, evidence: Evidence) -> Facts:
-    view = evidence.view
+def _facts(request: PhaseRequest, snapshot: Evidence) -> Facts:
+    view = snapshot.view
     results = [result for _, result in request.dependency_results]
     readable = [result is not None and len(result) <= MAX_STORED_RESULT_BYTES for result in results]
     return Facts(

@@ -30,7 +30,7 @@ class BlsKeyConfig(StrictModel):
     def _is_in_one_place(self) -> "BlsKeyConfig":
         if (self.keystore is None) == (self.cerberus is None):
             raise ValueError("use either keystore or cerberus")
-        passwords = sum(one is not None for one in (self.password_file, self.password_env))
+        passwords = sum(source is not None for source in (self.password_file, self.password_env))
         if passwords and self.keystore is None:
             raise ValueError("use this password only with a keystore; cerberus has its own password_file")
         if passwords > 1:
@@ -134,13 +134,17 @@ class AgentConfig(StrictModel):
 
     @model_validator(mode="after")
     def _signs_in_one_place(self) -> "AgentConfig":
-        own = [self.operator_key, self.bls_key, self.journal]
-        own += [key for one in self.operator_sets for key in (one.bls_key, one.ecdsa_key)]
+        local_settings = [self.operator_key, self.bls_key, self.journal]
+        local_settings += [
+            key
+            for operator_set in self.operator_sets
+            for key in (operator_set.bls_key, operator_set.ecdsa_key)
+        ]
         if self.signer is None:
             if self.operator_key is None or self.journal is None:
                 raise ValueError("set operator_key and journal, or a signer")
             _check_keys(self.operator_sets, self.bls_key)
-        elif any(one is not None for one in own):
+        elif any(setting is not None for setting in local_settings):
             raise ValueError("with a signer, keys and journal belong in the signer's settings")
         return self
 
@@ -188,15 +192,19 @@ class SignerConfig(StrictModel):
 
     @model_validator(mode="after")
     def _keeps_kinds_apart(self) -> "SignerConfig":
-        named = [one for one in (self.state_machine, self.task_mailbox, self.reports) if one is not None]
-        if len(set(named)) < len(named):
+        addresses = [
+            address
+            for address in (self.state_machine, self.task_mailbox, self.reports)
+            if address is not None
+        ]
+        if len(set(addresses)) < len(addresses):
             raise ValueError("state_machine, task_mailbox and reports must be different contracts")
         return self
 
 
 def _check_keys(operator_sets: tuple[OperatorSetConfig, ...], for_all: BlsKeyConfig | None) -> None:
-    for one in operator_sets:
-        if one.bls_key is None and one.ecdsa_key is None and for_all is None:
+    for operator_set in operator_sets:
+        if operator_set.bls_key is None and operator_set.ecdsa_key is None and for_all is None:
             raise ValueError(
-                f"operator set {one.number} has no key: set its bls_key or ecdsa_key, or a bls_key for all sets"
+                f"operator set {operator_set.number} has no key: set its bls_key or ecdsa_key, or a bls_key for all sets"
             )

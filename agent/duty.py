@@ -99,19 +99,19 @@ class OperatorIO(PipelineIO, Protocol):
         """Return the observation and attestations that the journal holds for this slot, across all rounds."""
         ...
 
-    async def judge(self, request: PhaseRequest, evidence: Evidence) -> Met | Objection:
+    async def judge(self, request: PhaseRequest, snapshot: Evidence) -> Met | Objection:
         """Evaluate the phase's trigger condition."""
         ...
 
-    def look_again_later(self, request: PhaseRequest, evidence: Evidence) -> bool:
+    def look_again_later(self, request: PhaseRequest, snapshot: Evidence) -> bool:
         """Schedule `Duty.poll_condition` if the workflow sets a polling interval. Return True if it was scheduled."""
         ...
 
-    async def work(self, request: PhaseRequest, evidence: Evidence, met: Met) -> bytes | Objection:
+    async def work(self, request: PhaseRequest, snapshot: Evidence, met: Met) -> bytes | Objection:
         """Run the phase's handler and return its encoded value."""
         ...
 
-    async def reduce(self, proposal: Proposal, evidence: Evidence) -> bytes | Objection:
+    async def reduce(self, proposal: Proposal, snapshot: Evidence) -> bytes | Objection:
         """Run the phase's reducer on the proposed observations and return the encoded result."""
         ...
 
@@ -131,7 +131,7 @@ class OperatorIO(PipelineIO, Protocol):
         """Record how many values a stream has certified. The stream's next observation includes this count."""
         ...
 
-    async def publish(self, answer: Answer) -> None:
+    async def publish(self, response: Answer) -> None:
         """Publish a response to the aggregators."""
         ...
 
@@ -194,7 +194,7 @@ class Duty:
     @property
     def has_stopped(self) -> bool:
         """True if the duty holds a certified tick with which the operators stopped the series early."""
-        return any(certified_value(one.value).stop for one in self._ticks.values())
+        return any(certified_value(tick.value).stop for tick in self._ticks.values())
 
     async def answer(self, message: AggregatorMessage) -> None:
         """Handle an aggregator's message and publish the response. Invalid input and I/O failures do not raise."""
@@ -226,7 +226,9 @@ class Duty:
                 return signed
             self._is_recalled = True
             self._observation = self._observation or signed.observation
-            self._attestations = {one.slot.round: one for one in signed.attestations} | self._attestations
+            self._attestations = {
+                attestation.slot.round: attestation for attestation in signed.attestations
+            } | self._attestations
             if self._observation is not None or self._attestations:
                 self.on_confirmed(self)
         if self._has_answered(request):
@@ -242,39 +244,39 @@ class Duty:
         verified = await self._verify(request)
         if not isinstance(verified, Verified):
             return verified
-        evidence = verified.evidence
-        if not evidence.is_ahead:
+        snapshot = verified.evidence
+        if not snapshot.is_ahead:
             # The chain has started the phase, so the certificates played no part and were not verified.
             request = replace(request, certified=None)
         if self._is_working or self._has_answered(request):
             return None  # a concurrent request already started or finished the work
-        if PLANS[evidence.view.phase_type].ticks and self.slot.tick == 0:
+        if PLANS[snapshot.view.phase_type].ticks and self.slot.tick == 0:
             return None  # a series is signed when it is proposed
-        if early_s := evidence.seconds_until(self.slot.tick):
+        if early_s := snapshot.seconds_until(self.slot.tick):
             # The checks tolerate an aggregator's fast clock, but no value may be observed before its timestamp.
             self.io.begin_tick_later(request, early_s)
             return None
         self._is_working, self._asked_by = True, (request.aggregator,)
-        self.io.build_on(self.slot.execution_id, evidence.builds_on)
-        answer = await self._work(request, verified)
+        self.io.build_on(self.slot.execution_id, snapshot.builds_on)
+        response = await self._work(request, verified)
         self._is_working = False
-        return answer
+        return response
 
     async def _work(self, request: PhaseRequest, verified: Verified[Evidence]) -> Answer | Objection:
         """Wait for the phase's condition if it has one, then run the handler and sign its value."""
-        evidence = verified.evidence
-        view, plan, met = evidence.view, PLANS[evidence.view.phase_type], Met()
-        if not plan.observes and (known := self._known_result(evidence)) is not None:
+        snapshot = verified.evidence
+        view, plan, met = snapshot.view, PLANS[snapshot.view.phase_type], Met()
+        if not plan.observes and (known := self._known_result(snapshot)) is not None:
             return await self._sign(verified, known)
-        if plan.gated and evidence.phase.options.trigger_mode is TriggerMode.OPERATORS:
-            judged = await self.io.judge(request, evidence)
-            if isinstance(judged, Objection):
-                if not evidence.is_ahead and self.io.look_again_later(request, evidence):
+        if plan.gated and snapshot.phase.options.trigger_mode is TriggerMode.OPERATORS:
+            evaluation = await self.io.judge(request, snapshot)
+            if isinstance(evaluation, Objection):
+                if not snapshot.is_ahead and self.io.look_again_later(request, snapshot):
                     # The agent joined in time, so suppress the late refusal if the phase ends before the next poll.
-                    self._unmet, self._came_late = judged, True
-                return judged
-            met = judged
-        value = await self.io.work(request, evidence, met)
+                    self._unmet, self._came_late = evaluation, True
+                return evaluation
+            met = evaluation
+        value = await self.io.work(request, snapshot, met)
         if isinstance(value, Objection):
             return value
         if plan.observes:
@@ -282,12 +284,12 @@ class Duty:
         self._worked = HandlerResult(view.inputs_hash, view.reference_timestamp, value)
         return await self._sign(verified, value)
 
-    def _known_result(self, evidence: Evidence) -> bytes | None:
+    def _known_result(self, snapshot: Evidence) -> bytes | None:
         """Return the handler's earlier result for the same inputs and table, from memory or from the journal.
 
         A result that was signed speculatively is thus signed again once the phase has started.
         """
-        pinned = evidence.view.inputs_hash, evidence.view.reference_timestamp
+        pinned = snapshot.view.inputs_hash, snapshot.view.reference_timestamp
         results: list[Attestation | HandlerResult | None] = [*self._attestations.values(), self._worked]
         for earlier in results:
             if earlier is not None and (earlier.inputs_hash, earlier.reference_timestamp) == pinned:
@@ -379,23 +381,23 @@ class Duty:
         return self._check_built_on(verified.evidence, result) or await self._sign(verified, result)
 
     async def _proposed_result(
-        self, proposal: Proposal | SeriesProposal, evidence: Evidence
+        self, proposal: Proposal | SeriesProposal, snapshot: Evidence
     ) -> bytes | Objection:
         """Compute the result: the series of the certified ticks, or what the observations reduce to."""
         if isinstance(proposal, SeriesProposal):
-            return series_bytes(proposal, evidence)
-        value = await self.io.reduce(proposal, evidence)
+            return series_bytes(proposal, snapshot)
+        value = await self.io.reduce(proposal, snapshot)
         if isinstance(value, Objection):
             self._accepted.pop(proposal.slot.round, None)
         return value
 
-    def _check_built_on(self, evidence: Evidence, result: bytes) -> Objection | None:
+    def _check_built_on(self, snapshot: Evidence, result: bytes) -> Objection | None:
         """Reject a result that differs from a certified result on which speculative phases were built.
 
         This optimization only saves a block, and the aggregator that holds the certificate may never submit it. The
         check therefore applies only during the first half of the attempt.
         """
-        certified, view = self.io.built_on(self.slot), evidence.view
+        certified, view = self.io.built_on(self.slot), snapshot.view
         if certified is None or self.slot.tick or certified.result_hash == keccak(result):
             return None
         if _pinned(certified) != _pinned(view) or 2 * view.as_of > view.started_at + view.deadline:
@@ -441,11 +443,11 @@ class Duty:
         else:
             self._ticks.setdefault(tick.tick, tick)
 
-    def _keep_latest(self, one: CertifiedTick) -> None:
+    def _keep_latest(self, tick: CertifiedTick) -> None:
         """Store a stream's tick unless a later tick arrived while its signature was being verified."""
-        if one.tick > max(self._ticks, default=0):
-            self._ticks = {one.tick: one}
-            self.io.count_on(self.slot, StreamValue.decode(one.value).count)
+        if tick.tick > max(self._ticks, default=0):
+            self._ticks = {tick.tick: tick}
+            self.io.count_on(self.slot, StreamValue.decode(tick.value).count)
 
     def _known_ticks(self, scope: TickScope) -> Mapping[Tick, CertifiedTick]:
         return self._ticks if self._scope == scope else {}
@@ -474,21 +476,21 @@ class Duty:
             self._is_recalled = False
         return signed
 
-    async def _say(self, answer: Outcome, message: AggregatorMessage) -> None:
+    async def _say(self, response: Outcome, message: AggregatorMessage) -> None:
         """Publish a response. A rejection is logged, and also published as a refusal if an aggregator may be waiting."""
-        if isinstance(answer, Objection):
-            self.io.report(self.slot, answer)
-            if answer.reason in NOT_WORTH_SAYING:
+        if isinstance(response, Objection):
+            self.io.report(self.slot, response)
+            if response.reason in NOT_WORTH_SAYING:
                 return
-            if answer.reason in TOO_LATE:
+            if response.reason in TOO_LATE:
                 if self._came_late or self.slot.tick or self._attestations:
                     return
                 # The chain knows this attempt, so it is safe to remember that the refusal was sent.
                 self._came_late = True
                 self.on_confirmed(self)
-            answer = self._refusal(answer, message)
-        if answer is not None:
-            await self.io.publish(answer)
+            response = self._refusal(response, message)
+        if response is not None:
+            await self.io.publish(response)
 
     def _refusal(self, objection: Objection, message: AggregatorMessage) -> Refusal:
         return objection.refusal(self.slot, message.operator_set, self.me.operator)

@@ -53,14 +53,14 @@ class Searched:
         self, slot: ObservationSlot, start: BlockNumber, ask: Callable[[], Awaitable[Condition]]
     ) -> Condition:
         """Load the condition of the attempt that started in block `start`. Raises HandlerError."""
-        which = slot, start
+        key = slot, start
         try:
             # Reload on every poll, because the workflow's code may have changed.
-            self._given[which] = await ask()
+            self._given[key] = await ask()
         except HandlerError as error:
-            if error.reason is not Reason.STATE_UNAVAILABLE or which not in self._given:
+            if error.reason is not Reason.STATE_UNAVAILABLE or key not in self._given:
                 raise
-        return self._given[which]
+        return self._given[key]
 
     def first(self, search: Search) -> BlockNumber:
         """Return the first block that still has to be scanned."""
@@ -89,9 +89,9 @@ class EventSearch:
         for event in chain_events(condition):
             topics = tuple(topic if any(topic) else None for topic in event.topics)
             filtered = event if isinstance(event, FilteredEvent) else None
-            place = None if filtered is None else filtered.place
-            which = slot, self.code.evidence.view.started_block, event.emitter, topics, place
-            if (log := await self._first(which, last, filtered)) is not None:
+            filter_index = None if filtered is None else filtered.place
+            search = slot, self.code.evidence.view.started_block, event.emitter, topics, filter_index
+            if (log := await self._first(search, last, filtered)) is not None:
                 found[event] = log
         for awaited in awaited_deliveries(condition):
             given = await self._given_by(awaited.phase_index)
@@ -101,22 +101,22 @@ class EventSearch:
         return found
 
     async def _delivered(
-        self, awaited: ResultDelivered, given_by: PhaseIndex, since: BlockNumber, last: BlockNumber
+        self, awaited: ResultDelivered, producer_index: PhaseIndex, since: BlockNumber, last: BlockNumber
     ) -> BlockNumber | None:
         """Return the block in which the result was delivered to the consumer, or None if it has not been delivered."""
         code = self.code
         slot, view = code.request.slot, code.evidence.view
         if awaited.chain_id is not None:
-            which = view.workflow_id, slot.execution_id, given_by
+            delivery_key = view.workflow_id, slot.execution_id, producer_index
             # A remote delivery has no source-chain block that operators agree on, so use the attempt's start block.
             return (
                 view.started_block
-                if await self.searched.others.is_delivered(awaited.chain_id, *which)
+                if await self.searched.others.is_delivered(awaited.chain_id, *delivery_key)
                 else None
             )
         if self.deliveries is None:
             return None
-        told = awaited.event.topics[0], slot.execution_id, given_by.to_bytes(WORD_BYTES, "big")
+        told = awaited.event.topics[0], slot.execution_id, producer_index.to_bytes(WORD_BYTES, "big")
         log = await self._first((slot, since, self.deliveries, told, None), last)
         return None if log is None else log.block
 
@@ -137,22 +137,22 @@ class EventSearch:
         return None
 
     async def _first(
-        self, which: Search, last: BlockNumber, filtered: FilteredEvent | None = None
+        self, search: Search, last: BlockNumber, filtered: FilteredEvent | None = None
     ) -> ChainLog | None:
         """Return the first log that matches the search and passes the workflow's event filter, if there is one."""
-        _, _, emitter, topics, _ = which
+        _, _, emitter, topics, _ = search
         read = partial(self.chain.logs_matching, emitter, topics)
         view = self.code.evidence.view
         block_s = (view.as_of - view.started_at) / max(1, view.block - view.started_block)
         settled = BlockNumber(last - SETTLED.blocks(block_s))
-        async for start, logs in in_ranges(read, self.searched.first(which), last):
+        async for start, logs in in_ranges(read, self.searched.first(search), last):
             # Save progress after each range, because the endpoint may fail before the scan ends.
-            self.searched.nothing_before(which, min(start, settled))
+            self.searched.nothing_before(search, min(start, settled))
             place: int | None = 0
             if logs and filtered is not None:
                 events = [seen(log) for log in logs]
                 place = await self.handlers.first_accepted(self.code, filtered, events)
             if logs and place is not None:
                 return logs[place]
-        self.searched.nothing_before(which, settled)
+        self.searched.nothing_before(search, settled)
         return None

@@ -49,8 +49,8 @@ class CodeRun:
 
     def work(self, timeout_s: float, ends: ChainTime | None = None) -> Work:
         """Build the input for a performer. `ends` overrides the phase's deadline."""
-        request, evidence, chain = self.request, self.evidence, None
-        slot, phase, view = request.slot, evidence.phase, evidence.view
+        request, snapshot, chain = self.request, self.evidence, None
+        slot, phase, view = request.slot, snapshot.phase, snapshot.view
         if self.point is not None:
             # Time out reads before the handler, so that the failure has a more specific reason than a handler timeout.
             until = asyncio.get_running_loop().time() + timeout_s * READ_SHARE
@@ -65,7 +65,7 @@ class CodeRun:
             metadata=phase.metadata,
             attempt=slot.attempt,
             tick=slot.tick,
-            payload=evidence.payload or request.payload,
+            payload=snapshot.payload or request.payload,
             results=request.dependency_results,
             trigger_data=request.trigger_data,
             operator=self.operator,
@@ -73,7 +73,7 @@ class CodeRun:
             kind=slot.kind,
             awaited=self.awaited,
             chain=chain,
-            is_ahead=evidence.is_ahead,
+            is_ahead=snapshot.is_ahead,
         )
 
 
@@ -90,28 +90,28 @@ class Handlers:
         """Run the handler and return its encoded value. For a tick, the value is an encoded `TickValue` or
         `StreamValue`.
         """
-        evidence, slot = code.evidence, code.request.slot
-        view = evidence.view
-        ends = evidence.schedule.closes(slot.tick) if slot.tick else view.deadline
+        snapshot, slot = code.evidence, code.request.slot
+        view = snapshot.view
+        ends = snapshot.schedule.closes(slot.tick) if slot.tick else view.deadline
         # A tick's window closes by block time, not by the local clock.
-        now = evidence.tick_time if slot.tick and evidence.tick_time < ends else view.as_of
+        now = snapshot.tick_time if slot.tick and snapshot.tick_time < ends else view.as_of
         timeout_s = min(self.timeout_s, max(ends - now, 1.0))
-        most = MAX_OBSERVATION_BYTES if PLANS[view.phase_type].observes else slot.kind.max_result_bytes
+        max_bytes = MAX_OBSERVATION_BYTES if PLANS[view.phase_type].observes else slot.kind.max_result_bytes
         work = code.work(timeout_s, ends)
-        value = _bounded(await self.performer.perform(work, timeout_s), most)
+        value = _bounded(await self.performer.perform(work, timeout_s), max_bytes)
         require_no_secret(value, work.public_inputs)
-        if not slot.tick or not evidence.schedule.keeps_latest:
+        if not slot.tick or not snapshot.schedule.keeps_latest:
             return value
-        seen = TickValue.decode(value)
-        return observed(seen.value, seen.stop, evidence.schedule.due(slot.tick), code.count)
+        tick_value = TickValue.decode(value)
+        return observed(tick_value.value, tick_value.stop, snapshot.schedule.due(slot.tick), code.count)
 
     async def watch(self, code: CodeRun) -> list[bytes] | None:
         """Run the phase's `watch` function and return its value or MULTI_SIG approvals, or None if it has no `watch`."""
         return await self.performer.watch(code.work(self._watch_s), self._watch_s)
 
-    def look_every_s(self, request: PhaseRequest, evidence: Evidence) -> int | None:
+    def look_every_s(self, request: PhaseRequest, snapshot: Evidence) -> int | None:
         """Return the condition's polling interval in seconds, or None to evaluate the condition on every request."""
-        return self.performer.look_every_s(evidence.view.definition_hash, request.slot.phase_index)
+        return self.performer.look_every_s(snapshot.view.definition_hash, request.slot.phase_index)
 
     async def condition(self, code: CodeRun) -> Condition:
         """Run the workflow code that computes the phase's condition."""
@@ -122,9 +122,9 @@ class Handlers:
     ) -> int | None:
         """Return the index of the first event that the condition's filter accepts, or None."""
         for start in range(0, len(events), EVENTS_AT_ONCE):
-            some = events[start : start + EVENTS_AT_ONCE]
+            batch = events[start : start + EVENTS_AT_ONCE]
             work = code.work(self._watch_s)
-            accepted = await self.performer.first_accepted(work, filtered.place, some, self._watch_s)
+            accepted = await self.performer.first_accepted(work, filtered.place, batch, self._watch_s)
             if accepted is not None:
                 return start + accepted
         return None
@@ -133,35 +133,37 @@ class Handlers:
     def _watch_s(self) -> float:
         return min(self.timeout_s, WATCH_TIMEOUT_S)
 
-    async def reduce(self, proposal: Proposal, evidence: Evidence) -> bytes:
+    async def reduce(self, proposal: Proposal, snapshot: Evidence) -> bytes:
         """Reduce the proposed observations to an encoded result, weighting them by the first stake weight type."""
-        view, table, tick = evidence.view, evidence.table, proposal.slot.tick
+        view, table, tick = snapshot.view, snapshot.table, proposal.slot.tick
         observations = [
             (observation.value, table.operator(observation.operator).weights[0])
             for observation in proposal.observations
         ]
         streamed = None
-        if tick and evidence.schedule.keeps_latest:
+        if tick and snapshot.schedule.keeps_latest:
             streamed = readable(observations)
-            observations = [(TickValue(False, one.value).encode(), weight) for one, weight in streamed]
-        reduction = Reduction(view.definition_hash, proposal.slot.phase_index, evidence.phase, observations)
+            observations = [
+                (TickValue(False, stream_value.value).encode(), weight) for stream_value, weight in streamed
+            ]
+        reduction = Reduction(view.definition_hash, proposal.slot.phase_index, snapshot.phase, observations)
         value = await self.performer.reduce(reduction, REDUCE_TIMEOUT_S)
         require_no_secret(value, (observation for observation, _ in observations))
         if tick == 0:
             return _bounded(value, MAX_RESULT_BYTES)
         # Reject an oversized value now, while it can still be diagnosed: an oversized series could never be submitted.
-        _bounded(value, evidence.schedule.largest_value)
+        _bounded(value, snapshot.schedule.largest_value)
         if streamed is not None:
-            return StreamValue(evidence.schedule.due(tick), count_after(streamed, tick), value).encode()
-        return TickValue(_wish_to_stop(proposal, evidence), value).encode()
+            return StreamValue(snapshot.schedule.due(tick), count_after(streamed, tick), value).encode()
+        return TickValue(_wish_to_stop(proposal, snapshot), value).encode()
 
 
-def _wish_to_stop(proposal: Proposal, evidence: Evidence) -> bool:
+def _wish_to_stop(proposal: Proposal, snapshot: Evidence) -> bool:
     """Return True if a stake quorum of the observations votes to end the series at this tick."""
-    stopping = [one.operator for one in proposal.observations if _stops(one.value)]
-    table = evidence.table
+    stopping = [observation.operator for observation in proposal.observations if _stops(observation.value)]
+    table = snapshot.table
     return bool(stopping) and quorum_reached(
-        table.weight_of(stopping), table.total_weights, evidence.view.consensus_threshold
+        table.weight_of(stopping), table.total_weights, snapshot.view.consensus_threshold
     )
 
 
@@ -172,7 +174,9 @@ def _stops(observed: bytes) -> bool:
         return False
 
 
-def _bounded(value: bytes, most: int) -> bytes:
-    if len(value) > most:
-        raise HandlerError(Reason.RESULT_TOO_LARGE, f"The value has {len(value)} bytes; the limit is {most}.")
+def _bounded(value: bytes, max_bytes: int) -> bytes:
+    if len(value) > max_bytes:
+        raise HandlerError(
+            Reason.RESULT_TOO_LARGE, f"The value has {len(value)} bytes; the limit is {max_bytes}."
+        )
     return value

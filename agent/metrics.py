@@ -111,9 +111,9 @@ class AgentMetrics:
         """Record the duration of a step."""
         self._durations[name].observe(seconds)
 
-    def answered(self, answer: Observation | Attestation | Refusal) -> None:
+    def answered(self, response: Observation | Attestation | Refusal) -> None:
         """Count a published response."""
-        self._messages[KINDS[type(answer)]] += 1
+        self._messages[KINDS[type(response)]] += 1
 
     def families(self, node: MetricSources) -> Iterator[Family]:
         """Yield the current values of the agent-specific metrics."""
@@ -124,4 +124,6 @@ class AgentMetrics:
         yield DUTIES.one(len(node.duties))
         yield UNDER_WAY.one(node.under_way)
         sets = node.membership.sets.items()
-        yield COUNTED.counted({(str(which),): float(against is None) for which, against in sets})
+        yield COUNTED.counted(
+            {(str(operator_set),): float(rejection is None) for operator_set, rejection in sets}
+        )

@@ -7,15 +7,15 @@ from hourglass.workflow.identifiers import ZERO_ADDRESS, Tick
 from messages.types import PhaseRequest
 
 
-def next_tick(request: PhaseRequest, evidence: Evidence) -> tuple[PhaseRequest, float] | None:
+def next_tick(request: PhaseRequest, snapshot: Evidence) -> tuple[PhaseRequest, float] | None:
     """Return a request for the next tick and the seconds until it is due, or None after the last tick.
 
     `request` must be a verified request for a tick that is already due.
     """
-    schedule, now = evidence.schedule, evidence.tick_time
+    schedule, now = snapshot.schedule, snapshot.tick_time
     tick = schedule.tick_at(now)
     if tick >= schedule.ticks:
         return None
-    following = request.slot.at_tick(Tick(tick + 1))
-    asked = replace(request, slot=following, wanted=(), aggregator=ZERO_ADDRESS)
-    return asked, schedule.due(tick + 1) - now
+    next_slot = request.slot.at_tick(Tick(tick + 1))
+    next_request = replace(request, slot=next_slot, wanted=(), aggregator=ZERO_ADDRESS)
+    return next_request, schedule.due(tick + 1) - now

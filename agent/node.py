@@ -190,7 +190,9 @@ class AgentNode:
             asyncio.TaskGroup() as group,
         ):
             self.main_tasks = (group.create_task(self._receive_all(deliveries), name="requests"),)
-            log.info("agent up", operator=str(self.me.operator), sets=[str(one) for one in sets])
+            log.info(
+                "agent up", operator=str(self.me.operator), sets=[str(operator_set) for operator_set in sets]
+            )
             if ready is not None:
                 ready(self)
             try:
@@ -218,11 +220,11 @@ class AgentNode:
     async def noting_time(self, read_every_s: float) -> AsyncIterator[None]:
         """Run the journal heartbeat for the duration of the context, which must include the graceful shutdown."""
         async with asyncio.TaskGroup() as group:
-            notes = group.create_task(self._stay_alive(read_every_s), name="journal")
+            heartbeat = group.create_task(self._stay_alive(read_every_s), name="journal")
             try:
                 yield
             finally:
-                notes.cancel()
+                heartbeat.cancel()
 
     async def _stay_alive(self, read_every_s: float) -> None:
         async for failure in stay_alive(self.connections.chain, self.connections.signer, read_every_s):
@@ -287,8 +289,8 @@ class AgentNode:
         self.duties.pop(slot, None)
         self._unconfirmed.pop(slot, None)
         self.io.reader.forget(slot)
-        if (look := self._looks.pop(slot, None)) is not None:
-            look.cancel()
+        if (timer := self._looks.pop(slot, None)) is not None:
+            timer.cancel()
 
     def _start(self, duty: Duty, work: Callable[[], Awaitable[None]]) -> None:
         self.under_way += 1
@@ -383,4 +385,7 @@ class AgentNode:
 
 def sets_of(config: AgentConfig) -> tuple[OperatorSetId, ...]:
     """Return the operator sets listed in the configuration."""
-    return tuple(OperatorSetId(Address.parse(one.avs), one.number) for one in config.operator_sets)
+    return tuple(
+        OperatorSetId(Address.parse(operator_set.avs), operator_set.number)
+        for operator_set in config.operator_sets
+    )

@@ -140,10 +140,10 @@ class NodeIO:
             return Objection(error.reason, error.detail)
 
     @step("condition")
-    async def judge(self, request: PhaseRequest, evidence: Evidence) -> Met | Objection:
+    async def judge(self, request: PhaseRequest, snapshot: Evidence) -> Met | Objection:
         """Evaluate the phase's trigger condition."""
         try:
-            code = CodeRun(request, evidence, self.me.operator)
+            code = CodeRun(request, snapshot, self.me.operator)
             return await judge(code, self.reader.chain, self.connections.handlers, self.me, self._searched)
         except (HandlerError, ChainError) as error:
             return Objection(error.reason, error.detail, error.advice)
@@ -152,38 +152,38 @@ class NodeIO:
         """Schedule `Duty.begin_tick`."""
         self.look_later(request, after_s)
 
-    def look_again_later(self, request: PhaseRequest, evidence: Evidence) -> bool:
+    def look_again_later(self, request: PhaseRequest, snapshot: Evidence) -> bool:
         """Schedule the next condition poll if the workflow sets an interval. Return True if a poll was scheduled."""
-        after_s = self.connections.handlers.look_every_s(request, evidence)
+        after_s = self.connections.handlers.look_every_s(request, snapshot)
         if after_s is not None:
             self.look_later(request, after_s)
         return after_s is not None
 
     @step("handler")
-    async def work(self, request: PhaseRequest, evidence: Evidence, met: Met) -> bytes | Objection:
+    async def work(self, request: PhaseRequest, snapshot: Evidence, met: Met) -> bytes | Objection:
         """Run the phase's handler and return its encoded value. For a tick, also schedule the next tick."""
-        chain, me = self.reader.chain, self.me
-        if request.slot.tick and (following := next_tick(request, evidence)) is not None:
+        chain, identity = self.reader.chain, self.me
+        if request.slot.tick and (following := next_tick(request, snapshot)) is not None:
             self.look_later(*following)
         try:
             with self._queue.expecting():
                 point = None
-                if not evidence.is_ahead:
+                if not snapshot.is_ahead:
                     point = await read_point_of(
-                        request.slot, evidence, chain, met.held_since, me.confirmations
+                        request.slot, snapshot, chain, met.held_since, identity.confirmations
                     )
                 count = self._counts.get(request.slot.at_tick(Tick(0)), 0)
                 return await self.connections.handlers.run(
-                    CodeRun(request, evidence, me.operator, point, met.awaited, count)
+                    CodeRun(request, snapshot, identity.operator, point, met.awaited, count)
                 )
         except (HandlerError, ChainError) as error:
             return Objection(error.reason, error.detail)
 
     @step("reduce")
-    async def reduce(self, proposal: Proposal, evidence: Evidence) -> bytes | Objection:
+    async def reduce(self, proposal: Proposal, snapshot: Evidence) -> bytes | Objection:
         """Run the phase's reducer and return the encoded result."""
         try:
-            return await self.connections.handlers.reduce(proposal, evidence)
+            return await self.connections.handlers.reduce(proposal, snapshot)
         except HandlerError as error:
             return Objection(error.reason, error.detail)
 
@@ -208,21 +208,21 @@ class NodeIO:
         self._counts.put_newest(series, count)
 
     @step("publish")
-    async def publish(self, answer: Answer) -> None:
+    async def publish(self, response: Answer) -> None:
         """Publish a response, unless an identical one is in flight, so that resends do not add load to a slow bus."""
-        data = encode(answer)
+        data = encode(response)
         if data not in self._publishing:
             self._publishing.add(data)
-            subject = str(subject_of(answer))
+            subject = str(subject_of(response))
             try:
-                with self.spans.publishing(answer) as traceparent:
+                with self.spans.publishing(response) as traceparent:
                     await self.connections.bus.publish(subject, data, traceparent)
             except BusError as error:
                 self.refusals.note(error.reason, error.detail, subject=subject)
             finally:
                 self._publishing.discard(data)
-        self.metrics.answered(answer)
-        self.missed.answered(answer)
+        self.metrics.answered(response)
+        self.missed.answered(response)
 
     def report(self, slot: ObservationSlot, objection: Objection) -> None:
         """Count and log a rejection."""

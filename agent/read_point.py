@@ -61,19 +61,19 @@ def attempt_start(chain: Chain, view: PhaseView, confirmations: int) -> ReadPoin
 
 
 async def read_point_of(
-    slot: ObservationSlot, evidence: Evidence, chain: Chain, held_since: ReadBlock | None, confirmations: int
+    slot: ObservationSlot, snapshot: Evidence, chain: Chain, held_since: ReadBlock | None, confirmations: int
 ) -> ReadPoint | None:
     """Return the block at which a phase's handler reads. Raises ChainError.
 
     Returns None for a TaskMailbox task, because the mailbox does not record a task's block. For a condition that
     operators watch, `held_since` is the result of `first_held`.
     """
-    view = evidence.view
+    view = snapshot.view
     if slot.kind is ContractKind.TASK:
         return None
     if PLANS[view.phase_type].observes:
         return newest(chain, view)
-    if evidence.phase.options.trigger_mode is TriggerMode.SOURCE:
+    if snapshot.phase.options.trigger_mode is TriggerMode.SOURCE:
         held_since = await _triggered(slot, chain)
     started = attempt_start(chain, view, confirmations)
     return started if held_since is None else replace(started, at=held_since)
@@ -110,9 +110,9 @@ async def first_held(
     """
     started, now = ReadBlock(view.started_block, view.started_at), ReadBlock(view.block, view.as_of)
 
-    async def since(one: Condition) -> BlockNumber | None:
+    async def since(subcondition: Condition) -> BlockNumber | None:
         """Return the first block at which the condition held, or None if it does not hold yet."""
-        match one:
+        match subcondition:
             case AllOf(conditions):
                 all_of = [await since(part) for part in conditions]
                 known = [part for part in all_of if part is not None]
@@ -126,7 +126,7 @@ async def first_held(
             case BlockThreshold(number):
                 return BlockNumber(number) if number <= now.block else None
             case ChainEvent() | ResultDelivered(chain_id=None):
-                log = found.get(one if isinstance(one, ChainEvent) else one.event)
+                log = found.get(subcondition if isinstance(subcondition, ChainEvent) else subcondition.event)
                 return None if log is None else log.block
             case _:
                 return started.block

@@ -34,8 +34,8 @@ class RefusalLog:
         if not times:
             return
         # Reasons that are nobody's fault, such as a condition that does not hold yet, are logged at info level.
-        tell = log.info if reason.fault is Fault.NOBODY else log.warning
-        tell(
+        write_log = log.info if reason.fault is Fault.NOBODY else log.warning
+        write_log(
             reason.summary,
             reason=reason.code,
             detail=detail,

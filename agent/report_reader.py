@@ -64,9 +64,11 @@ class ReportReader:
     async def _report(self, request: ReportRequest) -> tuple[bytes, Sequence[Any]] | Objection:
         """Return the report at the latest block, encoded and decoded. Raises ChainError."""
         contract, reports = load_contract("Reports"), request.slot.state_machine
-        which = request.chain_id, request.execution_id, request.phase_index, request.number
+        report_key = request.chain_id, request.execution_id, request.phase_index, request.number
         try:
-            report = await self.chain.call_latest(reports, contract.call("reportOf", *which, request.result))
+            report = await self.chain.call_latest(
+                reports, contract.call("reportOf", *report_key, request.result)
+            )
             (fields,) = contract.answer("reportOf", report)
         except RevertedError as error:
             name, fields = contract.error(error.data)

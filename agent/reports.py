@@ -32,7 +32,7 @@ class ReportIO(PipelineIO, Protocol):
         """Return what the journal holds for this slot."""
         ...
 
-    async def publish(self, answer: Attestation | Refusal) -> None:
+    async def publish(self, response: Attestation | Refusal) -> None:
         """Publish a response to the aggregators."""
         ...
 
@@ -81,11 +81,11 @@ class ReportSigner:
 
     async def _signed(self, request: ReportRequest) -> Attestation | Objection:
         """Return the journaled signature, or verify the report and sign it."""
-        before = await self.io.recall(request.slot)
-        if isinstance(before, Objection):
-            return before
-        if before.attestations:
-            return before.attestations[0]
+        journaled = await self.io.recall(request.slot)
+        if isinstance(journaled, Objection):
+            return journaled
+        if journaled.attestations:
+            return journaled.attestations[0]
         verified = await verify(request, self.me, self.io)
         if isinstance(verified, Objection):
             return verified

@@ -28,67 +28,70 @@ from hourglass.workflow.tick_clock import TOLERANCE_S
 from messages.types import SeriesProposal, TickCertificate
 
 
-def scope_of(slot: ObservationSlot, evidence: Evidence) -> TickScope:
+def scope_of(slot: ObservationSlot, snapshot: Evidence) -> TickScope:
     """Return the on-chain values that the tick signatures of this phase attempt commit to."""
-    view = evidence.view
-    return TickScope(slot, view.inputs_hash, evidence.table, view.consensus_threshold)
+    view = snapshot.view
+    return TickScope(slot, view.inputs_hash, snapshot.table, view.consensus_threshold)
 
 
-def check_tick_certificate(message: TickCertificate, evidence: Evidence) -> Objection | None:
+def check_tick_certificate(message: TickCertificate, snapshot: Evidence) -> Objection | None:
     """Apply all rules for a tick certificate except signature verification."""
     return (
-        check_phase(message, evidence.view)
-        or _check_ticking(message.slot.tick, evidence)
-        or _check_claim(message.certified, message.slot, evidence)
+        check_phase(message, snapshot.view)
+        or _check_ticking(message.slot.tick, snapshot)
+        or _check_claim(message.certified, message.slot, snapshot)
     )
 
 
 def check_series_proposal(
     proposal: SeriesProposal,
-    evidence: Evidence,
-    me: Identity,
+    snapshot: Evidence,
+    identity: Identity,
     known: Mapping[Tick, CertifiedTick],
 ) -> Objection | None:
     """Apply all rules for a series proposal except verification of the tick signatures.
 
     `known` holds the tick certificates that this agent has already verified.
     """
-    view, slot = evidence.view, proposal.slot
+    view, slot = snapshot.view, proposal.slot
     return (
         check_phase(proposal, view)
-        or check_depth(slot, evidence, me)
-        or check_membership(evidence.table, me)
-        or _check_ticking(slot.tick, evidence)
-        or check_round(slot, evidence)
+        or check_depth(slot, snapshot, identity)
+        or check_membership(snapshot.table, identity)
+        or _check_ticking(slot.tick, snapshot)
+        or check_round(slot, snapshot)
         or check_proposer(proposal, view)
-        or _check_order(proposal, evidence)
-        or _check_claims(proposal, evidence)
-        or _check_end(proposal, evidence)
-        or check_nothing_left_out(proposal, known, evidence)
+        or _check_order(proposal, snapshot)
+        or _check_claims(proposal, snapshot)
+        or _check_end(proposal, snapshot)
+        or check_nothing_left_out(proposal, known, snapshot)
     )
 
 
-def series_bytes(proposal: SeriesProposal, evidence: Evidence) -> bytes:
+def series_bytes(proposal: SeriesProposal, snapshot: Evidence) -> bytes:
     """Encode the result of a verified series proposal. All honest operators compute the same bytes."""
-    return evidence.schedule.result(_values(proposal, evidence), Tick(proposal.ticks))
+    return snapshot.schedule.result(_values(proposal, snapshot), Tick(proposal.ticks))
 
 
-def _values(proposal: SeriesProposal, evidence: Evidence) -> dict[Tick, CertifiedValue]:
-    schedule = evidence.schedule
-    return {one.tick: schedule.certified_value(one.value) for one in proposal.certified}
+def _values(proposal: SeriesProposal, snapshot: Evidence) -> dict[Tick, CertifiedValue]:
+    schedule = snapshot.schedule
+    return {
+        certified_tick.tick: schedule.certified_value(certified_tick.value)
+        for certified_tick in proposal.certified
+    }
 
 
-def _check_ticking(tick: Tick, evidence: Evidence) -> Objection | None:
+def _check_ticking(tick: Tick, snapshot: Evidence) -> Objection | None:
     return unless(
-        PLANS[evidence.view.phase_type].ticks and tick == 0,
+        PLANS[snapshot.view.phase_type].ticks and tick == 0,
         Reason.WRONG_TICK,
-        f"A series message cannot refer to tick {tick} of a {evidence.view.phase_type.name} phase.",
+        f"A series message cannot refer to tick {tick} of a {snapshot.view.phase_type.name} phase.",
     )
 
 
-def _check_order(proposal: SeriesProposal, evidence: Evidence) -> Objection | None:
-    ticks = [one.tick for one in proposal.certified]
-    if evidence.schedule.keeps_latest and len(ticks) > 1:
+def _check_order(proposal: SeriesProposal, snapshot: Evidence) -> Objection | None:
+    ticks = [certified_tick.tick for certified_tick in proposal.certified]
+    if snapshot.schedule.keeps_latest and len(ticks) > 1:
         return Objection(
             Reason.WRONG_SERIES, "The phase keeps only the latest value, but the proposal has several ticks."
         )
@@ -100,41 +103,44 @@ def _check_order(proposal: SeriesProposal, evidence: Evidence) -> Objection | No
     )
 
 
-def _check_claims(proposal: SeriesProposal, evidence: Evidence) -> Objection | None:
-    slot, now = proposal.slot.observation_slot, evidence.tick_time + TOLERANCE_S
-    for one in proposal.certified:
-        objection = _check_claim(one, slot, evidence)
+def _check_claims(proposal: SeriesProposal, snapshot: Evidence) -> Objection | None:
+    slot, now = proposal.slot.observation_slot, snapshot.tick_time + TOLERANCE_S
+    for certified_tick in proposal.certified:
+        objection = _check_claim(certified_tick, slot, snapshot)
         # With a very low threshold, one operator could certify the last tick early and end the series. Standalone
         # certificates skip this check, because they are sent only once and this agent's endpoint may lag by a block.
-        if objection is None and now < evidence.schedule.due(one.tick):
+        if objection is None and now < snapshot.schedule.due(certified_tick.tick):
             objection = Objection(
-                Reason.TICK_NOT_DUE, f"Tick {one.tick} is not due at time {int(evidence.tick_time)}."
+                Reason.TICK_NOT_DUE,
+                f"Tick {certified_tick.tick} is not due at time {int(snapshot.tick_time)}.",
             )
         if objection is not None:
             return objection
     return None
 
 
-def _check_claim(one: CertifiedTick, slot: ObservationSlot, evidence: Evidence) -> Objection | None:
-    schedule = evidence.schedule
-    if not 1 <= one.tick <= schedule.ticks:
-        return Objection(Reason.WRONG_TICK, f"The phase has no tick {one.tick}.")
+def _check_claim(
+    certified_tick: CertifiedTick, slot: ObservationSlot, snapshot: Evidence
+) -> Objection | None:
+    schedule = snapshot.schedule
+    if not 1 <= certified_tick.tick <= schedule.ticks:
+        return Objection(Reason.WRONG_TICK, f"The phase has no tick {certified_tick.tick}.")
     try:
-        schedule.certified_value(one.value)
+        schedule.certified_value(certified_tick.value)
     except ValueError as error:
-        return Objection(Reason.WRONG_SERIES, f"Tick {one.tick}: {error}.")
+        return Objection(Reason.WRONG_SERIES, f"Tick {certified_tick.tick}: {error}.")
     return unless(
-        has_quorum(one, scope_of(slot, evidence)),
+        has_quorum(certified_tick, scope_of(slot, snapshot)),
         Reason.TICK_NOT_CERTIFIED,
-        f"The signers of tick {one.tick} do not form a stake quorum.",
+        f"The signers of tick {certified_tick.tick} do not form a stake quorum.",
     )
 
 
-def _check_end(proposal: SeriesProposal, evidence: Evidence) -> Objection | None:
-    ends = ended_at(evidence.schedule, _values(proposal, evidence), evidence.tick_time + TOLERANCE_S)
+def _check_end(proposal: SeriesProposal, snapshot: Evidence) -> Objection | None:
+    ends = ended_at(snapshot.schedule, _values(proposal, snapshot), snapshot.tick_time + TOLERANCE_S)
     if ends is None:
         return Objection(
-            Reason.SERIES_NOT_OVER, f"The series has not ended at time {int(evidence.tick_time)}."
+            Reason.SERIES_NOT_OVER, f"The series has not ended at time {int(snapshot.tick_time)}."
         )
     return unless(
         ends == proposal.ticks,
@@ -144,14 +150,14 @@ def _check_end(proposal: SeriesProposal, evidence: Evidence) -> Objection | None
 
 
 def check_nothing_left_out(
-    proposal: SeriesProposal, known: Mapping[Tick, CertifiedTick], evidence: Evidence
+    proposal: SeriesProposal, known: Mapping[Tick, CertifiedTick], snapshot: Evidence
 ) -> Objection | None:
     """Check that the proposal includes every tick that this agent has seen certified.
 
     If the phase keeps only the latest value, the proposed tick must be at least as recent.
     """
-    claimed = {one.tick for one in proposal.certified}
-    if claimed and evidence.schedule.keeps_latest:
+    claimed = {certified_tick.tick for certified_tick in proposal.certified}
+    if claimed and snapshot.schedule.keeps_latest:
         claimed |= {tick for tick in known if tick <= max(claimed)}
     left_out = sorted(tick for tick in known if tick <= proposal.ticks and tick not in claimed)
     return unless(not left_out, Reason.TICK_LEFT_OUT, f"The proposal omits the certified ticks {left_out}.")

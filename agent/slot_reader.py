@@ -71,15 +71,15 @@ class SlotReader:
             speculative = await self._speculative(slot, certified)
             if speculative is not None:
                 return speculative
-        evidence = self._streams_read(slot) if follows_tick else None
-        if evidence is None:
-            evidence = await (self._task(slot) if slot.kind is ContractKind.TASK else self._phase(slot))
-            clock = self.tick_clock.now(self.chain.clock(), evidence.view.as_of)
+        snapshot = self._streams_read(slot) if follows_tick else None
+        if snapshot is None:
+            snapshot = await (self._task(slot) if slot.kind is ContractKind.TASK else self._phase(slot))
+            clock = self.tick_clock.now(self.chain.clock(), snapshot.view.as_of)
         else:
             # Another read may have seen a newer block meanwhile.
             clock = self.tick_clock.now_without_news(self.chain.clock())
-        evidence = replace(evidence, clock=clock)
-        return replace(evidence, known_s=self._known_s(slot, evidence))
+        snapshot = replace(snapshot, clock=clock)
+        return replace(snapshot, known_s=self._known_s(slot, snapshot))
 
     async def _speculative(
         self, slot: ObservationSlot, certified: Sequence[PhaseCertificate]
@@ -101,12 +101,12 @@ class SlotReader:
             for index, other in zip(indices[1:], others, strict=True)
             if other.status is PhaseStatus.COMPLETED
         )
-        evidence = await self._evidence(slot, view)
+        snapshot = await self._evidence(slot, view)
         # Confirmations count in real blocks. Most clients simulate in the next block, some in the latest.
         started = max(other.started_block for other in real_others)
         view = replace(view, block=BlockNumber(max(view.block - 1, started)), started_block=started)
         began = await self._execution_start(slot.execution_id)
-        return replace(evidence, view=view, execution_start=began, builds_on=completed)
+        return replace(snapshot, view=view, execution_start=began, builds_on=completed)
 
     async def _execution_start(self, execution_id: ExecutionId) -> ChainTime:
         if execution_id not in self._began:
@@ -116,14 +116,14 @@ class SlotReader:
             self._began.put_newest(execution_id, execution.started_at)
         return self._began[execution_id]
 
-    def _known_s(self, slot: ObservationSlot, evidence: Evidence) -> float:
+    def _known_s(self, slot: ObservationSlot, snapshot: Evidence) -> float:
         """Return the seconds since a chain read first showed the slot open. Messages can name a slot long before it
         opens.
         """
         now, since = asyncio.get_running_loop().time(), self._open_since.get(slot)
         if since is not None:
             return now - since
-        if _is_open(slot, evidence.view) and check_tick(slot.tick, evidence) is None:
+        if _is_open(slot, snapshot.view) and check_tick(slot.tick, snapshot) is None:
             self._open_since.put_newest(slot, now)
         return 0.0
 
@@ -131,21 +131,21 @@ class SlotReader:
         view = await self.chain.phase(slot.execution_id, slot.phase_index)
         if view is None:
             raise ChainError(Reason.UNKNOWN_EXECUTION)
-        evidence = await self._evidence(slot, view)
+        snapshot = await self._evidence(slot, view)
         # Only pending phases are signed speculatively, so only the first attempt is affected.
         if self.is_committed and slot.tick == 0 and slot.attempt == 1:
-            evidence = replace(evidence, speculation_since=await self._execution_start(slot.execution_id))
-        if slot.tick and slot.attempt == view.attempt and evidence.phase.is_stream:
+            snapshot = replace(snapshot, speculation_since=await self._execution_start(slot.execution_id))
+        if slot.tick and slot.attempt == view.attempt and snapshot.phase.is_stream:
             now = asyncio.get_running_loop().time()
-            self._streams[slot.at_tick(Tick(0))] = evidence, now
+            self._streams[slot.at_tick(Tick(0))] = snapshot, now
             self._streams.move_to_end(slot.at_tick(Tick(0)))
             while next(iter(self._streams.values()))[1] < now - SHARED_S:
                 self._streams.popitem(last=False)
-        return evidence
+        return snapshot
 
     def _streams_read(self, slot: ObservationSlot) -> Evidence | None:
-        evidence, read_at = self._streams.get(slot.at_tick(Tick(0)), (None, 0.0))
-        return evidence if asyncio.get_running_loop().time() <= read_at + SHARED_S else None
+        snapshot, read_at = self._streams.get(slot.at_tick(Tick(0)), (None, 0.0))
+        return snapshot if asyncio.get_running_loop().time() <= read_at + SHARED_S else None
 
     async def _evidence(self, slot: ObservationSlot, view: PhaseView) -> Evidence:
         table = await self.chain.operator_table(view.operator_set, view.reference_timestamp)

@@ -42,7 +42,7 @@ def readable(observations: Sequence[Weighted]) -> list[tuple[StreamValue, StakeW
     return found
 
 
-def count_after(seen: Sequence[tuple[StreamValue, StakeWeight]], tick: Tick) -> int:
+def count_after(observations: Sequence[tuple[StreamValue, StakeWeight]], tick: Tick) -> int:
     """Return the stream's value count including this tick."""
-    counts = [Weighed(one.count, weight) for one, weight in seen]
+    counts = [Weighed(value.count, weight) for value, weight in observations]
     return min(stake_weighted_median.reduce(counts) + 1, tick)

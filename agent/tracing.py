@@ -63,8 +63,10 @@ class AgentSpans:
             return
         parent = SpanContext.of_peer(traceparent, execution)
         attributes = about(message.slot) | {"hourglass.operator": str(self.operator)}
-        whole = Span(f"answer {type(message).__name__}", SpanContext.new(execution), parent, attributes)
-        _work.set(_Work(whole, message.slot))
+        message_span = Span(
+            f"answer {type(message).__name__}", SpanContext.new(execution), parent, attributes
+        )
+        _work.set(_Work(message_span, message.slot))
 
     def step_ended(self, name: str, began: float, reason: Reason | None) -> None:
         """Record the span of a finished step. `reason` is set if the step failed."""
@@ -74,17 +76,17 @@ class AgentSpans:
             done.began, done.ended, done.reason = began, done.began, reason
             work.steps.append(done)
 
-    def publishing(self, answer: Observation | Attestation | Refusal) -> AbstractContextManager[str | None]:
+    def publishing(self, response: Observation | Attestation | Refusal) -> AbstractContextManager[str | None]:
         """Return a context manager that traces the publishing of a response and yields its `traceparent` header."""
         work = _work.get()
-        is_told = work is not None and self._is_news(work, answer)
-        return self._telling(work, answer) if work is not None and is_told else nullcontext()
+        should_export = work is not None and self._is_news(work, response)
+        return self._telling(work, response) if work is not None and should_export else nullcontext()
 
     @contextmanager
-    def _telling(self, work: _Work, answer: Observation | Attestation | Refusal) -> Iterator[str]:
-        last = work.span.child(f"publish {type(answer).__name__}")
-        if isinstance(answer, Refusal):
-            last.reason = reason_by_code(answer.reason_code)
+    def _telling(self, work: _Work, response: Observation | Attestation | Refusal) -> Iterator[str]:
+        last = work.span.child(f"publish {type(response).__name__}")
+        if isinstance(response, Refusal):
+            last.reason = reason_by_code(response.reason_code)
             if not work.is_answered:
                 work.span.reason = last.reason
         try:
@@ -93,13 +95,13 @@ class AgentSpans:
         finally:
             if not work.is_answered:
                 work.is_answered = True
-                for one in (*work.steps, work.span):
-                    self.tracer.tell(one)
+                for span in (*work.steps, work.span):
+                    self.tracer.tell(span)
 
-    def _is_news(self, work: _Work, answer: Observation | Attestation | Refusal) -> bool:
+    def _is_news(self, work: _Work, response: Observation | Attestation | Refusal) -> bool:
         last = (work.steps[-1].name, work.steps[-1].reason) if work.steps else ()
-        said = answer.reason_code if isinstance(answer, Refusal) else None
-        outcome = (work.span.name, *last, type(answer), said)
+        reason_code = response.reason_code if isinstance(response, Refusal) else None
+        outcome = (work.span.name, *last, type(response), reason_code)
         told = self._told.setdefault(work.slot, set())
         is_news = outcome not in told
         told.add(outcome)

@@ -145,32 +145,32 @@ class Verified(Generic[E]):
 
 @overload
 async def verify(
-    message: AggregatorMessage, me: Identity, io: PipelineIO, known: KnownTicks = ...
+    message: AggregatorMessage, identity: Identity, io: PipelineIO, known: KnownTicks = ...
 ) -> Verified[Evidence] | Objection: ...
 @overload
 async def verify(
-    message: ReportRequest, me: Identity, io: PipelineIO
+    message: ReportRequest, identity: Identity, io: PipelineIO
 ) -> Verified[ReportEvidence] | Objection: ...
 async def verify(
-    message: Message, me: Identity, io: PipelineIO, known: KnownTicks = lambda _scope: {}
+    message: Message, identity: Identity, io: PipelineIO, known: KnownTicks = lambda _scope: {}
 ) -> Verified[Evidence] | Verified[ReportEvidence] | Objection:
     """Verify a message against the chain. Return a capability to sign in its slot, or the reason for rejecting it."""
     slot = message.slot.observation_slot if isinstance(message.slot, Slot) else message.slot
-    if objection := check_address(slot, me) or _check_kind(message):
+    if objection := check_address(slot, identity) or _check_kind(message):
         return objection
-    evidence = await io.look(slot, message)
-    if isinstance(evidence, Objection):
-        return evidence
-    if objection := _check_rules(message, evidence, me, known):
+    snapshot = await io.look(slot, message)
+    if isinstance(snapshot, Objection):
+        return snapshot
+    if objection := _check_rules(message, snapshot, identity, known):
         return objection
-    payload = await io.check_cause(_origin(slot, message, evidence))
+    payload = await io.check_cause(_origin(slot, message, snapshot))
     if isinstance(payload, Objection):
         return payload
-    if objection := await _check_tick_signatures(message, evidence, io, known):
+    if objection := await _check_tick_signatures(message, snapshot, io, known):
         return objection
-    if isinstance(evidence, ReportEvidence):
-        return Verified(evidence, io.signing, _unsigned_report(slot, evidence))
-    return _grant(message, evidence if payload is None else replace(evidence, payload=payload), io.signing)
+    if isinstance(snapshot, ReportEvidence):
+        return Verified(snapshot, io.signing, _unsigned_report(slot, snapshot))
+    return _grant(message, snapshot if payload is None else replace(snapshot, payload=payload), io.signing)
 
 
 def _check_kind(message: Message) -> Objection | None:
@@ -182,37 +182,37 @@ def _check_kind(message: Message) -> Objection | None:
 
 
 def _check_rules(
-    message: Message, evidence: Evidence | ReportEvidence, me: Identity, known: KnownTicks
+    message: Message, snapshot: Evidence | ReportEvidence, identity: Identity, known: KnownTicks
 ) -> Objection | None:
     if isinstance(message, ReportRequest):
-        assert isinstance(evidence, ReportEvidence)
-        return check_report(message, evidence, me)
-    assert isinstance(evidence, Evidence)
+        assert isinstance(snapshot, ReportEvidence)
+        return check_report(message, snapshot, identity)
+    assert isinstance(snapshot, Evidence)
     match message:
         case PhaseRequest():
-            return check_request(message, evidence, me)
+            return check_request(message, snapshot, identity)
         case Proposal():
-            return check_proposal(message, evidence, me)
+            return check_proposal(message, snapshot, identity)
         case SeriesProposal():
-            seen = known(scope_of(message.slot.observation_slot, evidence))
-            return check_series_proposal(message, evidence, me, seen)
+            seen = known(scope_of(message.slot.observation_slot, snapshot))
+            return check_series_proposal(message, snapshot, identity, seen)
         case TickCertificate():
-            return check_tick_certificate(message, evidence)
+            return check_tick_certificate(message, snapshot)
 
 
-def _origin(slot: ObservationSlot, message: Message, evidence: Evidence | ReportEvidence) -> Origin:
-    if isinstance(evidence, ReportEvidence):
-        return Origin(slot.kind, evidence.execution_id, evidence.head, evidence.payload)
+def _origin(slot: ObservationSlot, message: Message, snapshot: Evidence | ReportEvidence) -> Origin:
+    if isinstance(snapshot, ReportEvidence):
+        return Origin(slot.kind, snapshot.execution_id, snapshot.head, snapshot.payload)
     # The rules have compared a request's payload with the inputs hash on the chain.
     payload = message.payload if isinstance(message, PhaseRequest) else None
-    head = evidence.view.block, evidence.view.as_of
-    return Origin(slot.kind, slot.execution_id, head, payload, evidence.phase.is_stream)
+    head = snapshot.view.block, snapshot.view.as_of
+    return Origin(slot.kind, slot.execution_id, head, payload, snapshot.phase.is_stream)
 
 
 async def _check_tick_signatures(
-    message: Message, evidence: Evidence | ReportEvidence, io: PipelineIO, known: KnownTicks
+    message: Message, snapshot: Evidence | ReportEvidence, io: PipelineIO, known: KnownTicks
 ) -> Objection | None:
-    match message, evidence:
+    match message, snapshot:
         case TickCertificate(), Evidence() as phase:
             ticks: tuple[CertifiedTick, ...] = (message.certified,)
             scope = scope_of(message.slot, phase)
@@ -230,40 +230,40 @@ async def _check_tick_signatures(
     return None
 
 
-def _grant(message: Message, evidence: Evidence, signing: SigningIO) -> Verified[Evidence]:
+def _grant(message: Message, snapshot: Evidence, signing: SigningIO) -> Verified[Evidence]:
     """Build the capability that the message needs: to sign a result, to sign an observation, or to sign nothing."""
-    view, plan, tick = evidence.view, PLANS[evidence.view.phase_type], message.slot.tick
+    view, plan, tick = snapshot.view, PLANS[snapshot.view.phase_type], message.slot.tick
     match message:
         case Proposal() | SeriesProposal():
-            return Verified(evidence, signing, _unsigned_result(message.slot, evidence, not plan.ticks))
+            return Verified(snapshot, signing, _unsigned_result(message.slot, snapshot, not plan.ticks))
         case PhaseRequest() if not plan.observes:
-            slot = message.slot.in_round(speculative_round(message) if evidence.is_ahead else Round(0))
-            can_speculate = can_go_ahead(evidence.phase, message.dependency_results)
-            return Verified(evidence, signing, _unsigned_result(slot, evidence, can_speculate))
-        case PhaseRequest() if plan.ticks == (tick != 0) and not evidence.seconds_until(tick):
-            observed = message.slot.at_tick(OBSERVED_AHEAD) if evidence.is_ahead else message.slot
+            slot = message.slot.in_round(speculative_round(message) if snapshot.is_ahead else Round(0))
+            can_speculate = can_go_ahead(snapshot.phase, message.dependency_results)
+            return Verified(snapshot, signing, _unsigned_result(slot, snapshot, can_speculate))
+        case PhaseRequest() if plan.ticks == (tick != 0) and not snapshot.seconds_until(tick):
+            observed = message.slot.at_tick(OBSERVED_AHEAD) if snapshot.is_ahead else message.slot
             unsigned = UnsignedObservation(observed, view.operator_set, view.inputs_hash, b"")
-            return Verified(evidence, signing, _observation=unsigned)
+            return Verified(snapshot, signing, _observation=unsigned)
         case _:
-            return Verified(evidence, signing)
+            return Verified(snapshot, signing)
 
 
-def _unsigned_result(slot: Slot, evidence: Evidence, can_speculate: bool) -> UnsignedAttestation:
-    view = evidence.view
-    if evidence.execution_start is not None:
+def _unsigned_result(slot: Slot, snapshot: Evidence, can_speculate: bool) -> UnsignedAttestation:
+    view = snapshot.view
+    if snapshot.execution_start is not None:
         # A speculative round can be signed at any time after the execution's start.
-        began = evidence.execution_start
-    elif can_speculate and slot.round == 0 and evidence.speculation_since is not None:
+        began = snapshot.execution_start
+    elif can_speculate and slot.round == 0 and snapshot.speculation_since is not None:
         # Round 0 must not contradict a speculative signature, which the journal may have lost before the phase began.
-        began = evidence.speculation_since
+        began = snapshot.speculation_since
     else:
-        began = evidence.schedule.signable_since(slot.tick) if slot.tick else view.started_at
+        began = snapshot.schedule.signable_since(slot.tick) if slot.tick else view.started_at
     pinned = view.operator_set, view.inputs_hash, view.reference_timestamp
-    return UnsignedAttestation(slot, *pinned, b"", began, _ecdsa_domain(evidence.table))
+    return UnsignedAttestation(slot, *pinned, b"", began, _ecdsa_domain(snapshot.table))
 
 
-def _unsigned_report(slot: ObservationSlot, evidence: ReportEvidence) -> UnsignedAttestation:
-    table = evidence.table
+def _unsigned_report(slot: ObservationSlot, snapshot: ReportEvidence) -> UnsignedAttestation:
+    table = snapshot.table
     pinned = table.operator_set, NO_INPUTS, table.reference_timestamp
     return UnsignedAttestation(
         slot.in_round(Round(0)), *pinned, b"", ABOVE_ANY_WATERMARK, _ecdsa_domain(table)

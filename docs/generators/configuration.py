@@ -68,7 +68,7 @@ def schema(kind: SettingsKind) -> Callable[[], str]:
 
 
 def _rows(model: type[BaseModel], prefix: str = "") -> Iterator[tuple[str, ...]]:
-    words = words_of(model)
+    descriptions = words_of(model)
     for name, info in model.model_fields.items():
         default = "required" if info.default is PydanticUndefined else f"`{_plain(info.default)}`"
         repeated = is_list(info.annotation)
@@ -76,16 +76,16 @@ def _rows(model: type[BaseModel], prefix: str = "") -> Iterator[tuple[str, ...]]
         if inner in SHARED:
             anchor = re.sub(r"[^\w\- ]", "", SHARED[inner][0].lower()).replace(" ", "-")
             kind = f"[{'list' if repeated else 'block'}](#{anchor})"
-            yield f"`{prefix}{name}`", kind, default, words.get(name, one_line(inner.__doc__))
+            yield f"`{prefix}{name}`", kind, default, descriptions.get(name, one_line(inner.__doc__))
             continue
         if inner is None:
-            yield f"`{prefix}{name}`", f"`{_name(info.annotation)}`", default, words.get(name, "")
+            yield f"`{prefix}{name}`", f"`{_name(info.annotation)}`", default, descriptions.get(name, "")
             continue
         if not issubclass(type(info.default), BaseModel) and (
-            repeated or words.get(name) or info.default is None
+            repeated or descriptions.get(name) or info.default is None
         ):
             kind = "list" if repeated else "block"
-            yield f"`{prefix}{name}`", kind, default, words.get(name, one_line(inner.__doc__))
+            yield f"`{prefix}{name}`", kind, default, descriptions.get(name, one_line(inner.__doc__))
         yield from _rows(inner, f"{prefix}{name}{'[]' if repeated else ''}.")
 
 
@@ -110,7 +110,7 @@ def _name(annotation: Any) -> str:
     if is_list(annotation):
         return f"list of {_name(get_args(kind)[0])}"
     if is_map(annotation):
-        return "map of " + " to ".join(_name(one) for one in get_args(kind))
+        return "map of " + " to ".join(_name(argument) for argument in get_args(kind))
     return NAMES.get(kind, "value")
 
 
@@ -145,7 +145,11 @@ def commands() -> str:
 
 
 def _options(command: Any) -> list[tuple[str, str]]:
-    return [(_spelled(one), getattr(one, "help", "") or "") for one in command.params if one.name != "help"]
+    return [
+        (_spelled(parameter), getattr(parameter, "help", "") or "")
+        for parameter in command.params
+        if parameter.name != "help"
+    ]
 
 
 def _walk(command: Any, path: str) -> Iterator[tuple[str, Any]]:
@@ -159,4 +163,4 @@ def _walk(command: Any, path: str) -> Iterator[tuple[str, Any]]:
 def _spelled(option: Any) -> str:
     if option.param_type_name == "argument":
         return f"`{(option.metavar or option.name).upper()}`"
-    return ", ".join(f"`{one}`" for one in option.opts)
+    return ", ".join(f"`{flag}`" for flag in option.opts)
