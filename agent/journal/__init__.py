@@ -1,1 +1,1 @@
-"""The journal: what an operator has signed and observed, stored before any signature leaves the process."""
+"""The journal, an operator's slashing-protection database. Every signature is stored here before it is released."""

@@ -1,16 +1,17 @@
-"""The journal as an interchange file: one JSON object that carries all of an operator's memory to another machine.
+"""The journal's interchange format: one JSON object that moves an operator's signing history to another machine.
 
-What EIP-3076 is for validators, this is for operators: whoever moves a key moves the file with it, and no slot can be
-signed differently on the other side. It holds whole signatures, so that repeated requests are answered as before.
+The format serves the same purpose as EIP-3076 does for validators. Moving the file together with the key prevents the
+new machine from signing a different result for a slot. The file holds complete signatures, so repeated requests get the
+same responses as before.
 
     {"version": 1, "operator": "0x…", "watermark": 1700000000, "alive": 1700000012,
      "attestations": [{"digest": "0x…", "message": "0x…"}, …],
      "observations": [{"message": "0x…"}, …],
      "past": [{"execution": "0x…", "phase": 0, "attempt": 1}, …]}
 
-`message` is the attestation or observation as it travels (messages.wire), in hexadecimal; `past` are the attempts in
-which something was signed that the journal has forgotten. A reader merges: what it has
-stays, what is new is added, and a digest that contradicts its own ends the import before anything is written.
+`message` is the hex-encoded wire form (`messages.wire`) of the attestation or observation. `past` lists the attempts
+whose signatures have been pruned. An import is a merge: existing entries stay and new entries are added. A conflicting
+digest aborts the import before anything is written.
 """
 
 import json
@@ -40,12 +41,12 @@ from messages.wire import decode, encode
 VERSION = 1
 Number = Annotated[int, Field(ge=0, lt=2**32)]
 Time = Number
-"""Both that a journal has only ever rise: one that no chain will reach would stay for good."""
+"""A bounded chain time. The journal's watermark and heartbeat never decrease, so an absurd value would be permanent."""
 
 
 @dataclass(frozen=True, slots=True)
 class JournalPage:
-    """All that one journal holds; from one on disk it can be gone through once."""
+    """The full contents of a journal. When read from disk, the iterables can be consumed only once."""
 
     operator: Address
     watermark: ChainTime
@@ -81,7 +82,7 @@ class _File(StrictModel):
 
 
 def encode_journal(page: JournalPage) -> Iterator[bytes]:
-    """The file, an entry at a time: a journal may be larger than memory. The same journal gives the same bytes."""
+    """Encode the interchange file deterministically, one entry at a time, because a journal may not fit in memory."""
     fields = {
         "version": VERSION,
         "operator": str(page.operator),
@@ -112,11 +113,11 @@ def _listed(name: str, entries: Iterable[Mapping[str, object]]) -> Iterator[byte
 
 
 def decode_journal(data: bytes) -> JournalPage:
-    """From a file. Raises DecodeError(MALFORMED)."""
+    """Parse an interchange file. Raises DecodeError(MALFORMED)."""
     try:
         file = _File.model_validate_json(data)
         if file.version != VERSION:
-            raise ValueError(f"it has version {file.version}, this release reads {VERSION}")
+            raise ValueError(f"the file has version {file.version}, but this release reads version {VERSION}")
         operator = Address.parse(file.operator)
         entries = tuple(_entry(one, operator) for one in file.attestations)
         observations = tuple(_observation(one, operator) for one in file.observations)
@@ -134,9 +135,9 @@ def decode_journal(data: bytes) -> JournalPage:
 
 
 def merge(page: JournalPage, into: MergeableJournal) -> int:
-    """Add what it does not have; how many entries that were. On disk, then: all of it, or nothing.
+    """Atomically add the entries that the target journal lacks, and return the number of attestations added.
 
-    Raises SignerError(WOULD_EQUIVOCATE) if both have signed in one slot, and differently.
+    Raises SignerError(WOULD_EQUIVOCATE) if the two journals hold different digests for the same slot.
     """
     new: list[JournalEntry] = []
     for one in page.entries:
@@ -147,8 +148,8 @@ def merge(page: JournalPage, into: MergeableJournal) -> int:
             slot = one.attestation.slot
             raise SignerError(
                 Reason.WOULD_EQUIVOCATE,
-                f"Both journals have signed in execution 0x{slot.execution_id.hex()}, phase {slot.phase_index}, "
-                f"attempt {slot.attempt}, tick {slot.tick}, {round_name(slot.round)}, and not the same.",
+                f"The two journals hold conflicting signatures for execution 0x{slot.execution_id.hex()}, phase "
+                f"{slot.phase_index}, attempt {slot.attempt}, tick {slot.tick}, {round_name(slot.round)}.",
             )
     into.record_all(new, page.observations, page.alive or ChainTime(0), page.watermark, page.past)
     return len(new)
@@ -161,7 +162,7 @@ def page_of(
     observations: Iterable[Observation],
     past: Iterable[PastAttempt] = (),
 ) -> JournalPage:
-    """A journal's whole content."""
+    """Combine a journal's entries with its watermark and last heartbeat for export."""
     return JournalPage(operator, journal.watermark, journal.alive, entries, observations, past)
 
 
@@ -171,7 +172,7 @@ def _entry(one: _Attestation, operator: Address) -> JournalEntry:
         raise ValueError(f"an entry is not an attestation by {operator}")
     digest = _bytes(one.digest)
     if len(digest) != 32:
-        raise ValueError("a digest has 32 bytes")
+        raise ValueError("a digest must be 32 bytes long")
     return JournalEntry(Digest(digest), message)
 
 
@@ -185,11 +186,11 @@ def _observation(one: _Observation, operator: Address) -> Observation:
 def _past(one: _Past) -> PastAttempt:
     execution = _bytes(one.execution)
     if len(execution) != WORD_BYTES:
-        raise ValueError(f"an execution's id has {WORD_BYTES} bytes")
+        raise ValueError(f"an execution ID must be {WORD_BYTES} bytes long")
     return ExecutionId(execution), PhaseIndex(one.phase), Attempt(one.attempt)
 
 
 def _bytes(text: str) -> bytes:
     if not text.startswith("0x"):
-        raise ValueError("bytes are hexadecimal with 0x")
+        raise ValueError("bytes must be hexadecimal with a 0x prefix")
     return bytes.fromhex(text[2:])

@@ -1,4 +1,4 @@
-"""What the signer needs of a journal: what was signed where, for ever, and since when it can vouch for that."""
+"""The interface to the journal, which records what was signed in each slot and since when that record is complete."""
 
 from collections.abc import Iterable
 from contextlib import AbstractContextManager
@@ -11,12 +11,12 @@ from hourglass.workflow.series import MAX_TICKS
 from messages.types import Attestation, Observation
 
 PastAttempt = tuple[ExecutionId, PhaseIndex, Attempt]
-"""One in which something was signed that a journal has forgotten."""
+"""An attempt whose signatures have been pruned from the journal."""
 
 
 @dataclass(frozen=True, slots=True)
 class JournalEntry:
-    """A signature that was released, or may have been: the digest decides whether another one is the same."""
+    """An attestation that may have been released, with the digest that is compared to detect equivocation."""
 
     digest: Digest
     attestation: Attestation
@@ -27,59 +27,67 @@ KEPT_TICKS = MAX_TICKS
 
 
 class SlotJournal(Protocol):
-    """One operator's memory. Each method may raise SignerError(JOURNAL_UNAVAILABLE); each may block for an fsync."""
+    """One operator's slashing-protection database.
+
+    Any method may block for an fsync or raise SignerError(JOURNAL_UNAVAILABLE).
+    """
 
     @property
     def watermark(self) -> ChainTime:
-        """In attempts that began before, nothing may be signed that is not here: this journal can't vouch for them."""
+        """The chain time before which the journal may be incomplete. Attempts that started earlier get no new
+        attestations.
+        """
         ...
 
     @property
     def alive(self) -> ChainTime | None:
-        """The latest chain time at which it is known to have been in use; None: never."""
+        """The chain time of the journal's latest heartbeat, or None if unknown."""
         ...
 
     def may_have(self, slot: ObservationSlot | Slot) -> bool:
-        """Has anything of this slot to be looked up? False: there is nothing. Known at once, from memory."""
+        """Return False if the journal definitely has no entry for the slot. Does not read the disk."""
         ...
 
     def attestations(self, slot: ObservationSlot) -> tuple[Attestation, ...]:
-        """Every attestation of this phase attempt and tick, by round."""
+        """Return all attestations for this phase attempt and tick, ordered by round."""
         ...
 
     def observation(self, slot: ObservationSlot) -> Observation | None:
-        """The observation of this slot, if there is one."""
+        """Return the observation for this slot, or None."""
         ...
 
     def attestation(self, slot: Slot) -> JournalEntry | None:
-        """What was signed in this very slot, if anything was."""
+        """Return the journal entry for this exact slot and round, or None."""
         ...
 
     def is_past(self, slot: ObservationSlot | Slot) -> bool:
-        """Has it forgotten anything that was signed in this attempt, or may it have in this tick? Then nothing is, any
-        more."""
+        """Return True if signatures for this attempt or tick may have been pruned, in which case nothing new may be
+        signed.
+        """
         ...
 
     def record_attestation(self, digest: Digest, attestation: Attestation) -> JournalEntry:
-        """What stands for this slot from now on: this entry if there was none, else the older one. On disk, then."""
+        """Durably record the attestation unless the slot already has one, and return the slot's stored entry."""
         ...
 
     def record_observation(self, observation: Observation) -> Observation:
-        """What stands for this slot from now on: this one if there was none, else the older one. On disk, then."""
+        """Durably record the observation unless the slot already has one, and return the slot's stored observation."""
         ...
 
     def record_time(self, alive: ChainTime, watermark: ChainTime) -> None:
-        """Both only ever rise. On disk, then."""
+        """Durably advance the heartbeat time and the watermark. Neither value ever decreases."""
         ...
 
     def one_commit(self) -> AbstractContextManager[None]:
-        """Around several uses by one thread: what they record is on disk only at its end, all of it or, if that raises
-        SignerError, none."""
+        """Group one thread's writes into one atomic commit.
+
+        The writes become durable only when the context exits. If the exit raises SignerError, none of them is recorded.
+        """
         ...
 
 
 class MergeableJournal(SlotJournal, Protocol):
-    """One that can also take in what another journal holds."""
+    """A journal that can import the contents of another journal."""
 
     def record_all(
         self,
@@ -89,5 +97,5 @@ class MergeableJournal(SlotJournal, Protocol):
         watermark: ChainTime,
         past: Iterable[PastAttempt] = (),
     ) -> None:
-        """What another journal holds, where this one has nothing: all of it or none. On disk, then."""
+        """Add another journal's entries in one durable, atomic commit. Existing entries are kept."""
         ...

@@ -1,14 +1,15 @@
-"""What a journal may forget, so that it does not grow for ever.
+"""Prunes old journal entries without weakening slashing protection.
 
-An attempt is over after a week at the latest, and in attempts that began before its watermark a journal vouches for
-nothing that it does not hold. So what is older than `KEPT_S` goes once the watermark is above it: nothing is ever
-signed there again. What an operator was deceived into signing may be older than its attempt, though, so it stays known
-in which attempts anything was.
+An attempt lasts at most a week, and the signer signs nothing new for attempts that started before the journal's
+watermark. Entries older than `RETENTION_S` are therefore deleted in the same commit that raises the watermark above
+them. A malicious RPC endpoint could have tricked the operator into signing for an attempt that starts later, so the IDs
+of pruned attempts are kept permanently.
 
-A stream has too many ticks for that: of an attempt the latest `KEPT_TICKS` stay, and in earlier ones nothing is signed.
+A stream has too many ticks to keep for that long. Only an attempt's latest `RETAINED_TICKS` ticks are kept, and earlier
+ticks can no longer be signed.
 
-The rows do not say when their attempts began. Once a day it is noted how far the tables go: all that stands in them by
-then began before.
+Rows do not store their attempt's start time. Instead, a daily checkpoint records each table's highest row ID: all rows
+up to that ID belong to attempts that started before the checkpoint.
 """
 
 import sqlite3
@@ -19,11 +20,11 @@ from hourglass.workflow.identifiers import ChainTime
 
 DAY_S = 86_400
 KEPT_S = 30 * DAY_S
-"""No less than evidence may live: `MAX_EVIDENCE_LIFETIME` of the contract AllocationManagerSlasher."""
+"""Retention period of journal entries. At least `MAX_EVIDENCE_LIFETIME` of the AllocationManagerSlasher contract."""
 AT_ONCE = 1_000
-"""Rows that go with one note of the time: signatures wait meanwhile."""
+"""Maximum rows pruned from each table per heartbeat. Signing is blocked while rows are pruned."""
 
-# An earlier release does not know of these tables, and does no harm to them.
+# Earlier releases ignore these tables and leave them intact.
 DAYS = """
 CREATE TABLE IF NOT EXISTS days (
     time INTEGER NOT NULL, attested INTEGER NOT NULL, observed INTEGER NOT NULL
@@ -35,7 +36,9 @@ CREATE TABLE IF NOT EXISTS past (
     UNIQUE (execution_id, phase_index, attempt)
 ) STRICT;
 """
-"""An execution's id, or a task's hash, is of one contract on one chain."""
+"""The table of pruned attempts. It needs no chain or contract column, because execution IDs and task hashes include
+both.
+"""
 NOTE = """
 INSERT INTO days SELECT ?, (SELECT ifnull(max(rowid), 0) FROM attestations),
     (SELECT ifnull(max(rowid), 0) FROM observations)
@@ -52,17 +55,17 @@ SELECT max(
 )"""
 
 Change = tuple[str, Iterable[tuple[object, ...]]]
-"""A statement, and the values of each time that it is made."""
+"""An SQL statement and the parameter rows with which to execute it."""
 
 
 def forgotten(connection: sqlite3.Connection, now: ChainTime) -> tuple[ChainTime, tuple[Change, ...]]:
-    """What changes with time: the watermark that must be on disk together with these changes, and they."""
+    """Return the new watermark and the pruning statements for time `now`. Both must be committed together."""
     note = (NOTE, [(now, now - DAY_S)])
     latest = connection.execute(LATEST, (now - KEPT_S,)).fetchone()
     if latest is None:
         return ChainTime(0), (note,)
     time, attested, observed = latest
-    # A signature may have been younger than the time that was noted with it: by a block, not by a day.
+    # Add a day of margin: a signature can be about a block newer than its checkpoint's time.
     return ChainTime(time + DAY_S), (
         note,
         (f"{REMEMBER} {_oldest('attestations')}", [(attested, AT_ONCE)]),
@@ -73,14 +76,17 @@ def forgotten(connection: sqlite3.Connection, now: ChainTime) -> tuple[ChainTime
 
 
 def without_old_ticks(table: str, keys: Iterable[tuple[object, ...]]) -> Change:
-    """What goes when ticks are recorded; `keys`: an attempt's columns and the tick, of each. The latest tick stays, and
-    tells that earlier ones may have been signed."""
+    """Return the statement that prunes old ticks when new ticks are recorded.
+
+    Each of `keys` holds an attempt's columns and a tick. The latest tick is always kept, and shows that earlier ticks
+    may have been signed.
+    """
     old = [(*attempt, int(str(tick)) - KEPT_TICKS) for *attempt, tick in keys if int(str(tick)) > KEPT_TICKS]
     return f"DELETE FROM {table} WHERE ({ATTEMPT_COLUMNS}) = (?, ?, ?, ?, ?) AND tick BETWEEN 1 AND ?", old
 
 
 def _oldest(table: str) -> str:
-    # The last row stays: an empty table would number its rows from the beginning, and days would speak of others.
+    # Keep the last row: an empty table would restart its row IDs, and the checkpoints would refer to the wrong rows.
     return f"""
     FROM {table} WHERE rowid IN (
         SELECT rowid FROM {table} WHERE rowid <= ? AND rowid < (SELECT max(rowid) FROM {table})

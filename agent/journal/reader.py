@@ -1,7 +1,7 @@
-"""A journal as somebody sees it who must not touch it: it may be a running agent's.
+"""Inspects a journal read-only, which is safe even if an agent is using it.
 
-A reader holds SQLite's shared lock for as long as it takes to read two rows, and waits for nobody. What an agent holds
-while it runs keeps readers out, which tells that it runs.
+The reader holds SQLite's shared lock only long enough to read two rows, and never waits for a lock. A running agent
+holds an exclusive lock, so a busy database means that the journal is in use.
 """
 
 import sqlite3
@@ -15,29 +15,29 @@ from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import ChainTime
 
 FIRST_WITH_TIMES = 2
-"""The schema that has them; an agent brings earlier ones up to date."""
+"""The first schema version that has the `times` table. An agent migrates older journals at startup."""
 
 
 @dataclass(frozen=True, slots=True)
 class JournalSeen:
-    """What can be known without opening it as its own."""
+    """The state of a journal, as far as a read-only inspection can determine it."""
 
     in_use: bool = False
-    """A process has it open: then nothing else is known."""
+    """True if a process has the journal open. The other fields are then unknown."""
     cut_short: bool = False
-    """Its last process ended in the middle of a write, which the next one undoes: until then nothing else is known."""
+    """True if a write was interrupted. The next agent start rolls it back; until then the other fields are unknown."""
     commits: int = 0
     alive: ChainTime | None = None
-    """The latest chain time at which it is known to have been in use; None: not known."""
+    """The chain time of the journal's latest heartbeat, or None if unknown."""
     is_doubtful: bool = False
-    """It lacks its mark, or was moved while it was open: it may be any copy."""
+    """True if the journal has no high-water mark or was moved while open, so it may be an outdated copy."""
 
 
 def look_at_journal(path: Path) -> JournalSeen | None:
-    """None if there is none yet.
+    """Inspect the journal at `path`. Return None if it does not exist yet.
 
-    Raises SignerError(JOURNAL_UNAVAILABLE) for one that an agent would refuse: damaged, older than its mark, or gone
-    while its mark is there.
+    Raises SignerError(JOURNAL_UNAVAILABLE) if an agent would reject the journal: it is corrupt, is behind its
+    high-water mark, or is missing although its mark exists.
     """
     try:
         mark = path.with_name(path.name + MARK_SUFFIX)
@@ -46,7 +46,7 @@ def look_at_journal(path: Path) -> JournalSeen | None:
         if not path.exists():
             if not marked:
                 return None
-            detail = f"{path} is gone, and its mark says that it had {marked} commits."
+            detail = f"{path} is missing, but its high-water mark records {marked} commits."
             raise SignerError(Reason.JOURNAL_UNAVAILABLE, detail)
         seen = _read(path)
     except sqlite3.Error as error:
@@ -60,10 +60,11 @@ def look_at_journal(path: Path) -> JournalSeen | None:
         raise SignerError(Reason.JOURNAL_UNAVAILABLE, f"{path}: {error}.") from error
     if seen.commits < marked:
         detail = (
-            f"{path} has {seen.commits} commits, its mark says {marked}: an older copy was put in its place."
+            f"{path} has {seen.commits} commits, but its high-water mark records {marked}: the journal was replaced "
+            "by an older copy."
         )
         raise SignerError(Reason.JOURNAL_UNAVAILABLE, detail)
-    # An agent believes it as little.
+    # Discard the heartbeat of a possibly outdated journal, as an agent would.
     return replace(seen, alive=None, is_doubtful=True) if is_doubtful(said, undo_of(path).exists()) else seen
 
 
@@ -71,7 +72,9 @@ def _read(path: Path) -> JournalSeen:
     with closing(sqlite3.connect(f"{path.resolve().as_uri()}?mode=ro", timeout=0, uri=True)) as reader:
         (version,) = reader.execute("PRAGMA user_version").fetchone()
         if version > SCHEMA_VERSION:
-            raise ValueError(f"it has schema {version}, this release reads {SCHEMA_VERSION}")
+            raise ValueError(
+                f"the journal has schema {version}, but this release reads schema {SCHEMA_VERSION}"
+            )
         (commits,) = reader.execute("SELECT commits FROM generation").fetchone()
         alive = None
         if version >= FIRST_WITH_TIMES:

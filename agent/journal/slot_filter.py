@@ -1,8 +1,7 @@
-"""Says from memory that a journal has nothing of a slot. That is so for nearly all that an agent is asked for: a new
-phase needs no look at the disk before it is signed.
+"""An in-memory Bloom filter, with one hash function, of the phases that have journal entries.
 
-It is a Bloom filter with one hash function. It may say that there is something where there is nothing, which costs a
-look, and never the reverse.
+Nearly all requests are for new phases, and the filter lets the agent skip the disk lookup for them. A false positive
+costs one lookup. False negatives cannot occur.
 """
 
 from collections.abc import Iterable
@@ -11,24 +10,23 @@ from dataclasses import dataclass, field
 from hourglass.certificate.slots import ObservationSlot, Slot
 
 PLACES = 1 << 23
-"""Bits: one MiB. With a million phases in the journal a tenth of the looks is in vain."""
+"""Filter size in bits (1 MiB). With a million phases in the journal, the false-positive rate is about 10%."""
 
 
 @dataclass(slots=True)
 class SlotFilter:
-    """Slots that a journal may know of."""
+    """A Bloom filter of the slots that may have journal entries."""
 
     _taken: bytearray = field(default_factory=lambda: bytearray(PLACES // 8), repr=False)
 
     def add(self, phases: Iterable[tuple[bytes, int]]) -> None:
-        """The journal has, or is about to get, something of these phases: execution id and index. For one thread at a
-        time."""
+        """Add phases, given as (execution ID, phase index), before their entries are written. Not thread-safe."""
         taken = self._taken
         for phase in phases:
             place = hash(phase) % PLACES
             taken[place >> 3] |= 1 << (place & 7)
 
     def may_have(self, slot: ObservationSlot | Slot) -> bool:
-        """Has the journal to be asked? False: it has nothing."""
+        """Return False if the journal definitely has no entry for the slot."""
         place = hash((slot.execution_id, slot.phase_index)) % PLACES
         return bool(self._taken[place >> 3] & 1 << (place & 7))

@@ -1,19 +1,22 @@
-"""What this operator has signed and observed: fsynced before anything leaves the process, and kept for a month.
+"""The SQLite journal: an operator's slashing-protection database. Entries are fsynced before release and kept for a
+month.
 
-One row per slot and one per observation slot, in SQLite with a rollback journal and `synchronous = EXTRA`: a commit
-returns only when the data and its directory entry are on disk. Write-ahead logging
-would be as safe only with the same fsyncs, and would spread the truth over two files that a copy can tear apart.
+The journal has one row per attestation slot and one per observation slot. It uses SQLite's rollback journal with
+`synchronous = EXTRA`, so a commit returns only when the data and its directory entry are on disk. Write-ahead logging
+would need the same fsyncs to be as safe, and would split committed data across two files that a copy could separate.
 
-Two agents cannot share a journal: the file is locked for as long as it is open. A *restored backup* is the danger
-that no database can see by itself: an old copy has forgotten signatures that were released. So every commit raises a
-counter in the journal and then in a second file beside it, the high-water mark, before anything is released. A
-journal that is behind its mark is refused.
+Three mechanisms prevent equivocation (double-signing) after an operational mistake:
 
-Both files restored together, from one and the same old copy, or both deleted, no file can tell. The chain can: while
-an agent runs, its journal notes the chain's time every few seconds; one that comes back long after its last note may be
-an old copy, and a new one may stand in for one that was lost. Then the *watermark* rises to the chain's time: attempts
-that began before are signed only where the journal says what was signed. So it also rises above what is so old that
-the journal may forget it (`agent.journal.pruning`).
+1. Exclusive lock. The file is locked while it is open, so two agents cannot share a journal.
+
+2. High-water mark. A restored backup lacks signatures that were already released. Every commit therefore increments a
+   counter in the journal and then in a separate mark file, before any signature is released. A journal that is behind
+   its mark is rejected.
+
+3. Watermark. The files cannot reveal that both were restored together or deleted. A running agent therefore writes the
+   chain time to the journal every few seconds as a heartbeat. If the journal is new or its heartbeat is old at startup,
+   the watermark is raised to the current chain time, and attempts that started earlier get no new attestations. Pruning
+   also raises the watermark (`agent.journal.pruning`).
 """
 
 import os
@@ -52,14 +55,18 @@ T = TypeVar("T")
 SCHEMA_VERSION = 2
 MARK_SUFFIX = ".mark"
 OPEN, CLOSED = "\n", " "
-"""After the mark's number: whether the journal is in use. White space, so that an earlier release reads the number."""
+"""Suffixes of the mark's counter that show whether the journal is open. Whitespace, so earlier releases can parse the
+counter.
+"""
 LOCK_TIMEOUT_S = 1.0
-"""Whoever looks at a journal has it for a moment (`agent.journal.reader`), another agent for good."""
+"""How long to wait for the database lock. A reader (`agent.journal.reader`) holds it briefly, another agent
+indefinitely.
+"""
 READ_AT_ONCE = 100
-"""Rows; a result has up to 16 KiB, a task's 128."""
+"""Rows fetched per batch. A phase result has up to 16 KiB, and a task result up to 128 KiB."""
 SLOT_COLUMNS = "chain_id, state_machine, execution_id, phase_index, attempt, tick"
 STRICT_SINCE = (3, 37)
-"""The first SQLite with STRICT tables. RHEL 9 has 3.34."""
+"""The first SQLite version that supports STRICT tables. RHEL 9 ships 3.34."""
 SCHEMA = f"""
 CREATE TABLE attestations (
     chain_id TEXT NOT NULL, state_machine BLOB NOT NULL, execution_id BLOB NOT NULL,
@@ -87,29 +94,29 @@ TIMES = """
 CREATE TABLE times (alive INTEGER, watermark INTEGER NOT NULL) STRICT;
 INSERT INTO times VALUES (NULL, 0);
 """
-"""Chain times, since schema 2."""
+"""The table that stores the heartbeat and the watermark, added in schema 2."""
 
 
 @dataclass(slots=True, eq=False)
 class _Waiting:
-    """An attestation that is to be recorded."""
+    """An attestation that is queued for the next commit."""
 
     wanted: JournalEntry
     recorded: JournalEntry | None = None
-    """What stands for its slot on disk."""
+    """The entry stored for the slot, set once the commit is done."""
 
 
 @dataclass(slots=True)
 class _SharedCommit:
-    """What one thread records in it is on disk at its end, or none of it."""
+    """The state of an atomic commit that groups several writes by one thread."""
 
     failure: BaseException | None = None
-    """Why one of its writes was not made. No other is made then."""
+    """The error of the first failed write. All later writes in the transaction fail too."""
 
 
 @dataclass(slots=True)
 class Journal:
-    """Opened with `open`. Usable from several threads, one at a time."""
+    """A journal stored in SQLite. Create it with `open`. Thread-safe: a lock serializes all access."""
 
     path: Path
     _connection: sqlite3.Connection
@@ -119,19 +126,22 @@ class Journal:
     _watermark: ChainTime = ChainTime(0)
     _turn: threading.RLock = field(default_factory=threading.RLock)
     _marked: int = 0
-    """The generation that the mark says."""
+    """The commit counter last written to the high-water mark file."""
     _waiting: list["_Waiting"] = field(default_factory=list)
-    """Attestations to record, each with a thread that waits for its turn."""
+    """Attestations queued for recording, each by a thread that is waiting for the lock."""
     _may_have_forgotten: bool = True
-    """False: nothing, so nobody need look."""
+    """False if no attempt has ever been pruned, so the lookup in the `past` table can be skipped."""
     _shared: _SharedCommit | None = None
-    """The entries that the thread writes which has the turn."""
+    """The open transaction of the thread that holds the lock, if any."""
     _slots: SlotFilter = field(default_factory=SlotFilter)
 
     @classmethod
     @contextmanager
     def open(cls, path: Path) -> Iterator["Journal"]:
-        """Open or create. Raises SignerError(JOURNAL_UNAVAILABLE): locked, damaged, or older than its mark."""
+        """Open or create a journal.
+
+        Raises SignerError(JOURNAL_UNAVAILABLE) if the journal is locked, corrupt or behind its high-water mark.
+        """
         mark: int | None = None
         connection: sqlite3.Connection | None = None
         opened: Journal | None = None
@@ -142,7 +152,7 @@ class Journal:
         try:
             with _unavailable_if(path, sqlite3.Error, OSError, ValueError):
                 mark_path = path.with_name(path.name + MARK_SUFFIX)
-                # Closed to others from its first moment: it tells what was signed before the chain does.
+                # Create both files with owner-only access: the journal reveals results before they are public on-chain.
                 mark = os.open(mark_path, os.O_RDWR | os.O_CREAT, 0o600)
                 os.close(os.open(path, os.O_RDWR | os.O_CREAT, 0o600))
                 can_undo = undo_of(path).exists()
@@ -154,19 +164,22 @@ class Journal:
                 said = os.pread(mark, 32, 0).decode("ascii")
                 marked = int(said or "0")
                 if generation and is_doubtful(said, can_undo):
-                    # So when it was in use is not known.
+                    # The journal may be outdated, so discard its heartbeat. The freshness check then raises the
+                    # watermark.
                     connection.execute("UPDATE times SET alive = NULL")
                 alive, watermark = connection.execute("SELECT alive, watermark FROM times").fetchone()
             if generation < marked:
                 raise SignerError(
                     Reason.JOURNAL_UNAVAILABLE,
-                    f"{path} has {generation} commits, its mark says {marked}: an older copy was put in its place.",
+                    f"{path} has {generation} commits, but its high-water mark records {marked}: the journal was "
+                    "replaced by an older copy.",
                 )
             with _unavailable_if(path, sqlite3.Error, OSError):
-                # With the first commit comes SQLite's own file, which an open journal must not be without.
+                # The first commit creates SQLite's rollback file, which must exist whenever the journal is marked as
+                # open.
                 connection.execute("UPDATE generation SET commits = commits + 1")
                 generation += 1
-                # Dying between a commit and its mark leaves the mark behind: raise it before anything is said again.
+                # A crash right after a commit leaves the mark behind. Update it before any signature is resent.
                 _raise_mark(mark, generation)
                 has_forgotten = connection.execute("SELECT 1 FROM past LIMIT 1").fetchone() is not None
             opened = cls(path, connection, mark, generation, alive, watermark, turn, generation)
@@ -175,8 +188,8 @@ class Journal:
                 opened._slots.add(connection.execute(PHASES))
             yield opened
         finally:
-            # A thread that was let go may still be in the middle of a use: closed under it, SQLite crashes, and the
-            # mark's number may be another file's by then.
+            # Take the lock, because a cancelled caller's thread may still be using the journal. Closing the connection
+            # under that thread would crash SQLite, and the mark's file descriptor could be reused for another file.
             with turn:
                 if opened is not None:
                     with suppress(OSError):
@@ -188,32 +201,39 @@ class Journal:
 
     @property
     def watermark(self) -> ChainTime:
-        """In attempts that began before, nothing may be signed that is not here."""
+        """The chain time before which the journal may be incomplete. Attempts that started earlier get no new
+        attestations.
+        """
         return self._watermark
 
     @property
     def alive(self) -> ChainTime | None:
-        """The latest chain time at which it is known to have been in use; None: never."""
+        """The chain time of the journal's latest heartbeat, or None if unknown."""
         return self._alive
 
     def check_owner(self, operator: Address) -> None:
-        """Raises SignerError(JOURNAL_UNAVAILABLE) if another operator has signed here: of this one's signatures it
-        knows nothing, and would vouch for them all the same."""
+        """Raise SignerError(JOURNAL_UNAVAILABLE) if the journal holds another operator's signatures.
+
+        Such a journal would pass the freshness check although it lacks this operator's signing history.
+        """
         row = self._first_row(
             "SELECT operator FROM attestations WHERE operator != ? "
             "UNION ALL SELECT operator FROM observations WHERE operator != ? LIMIT 1",
             (bytes(operator), bytes(operator)),
         )
         if row is not None:
-            detail = f"{self.path} has signatures of {Address(_blob(row[0]))}: it is not {operator}'s."
+            detail = (
+                f"{self.path} holds signatures of {Address(_blob(row[0]))}, so it is not the journal of "
+                f"{operator}."
+            )
             raise SignerError(Reason.JOURNAL_UNAVAILABLE, detail)
 
     def may_have(self, slot: ObservationSlot | Slot) -> bool:
-        """Has anything of this slot to be looked up? False: there is nothing."""
+        """Return False if the journal definitely has no entry for the slot. Does not read the disk."""
         return self._slots.may_have(slot)
 
     def attestations(self, slot: ObservationSlot) -> tuple[Attestation, ...]:
-        """Every attestation of this phase attempt and tick, by round."""
+        """Return all attestations for this phase attempt and tick, ordered by round."""
         if not self.may_have(slot):
             return ()
         with self._turn, _unavailable_if(self.path, sqlite3.Error, OSError):
@@ -225,7 +245,7 @@ class Journal:
         return tuple(_entry(slot, row).attestation for row in rows)
 
     def observation(self, slot: ObservationSlot) -> Observation | None:
-        """The observation of this slot, if there is one."""
+        """Return the observation for this slot, or None."""
         if not self.may_have(slot):
             return None
         with self._turn, _unavailable_if(self.path, sqlite3.Error, OSError):
@@ -233,7 +253,7 @@ class Journal:
             return self._observation(slot)
 
     def attestation(self, slot: Slot) -> JournalEntry | None:
-        """What was signed in this very slot, if anything was."""
+        """Return the journal entry for this exact slot and round, or None."""
         if not self.may_have(slot):
             return None
         with self._turn, _unavailable_if(self.path, sqlite3.Error, OSError):
@@ -241,8 +261,9 @@ class Journal:
             return self._entry(slot)
 
     def is_past(self, slot: ObservationSlot | Slot) -> bool:
-        """Has it forgotten anything that was signed in this attempt, or may it have in this tick? Then nothing is, any
-        more."""
+        """Return True if signatures for this attempt or tick may have been pruned, in which case nothing new may be
+        signed.
+        """
         if slot.tick and self._latest_tick(slot) >= slot.tick + KEPT_TICKS:
             return True
         if not self._may_have_forgotten:
@@ -256,14 +277,13 @@ class Journal:
         return int(latest)
 
     def size(self) -> tuple[int, int]:
-        """How many attestations and observations it holds. In a year that may be millions."""
+        """Return the number of attestations and the number of observations in the journal."""
         counted = "SELECT (SELECT count(*) FROM attestations), (SELECT count(*) FROM observations)"
         attested, observed = self._first_row(counted)
         return attested, observed
 
     def everything(self) -> tuple[Iterator[JournalEntry], Iterator[Observation], Iterator[PastAttempt]]:
-        """All attestations and all observations, in the order in which they were made, and the attempts of which it has
-        forgotten some; never all in memory."""
+        """Return lazy iterators over all attestations, observations and pruned attempts, in insertion order."""
         return (
             self._all("attestations", lambda row: _entry(_slot(row), row)),
             self._all("observations", lambda row: _observed(_slot(row), row)),
@@ -271,24 +291,25 @@ class Journal:
         )
 
     def record_attestation(self, digest: Digest, attestation: Attestation) -> JournalEntry:
-        """What stands in the journal for this slot from now on: this entry if there was none, else the older one.
+        """Record the attestation unless the slot already has one, and return the slot's stored entry.
 
-        When it returns, that entry is on disk. It is the caller's to compare digests.
+        Outside `transaction`, the entry is on disk when this method returns. The caller must compare the digests to
+        detect a conflict.
         """
         mine = _Waiting(JournalEntry(digest, attestation))
         self._waiting.append(mine)
         try:
             with self._turn, _unavailable_if(self.path, sqlite3.Error, OSError):
-                # Whoever had the turn before may have written this one, too.
+                # The previous lock holder may already have committed this entry in its batch.
                 return mine.recorded or self._record_waiting(mine)
         finally:
             if mine.recorded is None:
                 self._waiting.remove(mine)
 
     def _record_waiting(self, mine: "_Waiting") -> JournalEntry:
-        """One commit, and so one wait for the disk, for all who wait for it."""
+        """Record all queued attestations in one commit, so that they share one fsync (group commit)."""
         self._raise_mark()
-        # A shared commit has yet to succeed: other threads must not take theirs for recorded before.
+        # An open transaction can still fail, so it must not mark other threads' entries as recorded.
         waiting = tuple(self._waiting) if self._shared is None else (mine,)
         stands: dict[Slot, JournalEntry] = {}
         new: list[JournalEntry] = []
@@ -310,7 +331,7 @@ class Journal:
         return stands[mine.wanted.attestation.slot]
 
     def record_observation(self, observation: Observation) -> Observation:
-        """What stands in the journal for this slot from now on: this one if there was none, else the older one."""
+        """Record the observation unless the slot already has one, and return the slot's stored observation."""
         with self._turn, _unavailable_if(self.path, sqlite3.Error, OSError):
             self._raise_mark()
             found = self._observation(observation.slot)
@@ -323,7 +344,7 @@ class Journal:
             return observation
 
     def record_time(self, alive: ChainTime, watermark: ChainTime) -> None:
-        """Both only ever rise, and what is too old to matter goes; on disk when it returns."""
+        """Durably advance the heartbeat time and the watermark, and prune expired entries. Neither time ever decreases."""
         with self._turn, _unavailable_if(self.path, sqlite3.Error, OSError):
             below, changes = forgotten(self._connection, alive)
             self._may_have_forgotten |= below > 0
@@ -337,7 +358,7 @@ class Journal:
         watermark: ChainTime,
         past: Iterable[PastAttempt] = (),
     ) -> None:
-        """What another journal holds, where this one has nothing: all of it is on disk when it returns, or nothing."""
+        """Add another journal's entries in one durable, atomic commit. Existing entries are kept."""
         with self._turn, _unavailable_if(self.path, sqlite3.Error, OSError):
             self._may_have_forgotten = True
             self._note(
@@ -355,7 +376,7 @@ class Journal:
             return self._connection.execute(query, values).fetchone()
 
     def _attested(self, entries: Iterable[JournalEntry]) -> Iterator[tuple[object, ...]]:
-        """Rows to insert. Their slots are known before they are: a thread that looks meanwhile looks in vain."""
+        """Yield rows to insert, adding each slot to the filter first, so that the filter never gives a false negative."""
         for one in entries:
             self._slots.add([(one.attestation.slot.execution_id, one.attestation.slot.phase_index)])
             yield _attested_row(one.digest, one.attestation)
@@ -369,7 +390,8 @@ class Journal:
         with self._turn, _unavailable_if(self.path, sqlite3.Error):
             rows = self._connection.execute(f"SELECT * FROM {table} ORDER BY rowid")
         while True:
-            # Not while somebody else looks at them: they may never ask for the next, and closing waits for its turn.
+            # Release the lock between batches: the caller may abandon the iterator, and closing the journal needs the
+            # lock.
             with self._turn, _unavailable_if(self.path, sqlite3.Error, ValueError):
                 some = [read(row) for row in rows.fetchmany(READ_AT_ONCE)]
             if not some:
@@ -384,10 +406,10 @@ class Journal:
 
     @contextmanager
     def one_commit(self) -> Iterator[None]:
-        """One commit, and so one wait for the disk, for all that this thread records meanwhile.
+        """Group this thread's writes into one atomic commit, so that they share one fsync.
 
-        Nothing of it is on disk before the end, so none of it may be released before. Raises
-        SignerError(JOURNAL_UNAVAILABLE) at the end if any of it could not be written: then none of it is recorded.
+        Nothing is durable until the context exits, so no signature may be released before then. If any write failed,
+        the exit raises SignerError(JOURNAL_UNAVAILABLE) and nothing is recorded.
         """
         with self._turn, _unavailable_if(self.path, sqlite3.Error, OSError):
             shared = self._shared = _SharedCommit()
@@ -402,7 +424,7 @@ class Journal:
                 self._roll_back()
 
     def _write(self, *changes: Change) -> None:
-        """One commit of them all, or a part of the shared one."""
+        """Apply the changes in one commit, or as part of the open transaction."""
         shared = self._shared
         if shared is not None and shared.failure is not None:
             raise shared.failure
@@ -428,12 +450,15 @@ class Journal:
         self._connection.execute("UPDATE generation SET commits = ?", (generation,))
         self._connection.execute("COMMIT")
         self._generation = generation
-        # After the commit and before anything is released: dying in between leaves the mark behind, which is
-        # harmless; the other order would leave the journal behind, and refuse to start for nothing.
+        # Update the mark after the commit and before any signature is released. A crash in between leaves the mark
+        # behind, which is harmless. The opposite order would leave the journal behind its mark and block the next
+        # start.
         self._raise_mark()
 
     def _raise_mark(self) -> None:
-        """Before anything is said: an earlier try may have failed."""
+        """Bring the high-water mark up to date. Called before returning any signature, since an earlier update may have
+        failed.
+        """
         if self._marked < self._generation:
             _raise_mark(self._mark, self._generation)
             self._marked = self._generation
@@ -462,13 +487,16 @@ def _raise_mark(mark: int, generation: int, state: str = OPEN) -> None:
 
 
 def undo_of(path: Path) -> Path:
-    """SQLite's own file beside an open journal, which alone undoes a write that was cut short."""
+    """Return the path of SQLite's rollback file, which is needed to undo an interrupted write."""
     return Path(f"{path.resolve()}-journal")
 
 
 def is_doubtful(marked: str, can_undo: bool) -> bool:
-    """May signatures of any age be missing? Without its mark a journal may be any copy. Whoever moves one that was not
-    closed may leave behind what undoes a write, and without that it may be torn."""
+    """Return True if the journal may lack signatures of any age.
+
+    Without a mark, the journal could be any old copy. A journal that was not closed cleanly and was moved without its
+    rollback file may contain a partial write.
+    """
     return not int(marked or "0") or (marked.endswith(OPEN) and not can_undo)
 
 
@@ -476,32 +504,32 @@ def _lock(connection: sqlite3.Connection) -> None:
     connection.execute("PRAGMA locking_mode = EXCLUSIVE")
     connection.execute("PRAGMA journal_mode = DELETE")
     connection.execute("PRAGMA synchronous = EXTRA")
-    # Takes the lock now, not at the first signature: a second agent must fail at its start.
+    # Take the lock now rather than at the first signature, so that a second agent fails at startup.
     connection.execute("BEGIN EXCLUSIVE")
     connection.execute("COMMIT")
 
 
 def _prepare(connection: sqlite3.Connection) -> int:
-    """Create the schema or check it; the number of commits so far."""
+    """Create, migrate or validate the schema, and return the commit counter."""
     (version,) = connection.execute("PRAGMA user_version").fetchone()
     if version == 0 and connection.execute("SELECT 1 FROM sqlite_master").fetchone() is not None:
-        raise ValueError("it is another program's database, not a journal")
+        raise ValueError("the file is another program's database, not a journal")
     if version in (0, 1):
         tables = strict_if_known(SCHEMA + TIMES if version == 0 else TIMES)
         connection.executescript(f"BEGIN; {tables} PRAGMA user_version = {SCHEMA_VERSION}; COMMIT;")
     elif version != SCHEMA_VERSION:
-        raise ValueError(f"it has schema {version}, this release reads {SCHEMA_VERSION}")
+        raise ValueError(f"the journal has schema {version}, but this release reads schema {SCHEMA_VERSION}")
     connection.execute(strict_if_known(DAYS))
     connection.execute(strict_if_known(PAST))
     (healthy,) = connection.execute("PRAGMA quick_check(1)").fetchone()
     if healthy != "ok":
-        raise ValueError(f"it is damaged: {healthy}")
+        raise ValueError(f"the journal is damaged: {healthy}")
     (generation,) = connection.execute("SELECT commits FROM generation").fetchone()
     return int(generation)
 
 
 def _key(slot: ObservationSlot | Slot) -> tuple[object, ...]:
-    # Chain ids may exceed SQLite's integers.
+    # Store the chain ID as text, because it can exceed SQLite's integer range.
     return (
         str(slot.chain_id),
         bytes(slot.state_machine),
@@ -570,7 +598,7 @@ def _past(row: tuple[object, ...]) -> PastAttempt:
 
 
 def _slot(row: tuple[object, ...]) -> ObservationSlot:
-    """The slot of a row. The table has no kind: the attempt tells it."""
+    """Decode a row's slot. The slot kind is not stored, and is derived from the attempt number."""
     chain_id, machine, execution, phase, attempt, tick = row[:6]
     number = int(str(attempt))
     return ObservationSlot(
@@ -586,7 +614,7 @@ def _slot(row: tuple[object, ...]) -> ObservationSlot:
 
 def _blob(value: object) -> bytes:
     if not isinstance(value, bytes):
-        raise sqlite3.DatabaseError("a column holds another type than its own")
+        raise sqlite3.DatabaseError("a BLOB column holds a value of another type")
     return value
 
 
@@ -599,15 +627,17 @@ def _unavailable_if(path: Path, *errors: type[Exception]) -> Iterator[None]:
 
 
 def strict_if_known(schema: str, release: tuple[int, ...] = sqlite3.sqlite_version_info) -> str:
-    """The same statements as this SQLite takes them. What the journal writes has the columns' types in any case."""
+    """Remove STRICT from the schema if this SQLite version lacks it. The journal writes correctly typed values either
+    way.
+    """
     return schema if release >= STRICT_SINCE else schema.replace(") STRICT;", ");")
 
 
 def hint_for(error: Exception) -> str:
-    """What an older SQLite says of a journal with STRICT tables sounds like damage."""
+    """Return a hint if the error comes from an old SQLite reading STRICT tables, which otherwise looks like corruption."""
     if 'near "STRICT"' not in str(error):
         return ""
     return (
-        f" It was made with SQLite 3.37 or later, and here is {sqlite3.sqlite_version}: "
-        "bring it by `hourglass journal export` and `import`."
+        f" The journal was created with SQLite 3.37 or later, but this host has {sqlite3.sqlite_version}: migrate "
+        "it with `hourglass journal export` and `import`."
     )

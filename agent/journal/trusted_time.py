@@ -1,4 +1,4 @@
-"""A journal notes the chain's time while in use. After a break, that time decides whether it can be trusted."""
+"""The journal's heartbeat, and the freshness check at startup that detects a journal that may be an outdated copy."""
 
 import asyncio
 import time
@@ -15,10 +15,11 @@ from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import ChainTime
 
 NOTE_S = 10.0
-"""Between two notes of the chain's time. An honest restart falls well within what is trusted; a copy does so only if it
-is about as young."""
+"""Interval between heartbeats. A normal restart stays well within `journal_trusted_s`; a restored copy does so only if
+it is very recent.
+"""
 READ_EVERY_POLLS = 120
-"""Poll intervals between reads of the chain's time. Notes in between add the time that has passed since."""
+"""Number of poll intervals between reads of the chain time. Heartbeats in between extrapolate from the last read."""
 RETRY_S = 0.1
 RETRY_CEILING_S = 5.0
 
@@ -26,21 +27,22 @@ log = structlog.get_logger(__name__)
 
 
 def watermark_at_start(alive: ChainTime | None, now: ChainTime, trusted_s: int) -> ChainTime | None:
-    """The new watermark of a journal that was last in use at `alive`; None if it can be trusted as it is.
+    """Return the new watermark for a journal whose last heartbeat was at `alive`, or None if the journal is fresh.
 
-    It may be an older copy, or replace one that was lost, if it was not in use for more than `trusted_s`, or never.
+    A journal that has no heartbeat, or none within `trusted_s`, may be an old copy or a replacement for a lost journal.
     """
     if alive is not None and now - alive <= trusted_s:
         return None
-    # What began this very second, a process that is gone may have signed.
+    # Add one second: the previous process may have signed for an attempt that started in the current second.
     return ChainTime(now + 1)
 
 
 async def vouch(chain: Chain, signer: OperatorSigner, trusted_s: int, head_age_s: int = 0) -> None:
-    """Before anything is signed. Waits for a chain that does not answer, and for a disk that takes nothing.
+    """Run the journal freshness check, which must precede all signing. Retries while the chain or signer is
+    unavailable.
 
-    `head_age_s`: how old the latest block may be because one endpoint of a quorum lags or lies. The machine's clock
-    makes up for that much, since a watermark that is too low allows a second signature.
+    `head_age_s` is how stale the head block may be when one endpoint of a quorum lags or is Byzantine. The local clock
+    compensates for up to that many seconds, because a watermark that is too low would allow double-signing.
     """
     async for attempt in AsyncRetrying(
         retry=retry_if_exception_type((ChainError, SignerError)),
@@ -64,12 +66,12 @@ async def vouch(chain: Chain, signer: OperatorSigner, trusted_s: int, head_age_s
 async def stay_alive(
     chain: Chain, signer: OperatorSigner, read_every_s: float = 0.0
 ) -> AsyncGenerator[SignerError | None, None]:
-    """Note the chain's time for ever, and say each time why the signer did not take it; None if it did.
+    """Write journal heartbeats forever. Yield None after each success, and the error after each signer failure.
 
-    What cannot be noted now is noted next time. The log has each cause once, until it is over.
+    A failed heartbeat is retried at the next interval. Each failure reason is logged once until it changes or clears.
 
-    Between reads the time is extrapolated from a block's timestamp. That is never later than the real time, so a copy
-    of the journal does not seem younger than it is.
+    Between chain reads, the time is extrapolated from a block's timestamp. The result is never later than the real
+    time, so a copy of the journal cannot appear fresher than it is.
     """
     told: Reason | None = None
     block_time, read_at = 0, float("-inf")
@@ -93,11 +95,11 @@ async def stay_alive(
 
 
 async def _time_of(chain: Chain) -> ChainTime:
-    """The newest block's. An endpoint that says it is next year is as good as none: the journal never forgets."""
+    """Return the head block's timestamp. Reject a time far in the future, because the journal's times never decrease."""
     now = (await chain.head()).timestamp
     ahead_s = now - time.time()
     if ahead_s > AHEAD_S:
-        detail = f"The newest block's time, {now}, is {ahead_s:.0f} s ahead of this machine's clock."
+        detail = f"The latest block's timestamp, {now}, is {ahead_s:.0f} s ahead of this machine's clock."
         raise ChainError(Reason.CLOCK_WRONG, detail)
     return now
 

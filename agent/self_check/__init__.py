@@ -1,1 +1,1 @@
-"""Does this operator's work count? Finds a missing registration, a second agent with its keys, and missed phases."""
+"""Agent self-checks that detect a missing registration, a second agent with the same keys, and missed phases."""

@@ -1,4 +1,4 @@
-"""Does this operator count in its operator sets? An agent may be up, with all that it needs, and count in none."""
+"""Checks that the operator's signatures count in its operator sets. An otherwise healthy agent may count in none."""
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
@@ -16,28 +16,28 @@ from hourglass.workflow.identifiers import OperatorSetId
 ABOUT_TABLES = frozenset(
     {Reason.TABLE_UNAVAILABLE, Reason.TABLE_DISABLED, Reason.TABLE_MISMATCH, Reason.TABLE_STALE}
 )
-"""Errors that say something of the operator set, and not only of the endpoint."""
+"""Error reasons that describe the operator set's table, as opposed to a failure of the RPC endpoint."""
 
 log = structlog.get_logger(__name__)
 
 
 @dataclass(slots=True)
 class SetMembership:
-    """What is known of one operator's place in its sets."""
+    """The operator's last known membership status in each of its operator sets."""
 
     sets: dict[OperatorSetId, Objection | None] = field(default_factory=dict)
-    """Why it does not count in the newest table of each set; None: it does. Without an entry it is not known."""
+    """For each checked operator set, the reason why the operator's signature does not count, or None if it counts."""
     tables: dict[OperatorSetId, AnyTable | Objection] = field(default_factory=dict)
-    """The newest of each set, or why it has none."""
+    """Each operator set's latest operator table, or the reason why no usable table exists."""
 
     async def look(self, chain: EvmChain, me: Identity, sets: Iterable[OperatorSetId]) -> None:
-        """Read each set's newest table, and compare it with this operator and its keys."""
+        """Read each operator set's latest table, and check it against this operator's address and keys."""
         now = (await chain.head()).timestamp
         for which in sets:
             try:
                 state = await operator_set_state(chain, which)
                 if state.table is None and state.reference_timestamp is not None and not state.is_disabled:
-                    # Read again for the error: the endpoint may lack the state from which tables are rebuilt.
+                    # Read the table again to surface the error: the endpoint may lack the state needed to rebuild it.
                     table = await chain.operator_table(which, state.reference_timestamp)
                     state = replace(state, table=table)
             except ChainError as error:
@@ -45,20 +45,25 @@ class SetMembership:
                     self.tables[which] = Objection(error.reason, error.detail, error.advice)
             else:
                 if state.is_disabled:
-                    detail = f"{which} at {state.reference_timestamp}."
+                    detail = (
+                        f"The table of operator set {which} is disabled at reference timestamp "
+                        f"{state.reference_timestamp}."
+                    )
                     self.tables[which] = Objection(Reason.TABLE_DISABLED, detail)
                 elif state.table is None:
-                    detail = f"There is none of set {which}: is that its address?"
+                    detail = f"Operator set {which} has no table: check the AVS address and set number."
                     self.tables[which] = Objection(Reason.TABLE_UNAVAILABLE, detail)
                 elif state.fresh_until is not None and state.fresh_until < now:
-                    detail = f"{which}: no phase can start until there is a newer one."
+                    detail = (
+                        f"The table of operator set {which} is stale: no phase can start until it is updated."
+                    )
                     self.tables[which] = Objection(Reason.TABLE_STALE, detail)
                 else:
                     self.tables[which] = state.table
         self.judge(me)
 
     def judge(self, me: Identity) -> None:
-        """Compare each set's newest table with this operator and its keys, and log what has become wrong."""
+        """Check the cached operator tables against this operator's address and keys, and log new problems."""
         for which, newest in self.tables.items():
             objection = newest if isinstance(newest, Objection) else _objection_to(newest, me)
             if objection is not None and self.sets.get(which) != objection:
@@ -67,17 +72,17 @@ class SetMembership:
             self.sets[which] = objection
 
     async def ask(self) -> None:
-        """Raises HourglassError if it counts in none of its operator sets."""
+        """Raise HourglassError if the operator's signature counts in none of its operator sets."""
         against = [one for one in self.sets.values() if one is not None]
         if against and len(against) == len(self.sets):
             raise HourglassError(against[0].reason, against[0].detail)
 
     def told(self) -> dict[str, str]:
-        """Each set with `counts`, or the reason why not, for whoever asks the node."""
+        """Map each operator set to `counts` or to a reason code, for the status API."""
         return {str(which): "counts" if one is None else one.reason.code for which, one in self.sets.items()}
 
     def cause_of(self, label: str, value: str) -> HourglassError | None:
-        """Why an alert with this label fires, if that is known here."""
+        """Return the cause of an alert with this label and value, if it concerns operator set membership."""
         against: Mapping[str, Objection | None] = {str(which): one for which, one in self.sets.items()}
         objection = against.get(value) if label == "operator_set" else None
         return None if objection is None else HourglassError(objection.reason, objection.detail)

@@ -1,10 +1,11 @@
-"""Does this agent sign? It is not ready once it has missed several phases in a row.
+"""Marks the agent as not ready after it has missed several consecutive phases.
 
-A phase is missed if it was refused for a reason that its operator, the author or the network has to mend. What nobody
-has to mend does not count: an unmet condition, or a phase that was over when the agent came back.
+A phase is missed if the agent refused it for a reason that the operator, the workflow author or the infrastructure must
+fix. Transient reasons do not count, such as an unmet condition or a phase that ended while the agent was down.
 
-A phase is also missed if others have completed it and its request never came: a bus that lets nothing through looks
-just like a quiet day. A phase that nobody completed says nothing about this operator: perhaps no aggregator asked.
+A phase is also missed if other operators completed it and this agent never received a request. Without this check, a
+bus that drops all messages would look like an idle network. Phases that were never completed are ignored, because no
+aggregator may have requested them.
 """
 
 from collections.abc import Collection
@@ -30,13 +31,15 @@ from hourglass.workflow.identifiers import (
 from messages.types import Attestation, Observation, Refusal
 
 IN_A_ROW = 3
-"""Phases or ticks without a signature: one alone may be an accident."""
+"""Number of consecutive unsigned phases or ticks that makes the agent not ready. A single miss may be incidental."""
 MAX_ANSWERED = 1_024
-"""More than are open at once, as a rule: an open phase is asked for again, and must not seem new."""
+"""Maximum number of slots whose outcome is tracked. It should exceed the number of open slots, so resends do not look
+new.
+"""
 MAX_REMEMBERED = 8_192
-"""Phase attempts: those between two looks, at more than 100 a second."""
+"""Maximum number of phase attempts tracked between two polls, enough for more than 100 per second."""
 MAX_BLOCKS = 10_000
-"""What an agent reads at most after its endpoint was away: it is about the latest phases."""
+"""Maximum number of blocks scanned after an RPC outage. Only the most recent phases matter."""
 
 COUNTS = frozenset({Fault.OPERATOR, Fault.AUTHOR, Fault.WORLD})
 PASSES_BY_ITSELF = NO_NEWS | {Reason.BELOW_WATERMARK}
@@ -50,31 +53,33 @@ PhaseAttempt = tuple[ExecutionId, PhaseIndex, Attempt]
 
 @dataclass(slots=True)
 class MissedPhases:
-    """One agent's latest phases: by its answers, and by what was completed on-chain since its first look."""
+    """Tracks which recent phases the agent signed, from its own responses and from on-chain completions."""
 
     chain: Chain
     _unsigned: BoundedCache[ObservationSlot, Reason | None] = field(
         default_factory=lambda: BoundedCache(MAX_ANSWERED)
     )
-    """Why each was not signed; None: it was. In the order in which they first had an answer."""
+    """The reason why each slot was not signed, or None if it was signed. Ordered by first response."""
     _heard: BoundedCache[PhaseAttempt, None] = field(default_factory=lambda: BoundedCache(MAX_REMEMBERED))
     _started: BoundedCache[PhaseAttempt, None] = field(default_factory=lambda: BoundedCache(MAX_REMEMBERED))
-    """In its sets, not heard of and not completed."""
+    """Uncompleted attempts in this operator's sets for which no message had been received when their start was read."""
     _completed: tuple[PhaseAttempt, ...] = ()
-    """What the latest look found completed: a request may still be on its way."""
+    """Attempts that the latest poll found completed. They count as missed one poll later, since a request may be in
+    transit.
+    """
     _next: BlockNumber | None = None
 
     def heard(self, slot: ObservationSlot | Slot) -> None:
-        """A message about it has come."""
+        """Record that a message about the slot was received."""
         self._heard[slot.execution_id, slot.phase_index, slot.attempt] = None
 
     def answered(self, answer: Observation | Attestation | Refusal) -> None:
-        """It has given this answer to the bus."""
+        """Record a response that the agent published."""
         match answer:
             case Attestation():
                 self._unsigned[answer.slot.observation_slot] = None
             case Observation():
-                # It works again, but whether it signs depends on others, too.
+                # The handler works again. Whether a result gets signed also depends on other operators.
                 if self._unsigned.get(answer.slot) is not None:
                     del self._unsigned[answer.slot]
             case Refusal():
@@ -83,19 +88,19 @@ class MissedPhases:
                     self._missed(answer.slot, reason)
 
     def _missed(self, slot: ObservationSlot, reason: Reason) -> None:
-        """It has not signed there, so far."""
+        """Record the slot as missed, unless it has already been signed."""
         if self._unsigned.get(slot, reason) is not None:
             self._unsigned[slot] = reason
 
     async def ask(self) -> None:
-        """Raises HourglassError if it has signed none of its latest phases."""
+        """Raise HourglassError if the agent missed all of its most recent phases."""
         latest = list(self._unsigned.values())[-IN_A_ROW:]
         reasons = [one for one in latest if one is not None]
         if len(reasons) == IN_A_ROW:
-            raise HourglassError(reasons[-1], f"It has signed none of its latest {IN_A_ROW} phases.")
+            raise HourglassError(reasons[-1], f"The agent has signed none of its latest {IN_A_ROW} phases.")
 
     async def look(self, sets: Collection[OperatorSetId]) -> None:
-        """Read what has happened since the last look, and note what was missed. Raises ChainError."""
+        """Read the events since the last poll and record missed phases. Raises ChainError."""
         head = (await self.chain.head()).number
         first = BlockNumber(max(head + 1 if self._next is None else self._next, head - MAX_BLOCKS))
         completed: list[PhaseAttempt] = []
@@ -122,7 +127,7 @@ def _counts(reason: Reason) -> bool:
 
 
 def _attempt_of(log: ChainLog) -> PhaseAttempt:
-    """The first three fields of each event about an attempt; only two of them are indexed."""
+    """Decode the attempt from an event's first three fields: two indexed topics and the first data word."""
     _, execution, phase = log.topics
     attempt = int.from_bytes(log.data[:WORD_BYTES], "big")
     return ExecutionId(execution), PhaseIndex(int.from_bytes(phase, "big")), Attempt(attempt)

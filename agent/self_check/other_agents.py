@@ -1,8 +1,9 @@
-"""Does another process take this agent's requests? Two agents with one key and a journal each would sign in turns, and
-one day two results for one slot.
+"""Detects another process that consumes this agent's requests. Two agents with one key and separate journals would
+eventually double-sign.
 
-No lock reaches another host. But the bus gives each request to one of those who listen with the same key, and says how
-many they are. Whoever comes second waits until it is alone, and then trusts its journal for nothing that has begun.
+File locks do not work across hosts, but the bus reports how many subscribers use the same bus key. An agent that finds
+another subscriber at startup waits until it is the only one. It then treats its journal as outdated, and signs nothing
+new for attempts that have already started.
 """
 
 import asyncio
@@ -17,23 +18,25 @@ from hourglass.reasons import Reason
 RETRY_S = 0.5
 RETRY_CEILING_S = 10.0
 IN_A_ROW = 2
-"""Looks, a minute apart: after a lost connection the server may count this agent twice for half a minute."""
+"""Consecutive polls, a minute apart, needed to report a duplicate. After a reconnect, the server may count this agent
+twice for half a minute.
+"""
 
 Count = Callable[[], Awaitable[int]]
-"""How many listen, this agent included."""
+"""Returns the number of subscribers, including this agent if it is subscribed."""
 
 log = structlog.get_logger(__name__)
 
 
 @dataclass(slots=True)
 class OtherAgents:
-    """Watches for other processes that take this agent's requests."""
+    """Watches for other processes that consume this agent's requests."""
 
     are_there: bool = False
     _sightings: int = 0
 
     async def until_alone(self, count: Count) -> bool:
-        """Wait before this agent listens itself. Was anybody else there?"""
+        """Wait until no other process is subscribed, and return True if one was found. Call this before subscribing."""
         met, pause_s = False, RETRY_S
         while True:
             try:
@@ -44,13 +47,13 @@ class OtherAgents:
                 self._tell(True)
             except BusError as error:
                 if error.reason is Reason.BUS_DENIED:
-                    return met  # whoever subscribes is told what is missing
+                    return met  # the subscription attempt will report the missing permission
                 log.info("waiting for the bus", reason=error.reason.code, detail=error.detail)
             await asyncio.sleep(pause_s)
             pause_s = min(2 * pause_s, RETRY_CEILING_S)
 
     async def look(self, count: Count) -> None:
-        """Count again, while this agent listens itself. Raises BusError."""
+        """Count the subscribers while this agent is subscribed. Raises BusError."""
         self._sightings = self._sightings + 1 if await count() > 1 else 0
         self._tell(self._sightings >= IN_A_ROW)
 
@@ -61,6 +64,6 @@ class OtherAgents:
         self.are_there = are_there
 
     async def ask(self) -> None:
-        """Raises HourglassError if somebody is there."""
+        """Raise HourglassError if another agent is using the same bus key."""
         if self.are_there:
             raise HourglassError(Reason.BUS_KEY_SHARED)

@@ -1,6 +1,7 @@
-"""Checks regularly that this operator counts in its sets, with its key, is alone, and misses no phases.
+"""Runs the periodic self-checks: operator set membership, key registration, duplicate agents and missed phases.
 
-Otherwise it would show at its first phase, or never: with a wrong digit in a set's address there is none.
+Without these checks, a misconfiguration would surface only at the first phase, or never: an agent with a mistyped
+operator set address receives no requests.
 """
 
 import asyncio
@@ -19,16 +20,17 @@ from hourglass.reasons import HOLDS_UP_NODE
 
 LOOK_S = 60.0
 TABLES_EVERY_POLLS = 600
-"""Poll intervals between reads of tables in which the operator counts: they change daily at most, and each takes eight
-requests."""
+"""Poll intervals between reads of the operator tables while membership is healthy. Tables change at most daily, and
+each read takes eight RPC requests.
+"""
 AGAIN = 6
-"""Times in between that tables are read while the operator does not count in one: the next may be there."""
+"""Number of extra table reads per self-check interval while the operator does not count in one of its sets."""
 
 log = structlog.get_logger(__name__)
 
 
 async def keep_looking(chain: EvmChain, config: AgentConfig, node: AgentNode) -> None:
-    """Until the node is told to stop."""
+    """Run the self-checks periodically until the node stops."""
     async with asyncio.TaskGroup() as group:
         looking = group.create_task(_look_for_ever(chain, config, node))
         await node.stopping.wait()
@@ -75,5 +77,5 @@ async def _try(look: Callable[[], Awaitable[None]], repeated: RepeatedLines) -> 
             told = {"reason": error.reason.code, "detail": error.detail}
             tell("the operator's standing is looked at later", **told)
     except Exception:
-        # It signs as well without being looked at.
+        # A failed self-check must not stop the agent from signing.
         log.exception("the operator's standing was not looked at")

@@ -1,1 +1,3 @@
-"""The signer: alone holds an operator's keys, and signs one digest for each slot, in this process or another."""
+"""The signer holds an operator's keys and signs at most one digest per slot. It runs in the agent or as its own
+process.
+"""

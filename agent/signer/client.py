@@ -1,7 +1,7 @@
-"""An agent's signer that is another process: asked, and believed in nothing that can be checked.
+"""The agent's client for a remote signer process. Responses are checked against their requests.
 
-Asking twice is harmless: a signer answers the same question the same way. So a connection that has died is replaced,
-and the question asked once more. Connections are kept for the next question, and a thread has one to itself.
+Signer requests are idempotent, so a request that fails on a pooled connection is retried once on a new connection. Each
+connection is used by one thread at a time.
 """
 
 import socket
@@ -37,18 +37,18 @@ from hourglass.workflow.identifiers import Address, ChainTime, OperatorSetId
 from messages.types import Attestation, Observation
 
 MAX_IDLE = 4
-"""Connections kept for later."""
+"""Maximum number of idle connections kept in the pool."""
 
 Connect = Callable[[], socket.socket]
 
 
 @dataclass(slots=True)
 class RemoteSigner:
-    """An `OperatorSigner`. Opened with `open`; usable from several threads."""
+    """An `OperatorSigner` that forwards calls to a signer process. Create it with `open`. Thread-safe."""
 
     operator: Address
     _where: str
-    """Its socket or address, for whoever has to look there."""
+    """The signer's socket path or address, for error messages."""
     _connect: Connect
     _timeout_s: float
     _is_committed: bool = False
@@ -59,9 +59,12 @@ class RemoteSigner:
     @classmethod
     @contextmanager
     def open(cls, config: RemoteSignerConfig, is_committed: bool = False) -> Iterator["RemoteSigner"]:
-        """Blocks for one question. Raises ConfigError(KEY_UNUSABLE) for a certificate, SignerError(SIGNER_UNREACHABLE),
-        and SIGNER_FALSE if it signs for somebody else: an agent that can't sign had better not start. With
-        `is_committed`, a signer of an earlier release raises SIGNER_REFUSED."""
+        """Connect to the signer and verify its operator, so that an agent that cannot sign fails at startup. Blocks.
+
+        Raises ConfigError(KEY_UNUSABLE) for an unusable TLS certificate, SignerError(SIGNER_UNREACHABLE) if the
+        connection fails, and SIGNER_FALSE if the signer serves another operator. With `is_committed`, a signer of an
+        earlier release raises SIGNER_REFUSED.
+        """
         where = str(config.socket or config.address)
         made = cls(Address.parse(config.operator), where, _connecting(config), config.timeout_s, is_committed)
         try:
@@ -72,70 +75,79 @@ class RemoteSigner:
 
     @property
     def public_keys(self) -> Mapping[tuple[OperatorSetId, CurveType], bytes]:
-        """None are known."""
+        """An empty mapping, because a remote signer's keys can change at any time. See `fetch_keys`."""
         return {}
 
     def ask_keys(self) -> Mapping[tuple[OperatorSetId, CurveType], bytes]:
-        """Raises SignerError(SIGNER_UNREACHABLE), and SIGNER_FALSE if it signs for another operator."""
+        """Fetch the signer's public keys.
+
+        Raises SignerError(SIGNER_UNREACHABLE), or SIGNER_FALSE if the signer serves another operator.
+        """
         named = self._ask(Who())
         if not isinstance(named, Named) or named.operator != self.operator:
-            raise SignerError(Reason.SIGNER_FALSE, f"It does not sign for {self.operator}.")
+            raise SignerError(Reason.SIGNER_FALSE, f"The remote signer does not sign for {self.operator}.")
         return {(one.operator_set, one.curve): one.key for one in named.keys or ()}
 
     @property
     def waits_for_others(self) -> bool:
-        """It does nothing else."""
+        """Always True: every call is a request to another process."""
         return True
 
     def one_commit(self) -> AbstractContextManager[None]:
-        """The journal is the other process's."""
+        """Return a no-op context manager, because the signer process owns the journal."""
         return nullcontext()
 
     def close(self) -> None:
-        """Its connections."""
+        """Close all idle connections."""
         with self._turn:
             while self._idle:
                 self._idle.pop().close()
 
     def may_recall(self, slot: ObservationSlot) -> bool:
-        """Only the other process knows."""
+        """Return True, because only the signer process knows what its journal holds."""
         return True
 
     def recall(self, slot: ObservationSlot) -> SignedBefore:
-        """Like `Signer.recall`; of very many rounds the latest."""
+        """Fetch what was signed in the slot. If there are too many rounds for one response, only the latest are
+        returned.
+        """
         answer = self._ask(AskSigned(slot))
         if not isinstance(answer, SignedBefore):
-            raise _false("It does not say what it signed")
+            raise _false("The remote signer returned an unexpected response to a journal lookup")
         others = {one.slot.observation_slot for one in answer.attestations} - {slot}
         if others or (answer.observation is not None and answer.observation.slot != slot):
-            raise _false("It recalls another slot")
+            raise _false("The remote signer returned signatures for another slot")
         return answer
 
     def vouch(self, now: ChainTime, trusted_s: int) -> bool:
-        """Like `Signer.vouch`; how long a journal is trusted stands in the signer's own settings."""
+        """Run the journal freshness check. `trusted_s` is ignored, because the signer uses its own `journal_trusted_s`."""
         answer = self._ask(NoteTime(now))
         if not isinstance(answer, Noted):
-            raise _false("It did not note the time")
+            raise _false("The remote signer did not acknowledge the heartbeat")
         return answer.doubtful
 
     def stay_alive(self, now: ChainTime) -> None:
-        """Like `Signer.stay_alive`. A signer that has started since takes it as `vouch`, and signs nothing before."""
+        """Send a heartbeat. A restarted signer treats the first heartbeat as its freshness check, and signs nothing
+        before it.
+        """
         self.vouch(now, 0)
 
     def observe(self, unsigned: UnsignedObservation) -> Observation:
-        """Like `Signer.observe`."""
+        """Request a signed observation, and verify its slot, operator and signature."""
         answer, slot = self._ask(unsigned), unsigned.slot
         if not isinstance(answer, Observation) or answer.slot != slot or answer.operator != self.operator:
-            raise _false("It was asked for an observation of this operator in this slot")
+            raise _false(
+                "The remote signer did not return this operator's observation for the requested slot"
+            )
         if not is_authentic(answer.observation, slot, answer.operator_set, answer.inputs_hash):
-            raise _false("Its observation is not signed by this operator")
+            raise _false("The remote signer's observation is not signed by this operator")
         return answer
 
     def attest(self, unsigned: UnsignedAttestation) -> Attestation:
-        """Like `Signer.attest`."""
+        """Request an attestation, and verify that its fields match the request."""
         answer = self._ask(unsigned)
         if not isinstance(answer, Attestation) or unsigned.signed(self.operator, answer.signature) != answer:
-            raise _false("It attests to something else than it was asked for")
+            raise _false("The remote signer's attestation does not match the request")
         return answer
 
     # ── How ───────────────────────────────────────────────────────────────────────────────────────────
@@ -171,7 +183,7 @@ class RemoteSigner:
             except TimeoutError:
                 raise
             except (OSError, EOFError):
-                pass  # the signer has started anew since: a new connection tells
+                pass  # the signer may have restarted: retry on a new connection
         return self._on(self._connect(), frame)
 
     def _on(self, connection: socket.socket, frame: bytes) -> Answer:
@@ -209,7 +221,7 @@ def _connecting(config: RemoteSignerConfig) -> Connect:
         path = str(config.socket)
         return lambda: _to_socket(path, config.timeout_s)
     if config.address is None:
-        raise ConfigError(Reason.INVALID_CONFIG, "The settings name no signer.")
+        raise ConfigError(Reason.INVALID_CONFIG, "The `signer` setting has neither a socket nor an address.")
     host, port = host_and_port(config.address)
     context = _tls(config)
     return lambda: _to_address(host, port, context, config.timeout_s)
@@ -240,7 +252,7 @@ def _tls(config: RemoteSignerConfig) -> ssl.SSLContext:
         context = ssl.create_default_context(cafile=config.ca_file)
         context.minimum_version = ssl.TLSVersion.TLSv1_3
         if config.client_certificate_file is not None:
-            # No password is ever asked for: an encrypted key is refused instead of prompting.
+            # Pass an empty password, so that an encrypted key fails instead of prompting.
             context.load_cert_chain(config.client_certificate_file, config.client_key_file, password="")
     except (OSError, ValueError, TypeError) as error:
         named = f"{config.ca_file}, {config.client_certificate_file}, {config.client_key_file}"

@@ -1,4 +1,4 @@
-"""The settings of a signer's own process, and of an agent that asks it: how both find and know each other."""
+"""Settings for the connection between an agent and a remote signer: addresses and authentication."""
 
 from typing import Annotated
 
@@ -18,22 +18,22 @@ HostAndPort = Annotated[str, AfterValidator(_host_and_port)]
 
 
 class RemoteSignerConfig(StrictModel):
-    """Where an agent's signer is: a Unix socket on this machine, or an address with TLS on both sides."""
+    """How the agent connects to its remote signer: a local Unix socket, or a TCP address with mutual TLS."""
 
     operator: WrittenAddress
     """The operator's address."""
     socket: FilePath | None = None
     """Path of the signer's Unix socket."""
     address: HostAndPort | None = None
-    """Instead of the socket, host:port of a signer on another machine."""
+    """host:port of a signer on another machine, as an alternative to `socket`."""
     ca_file: FilePath | None = None
-    """PEM certificates of the signer's authority."""
+    """PEM file with the CA certificates that verify the signer."""
     client_certificate_file: FilePath | None = None
     """The agent's PEM certificate."""
     client_key_file: FilePath | None = None
-    """Its PEM key."""
+    """The PEM private key of the agent's certificate."""
     timeout_s: float = Field(default=5.0, gt=0)
-    """The time for one answer."""
+    """Timeout for one signer request."""
 
     @model_validator(mode="after")
     def _is_in_one_place(self) -> "RemoteSignerConfig":
@@ -48,21 +48,22 @@ class RemoteSignerConfig(StrictModel):
 
 
 class SignerListenConfig(StrictModel):
-    """Where a signer listens: a Unix socket, or an address with TLS where clients need a certificate."""
+    """Where the signer listens: a Unix socket, or a TCP address with mutual TLS."""
 
     socket: FilePath | None = None
     """Path of the Unix socket."""
     users: tuple[int, ...] = ()
-    """Numeric ids of the users that may use the socket, besides the signer's own."""
+    """Numeric IDs of the users that may connect to the socket, in addition to the signer's own user."""
     address: HostAndPort | None = None
-    """Instead of the socket, host:port for agents on another machine."""
+    """host:port to listen on for agents on other machines, as an alternative to `socket`."""
     certificate_file: FilePath | None = None
     """The signer's PEM certificate."""
     key_file: FilePath | None = None
-    """Its PEM key."""
+    """The PEM private key of the signer's certificate."""
     client_ca_file: FilePath | None = None
-    """PEM certificates of the clients' authority. Any client with a certificate from it may ask for signatures, so use
-    it for nothing else."""
+    """PEM file with the CA certificates that verify clients. Any client with a certificate from this CA can request
+    signatures, so use the CA for nothing else.
+    """
 
     @model_validator(mode="after")
     def _is_in_one_place(self) -> "SignerListenConfig":
@@ -74,11 +75,11 @@ class SignerListenConfig(StrictModel):
         if self.address is None and any(file is not None for file in files):
             raise ValueError("use certificates only with an address")
         if self.users and self.socket is None:
-            raise ValueError("use users only with a socket")
+            raise ValueError("`users` can be set only together with `socket`")
         return self
 
 
 def host_and_port(address: str) -> tuple[str, int]:
-    """Both halves of a checked address."""
+    """Split a validated host:port address."""
     host, _, port = address.rpartition(":")
     return host.strip("[]"), int(port)

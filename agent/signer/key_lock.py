@@ -1,8 +1,10 @@
-"""One process for one key, on one host: two that sign with the same key could sign two digests in one slot.
+"""File locks that allow only one process per signing key on a host. Two processes with one key could double-sign.
 
-The journal is locked as well, but two journals could be open for one key. So each key has a lock of its own, named by
-the public key, that the system takes back from a process however it ends. What no lock can see is another host: there
-the journal's watermark helps against what was forgotten, and nothing against two that run at once. Never run two.
+The journal has its own lock, but two processes could use one key with different journals. Each key therefore has a lock
+file named after its public key, which the OS releases when the process exits.
+
+The locks do not protect across hosts. The journal's watermark covers a move to another host, but not two signers that
+run at the same time. Never run two signers with the same key.
 """
 
 import fcntl
@@ -19,15 +21,17 @@ from hourglass.reasons import Reason
 from hourglass.workflow.identifiers import Address
 
 LOCK_MODE = 0o1600
-"""The sticky bit tells systemd not to clear the file away: without it, an agent that runs for ten days
-would hold a lock that nobody finds."""
+"""File mode of a lock. The sticky bit stops systemd from cleaning up the file, which would otherwise disable the lock
+of an agent that runs for ten days.
+"""
 
 
 @contextmanager
 def lock_keys(keys: OperatorKeys, folder: Path | None = None) -> Iterator[None]:
-    """Hold every key's lock. `folder`: the same for all processes of this host; None: the system's for temporary files.
+    """Lock all of the operator's keys for the duration of the context.
 
-    Raises ConfigError(KEY_IN_USE) if another process has one of them, INVALID_CONFIG without the folder.
+    `folder` must be the same for all processes on the host, and defaults to the system's temporary directory. Raises
+    ConfigError(KEY_IN_USE) if another process holds a lock, or INVALID_CONFIG if the folder does not exist.
     """
     names = {
         f"account {keys.account.address}": bytes(keys.account.address),
@@ -39,7 +43,7 @@ def lock_keys(keys: OperatorKeys, folder: Path | None = None) -> Iterator[None]:
     with ExitStack() as held:
         locked: set[bytes] = set()
         for name, public in names.items():
-            if public not in locked:  # one key may serve several sets, and a process can't wait for itself
+            if public not in locked:  # one key can serve several sets, and must be locked only once
                 locked.add(public)
                 path = _lock_of(public, folder)
                 held.callback(_release, path, _locked(path, name))
@@ -47,7 +51,7 @@ def lock_keys(keys: OperatorKeys, folder: Path | None = None) -> Iterator[None]:
 
 
 def held_since(operator: Address, folder: Path | None) -> float | None:
-    """When the process that has this operator's key was started, in seconds since 1970; None if this host has none."""
+    """Return the Unix time at which a running process locked this operator's key, or None if no process holds it."""
     path = _lock_of(bytes(operator), folder)
     try:
         os.kill(int(path.read_text("ascii")), 0)
@@ -73,8 +77,9 @@ def _locked(path: Path, name: str) -> int:
                 fcntl.flock(opened, fcntl.LOCK_EX | fcntl.LOCK_NB)
             except OSError as error:
                 holder = os.pread(opened, 32, 0).decode("ascii", "replace").strip() or "unknown"
-                raise ConfigError(Reason.KEY_IN_USE, f"{name}: process {holder} has it.") from error
-            # Its last holder may have removed it between the two steps, and a lock on a removed file keeps nobody out.
+                raise ConfigError(Reason.KEY_IN_USE, f"{name}: locked by process {holder}.") from error
+            # The previous holder may have deleted the file between open and flock. A lock on a deleted file has no
+            # effect.
             if _is_at(path, opened):
                 os.ftruncate(opened, 0)
                 os.pwrite(opened, str(os.getpid()).encode("ascii"), 0)
@@ -87,7 +92,7 @@ def _open(path: Path, name: str) -> int:
         return os.open(path, os.O_RDWR | os.O_CREAT | os.O_NOFOLLOW | os.O_CLOEXEC, LOCK_MODE)
     except OSError as error:
         raise ConfigError(
-            Reason.KEY_IN_USE, f"{name}: {path} is another user's ({error.strerror})."
+            Reason.KEY_IN_USE, f"{name}: {path} belongs to another user ({error.strerror})."
         ) from error
 
 
@@ -99,6 +104,6 @@ def _is_at(path: Path, opened: int) -> bool:
 
 
 def _release(path: Path, opened: int) -> None:
-    """Removed before it is let go, so that nobody finds it unlocked who will not look again."""
+    """Delete the lock file before unlocking it, so that a process that opened the old file notices and retries."""
     path.unlink(missing_ok=True)
     os.close(opened)

@@ -1,4 +1,4 @@
-"""Opens every key that the settings name, wherever it is kept, and has remote ones prove themselves."""
+"""Opens all configured signing keys, local or remote, and checks remote keys with a test signature."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -22,14 +22,14 @@ from hourglass.workflow.identifiers import WORD_BYTES, Address, OperatorSetId
 
 @asynccontextmanager
 async def open_keys(config: AgentConfig | SignerConfig, backend: Backend) -> AsyncIterator[OperatorKeys]:
-    """All that this operator signs with; connections to remote signers are closed on leaving.
+    """Open all of the operator's keys. Connections to remote key services are closed on exit.
 
-    Raises ConfigError(KEY_UNUSABLE), and SignerError for a remote signer that does not sign a proof: an agent that
-    can't sign had better not start.
+    Raises ConfigError(KEY_UNUSABLE), or SignerError if a remote key fails its test signature, so that an agent that
+    cannot sign fails at startup.
     """
     if config.operator_key is None:
         raise ConfigError(
-            Reason.KEY_UNUSABLE, "The agent's keys are with its signer: use the signer's settings."
+            Reason.KEY_UNUSABLE, "The agent's keys are held by its remote signer: use the signer's settings."
         )
     bls: dict[BlsKeyConfig, BlsSigner] = {}
     accounts: dict[KeyConfig, EcdsaSigner] = {}
@@ -61,7 +61,7 @@ async def _open_bls(key: BlsKeyConfig, backend: Backend, connections: ExitStack)
     if key.cerberus is not None:
         return await _open_cerberus(key.cerberus, backend, connections)
     if key.keystore is None:
-        raise ConfigError(Reason.KEY_UNUSABLE, "The settings of a BLS key name no keystore.")
+        raise ConfigError(Reason.KEY_UNUSABLE, "The BLS key's settings have no `keystore`.")
     password = read_password(key.password_file, key.password_env)
     try:
         sealed = read_sealed(key.keystore)
@@ -74,7 +74,7 @@ async def _open_bls(key: BlsKeyConfig, backend: Backend, connections: ExitStack)
 
 
 async def _open_cerberus(config: CerberusConfig, backend: Backend, connections: ExitStack) -> BlsSigner:
-    # gRPC is an extra of its own, for those who need it.
+    # gRPC is an optional dependency, so import it only when needed.
     try:
         from hourglass.cerberus.signer import CerberusSigner
     except ImportError as error:

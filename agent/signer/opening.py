@@ -1,4 +1,4 @@
-"""Opens an agent's signer, wherever its keys are."""
+"""Opens an agent's local or remote signer."""
 
 import asyncio
 from collections.abc import AsyncIterator
@@ -19,9 +19,9 @@ from hourglass.reasons import Reason
 
 @asynccontextmanager
 async def open_signer(config: AgentConfig, backend: Backend) -> AsyncIterator[OperatorSigner]:
-    """Its own journal and keys, or another process that has both; let go of on leaving.
+    """Open the remote signer if one is configured, and otherwise a local signer. The signer is closed on exit.
 
-    Raises ConfigError and SignerError as `open_own_signer` and `RemoteSigner.open` do.
+    Raises ConfigError and SignerError as `open_local_signer` and `RemoteSigner.open` do.
     """
     if config.signer is not None:
         opening = RemoteSigner.open(config.signer, config.committed_to_judge)
@@ -31,7 +31,7 @@ async def open_signer(config: AgentConfig, backend: Backend) -> AsyncIterator[Op
         finally:
             opening.__exit__(None, None, None)
     elif config.journal is None:
-        raise ConfigError(Reason.INVALID_CONFIG, "The settings name neither a journal nor a signer.")
+        raise ConfigError(Reason.INVALID_CONFIG, "The settings must specify a journal or a signer.")
     else:
         async with open_own_signer(config, config.journal, backend) as signer:
             yield signer
@@ -41,7 +41,7 @@ async def open_signer(config: AgentConfig, backend: Backend) -> AsyncIterator[Op
 async def open_own_signer(
     config: AgentConfig | SignerConfig, path: Path, backend: Backend
 ) -> AsyncIterator[Signer]:
-    """The journal and the keys of this process.
+    """Open the journal and the keys in this process, and lock the keys.
 
     Raises ConfigError and SignerError as `Journal.open`, `Journal.check_owner`, `open_keys` and `lock_keys` do.
     """

@@ -1,4 +1,4 @@
-"""Whoever signs for an operator: in this process, or in another one that keeps the keys and the journal."""
+"""The interface to an operator's signer, which runs in the agent's process or in a separate process."""
 
 from collections.abc import Mapping
 from contextlib import AbstractContextManager
@@ -11,69 +11,79 @@ from hourglass.workflow.identifiers import Address, ChainTime, OperatorSetId
 from messages.types import Attestation, Observation
 
 AHEAD_S = 86_400
-"""How far the chain's time may be ahead of this machine's. What is noted can't be taken back, so a mistake would
-keep an operator from signing for as long."""
+"""Maximum seconds by which the chain time may be ahead of the local clock. The journal's times never decrease, so a
+wrong timestamp could stop the operator from signing for this long.
+"""
 
 
 class SignedBefore(NamedTuple):
-    """What was signed in a slot and its rounds."""
+    """The observation and attestations that the journal holds for a slot, across all rounds."""
 
     observation: Observation | None
     attestations: tuple[Attestation, ...]
 
 
 class OperatorSigner(Protocol):
-    """What `agent.signer.signer.Signer` does, which says what each of these promises.
+    """A signer with slashing protection. See `agent.signer.signer.Signer` for the guarantees of each method.
 
-    Every method may block for an fsync or a request: call it in a thread. Each may raise SignerError.
+    Methods may block for an fsync or a network request, so call them in a thread. Any method may raise SignerError.
     """
 
     @property
     def operator(self) -> Address:
-        """Who signs; known without asking anybody."""
+        """The operator's address. Available without I/O."""
         ...
 
     @property
     def public_keys(self) -> Mapping[tuple[OperatorSetId, CurveType], bytes]:
-        """What it signs with for each set, in the form of `key_in` in `hourglass.certificate.certification`. Empty if
-        another process has the keys, which may be given others at any time."""
+        """The public key for each operator set, in the format of `key_in` in `hourglass.certificate.certification`.
+
+        Empty for a remote signer, whose keys can change at any time.
+        """
         ...
 
     def ask_keys(self) -> Mapping[tuple[OperatorSetId, CurveType], bytes]:
-        """The same as of now, also if another process has the keys; empty if that is of an earlier release, and does
-        not say. Good for a warning, and for nothing that is refused later on."""
+        """Fetch the current public keys, also from a remote signer. Empty for a remote signer of an earlier release.
+
+        The keys can change afterwards, so use the result for warnings only, not for rejecting requests.
+        """
         ...
 
     @property
     def waits_for_others(self) -> bool:
-        """Do its answers depend on another process, such as a remote key? A slow one must not hold up the rest."""
+        """True if signing depends on another process, such as a remote key. Such calls must not be batched together."""
         ...
 
     def one_commit(self) -> AbstractContextManager[None]:
-        """Around several questions by one thread, if it waits for nobody else: they share one fsync. No answer may
-        leave before its end, and none at all if that raises SignerError."""
+        """Group one thread's calls to a local signer into one journal commit, so that they share one fsync.
+
+        No signature may be released before the context exits, and none at all if the exit raises SignerError.
+        """
         ...
 
     def may_recall(self, slot: ObservationSlot) -> bool:
-        """Has `recall` to be asked? False: nothing was signed there. Known at once, so it needs no thread."""
+        """Return False if nothing was signed in the slot, so that `recall` can be skipped. Does not block."""
         ...
 
     def recall(self, slot: ObservationSlot) -> SignedBefore:
-        """What was signed in this slot and its rounds."""
+        """Return the observation and attestations signed in this slot, across all rounds."""
         ...
 
     def vouch(self, now: ChainTime, trusted_s: int) -> bool:
-        """At the start: may what it remembers be incomplete? Then attempts that have begun are signed no more."""
+        """Run the journal freshness check at startup.
+
+        Returns True if the journal may be incomplete. Attempts that have already started then get no new attestations.
+        """
         ...
 
     def stay_alive(self, now: ChainTime) -> None:
-        """It is in use, at this chain time."""
+        """Record a journal heartbeat at chain time `now`."""
         ...
 
     def observe(self, unsigned: UnsignedObservation) -> Observation:
-        """The signed observation of its slot."""
+        """Sign and journal an observation, or return the slot's earlier observation."""
         ...
 
     def attest(self, unsigned: UnsignedAttestation) -> Attestation:
-        """The attestation of its result."""
+        """Sign and journal a result, unless doing so could be equivocation."""
         ...

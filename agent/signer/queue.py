@@ -1,7 +1,8 @@
-"""Asks the signer from the event loop, which must not wait for a disk.
+"""Runs signer calls in threads, so that the event loop never blocks on the disk.
 
-What is asked while the signer is at work, it answers next, all in one thread and with one commit of its journal: under
-load an fsync serves many phases. A signer that waits for another process has a thread for each question.
+Calls that arrive while the signer is busy form the next batch, which runs in one thread with one journal commit. Under
+load, one fsync therefore serves many phases. Calls that depend on a remote process are not batched, and each gets its
+own thread.
 """
 
 import asyncio
@@ -14,30 +15,30 @@ from typing import Any, TypeVar, TypeVarTuple
 from agent.signer.port import OperatorSigner
 
 GATHER_S = 0.01
-"""How long a commit waits at most for other phases that are at work: several in one save most of its CPU time."""
+"""Maximum time that a batch waits for other in-flight phases. Sharing a commit saves most of its CPU cost."""
 
 T = TypeVar("T")
 Ts = TypeVarTuple("Ts")
 
 
 _Question = tuple[Callable[..., Any], tuple[Any, ...], asyncio.Future[Any]]
-"""A method of the signer, its arguments, and who waits for the answer."""
+"""A signer method, its arguments, and the future that receives the result."""
 
 
 @dataclass(slots=True)
 class SigningQueue:
-    """An agent's questions to its signer. Owned by the event loop."""
+    """Batches an agent's calls to its signer. Must be used only from the event loop."""
 
     _coming: int = 0
-    """Phases that are at work, and will ask next unless they fail."""
+    """The number of in-flight phases that are expected to call the signer soon."""
     _waiting: list[_Question] = field(default_factory=list)
     _is_at_work: bool = False
     _planned: asyncio.TimerHandle | None = None
-    """Begins the next work."""
+    """The timer that starts the next batch."""
 
     @contextmanager
     def expecting(self) -> Iterator[None]:
-        """Around the work of a phase that will ask next."""
+        """Mark a phase as about to call the signer, so that the next batch waits briefly for it."""
         self._coming += 1
         try:
             yield
@@ -45,7 +46,7 @@ class SigningQueue:
             self._coming -= 1
 
     async def ask(self, signer: OperatorSigner, call: Callable[[*Ts], T], *arguments: *Ts) -> T:
-        """What this method of the signer answers. Raises what it raises."""
+        """Run a signer method in a thread and return its result. Exceptions are propagated."""
         if signer.waits_for_others:
             return await asyncio.to_thread(call, *arguments)
         answer: asyncio.Future[T] = asyncio.get_running_loop().create_future()
@@ -59,7 +60,7 @@ class SigningQueue:
             if self._coming:
                 return
             self._planned.cancel()
-        # In the next turn of the loop at the earliest: what this turn still asks goes along.
+        # Start no earlier than the next loop iteration, so that other calls from this iteration join the batch.
         delay_s = GATHER_S if self._coming else 0.0
         self._planned = asyncio.get_running_loop().call_later(delay_s, self._begin, signer)
 
@@ -87,12 +88,12 @@ class SigningQueue:
 
 
 def _answers(signer: OperatorSigner, asked: Sequence[_Question]) -> list[Any]:
-    """In a thread. An answer may be the exception to raise."""
+    """Run a batch of calls in one journal transaction. Each element of the result is a return value or an exception."""
     try:
         with signer.one_commit():
             return [_answer(call, arguments) for call, arguments, _ in asked]
     except Exception as error:
-        # Nothing is on disk: nobody gets an answer.
+        # The commit failed, so no signature may be released. Fail every call.
         return [error for _ in asked]
 
 

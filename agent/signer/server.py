@@ -1,11 +1,13 @@
-"""A signer in a process of its own: agents ask it, and it alone has the keys and the journal.
+"""The remote signer's server. It runs in its own process, which alone holds the keys and the journal.
 
-    agent ──frames──▶ connection ──▶ is it ours? ──▶ Signer: digest, journal, key
-                       (bounded)      (settings)
+    agent ──frames──▶ connection ──▶ allowlist check ──▶ Signer: digest, journal, key
+                      (bounded)      (settings)
 
-It is told what a signature would be about, never a digest: it makes the digest itself, through the journal. An agent
-in other hands can have it sign results of this operator's own phases and tasks, one in each slot, and can stop it;
-it cannot have it sign anything else, nor twice. One connection is one task in one group; they end with the server.
+Requests contain the fields to sign, never a digest. The signer computes the digest itself and checks it against the
+journal. A compromised agent can obtain signatures on arbitrary results for this operator's configured contracts, one
+per slot, and can stop the signer from signing. It cannot make the signer equivocate or sign any other kind of message.
+
+Each connection is served by one task, which ends when the server stops.
 """
 
 import asyncio
@@ -54,11 +56,11 @@ from hourglass.workflow.identifiers import ChainTime, OperatorSetId
 
 MAX_CONNECTIONS = 32
 IDLE_S = 600.0
-"""An agent notes the time every few seconds: one that is silent for so long is gone."""
+"""Idle timeout of a connection. A live agent sends a heartbeat every few seconds."""
 FRAME_S = 5.0
-"""The time for the rest of a frame once it has begun, and for an answer to be taken."""
+"""Timeout for receiving the rest of a frame after its header, and for sending a response."""
 SOCKET_MODE, SHARED_SOCKET_MODE = 0o600, 0o666
-"""The kernel lets all connect if other users are named, and says who each is."""
+"""Socket file modes. If `users` is set, anyone can connect, and the server checks the peer's user ID."""
 CREDENTIALS = "3i"
 
 log = structlog.get_logger(__name__)
@@ -66,17 +68,17 @@ log = structlog.get_logger(__name__)
 
 @dataclass(slots=True)
 class SigningService:
-    """Answers one question at a time, whoever asks: what may be signed is decided here and by the signer."""
+    """Handles signer requests. Rejects slots and operator sets that the signer's settings do not allow."""
 
     config: SignerConfig
     signer: OperatorSigner
     clock: Callable[[], float]
-    """Seconds since 1970."""
+    """Returns the current Unix time in seconds."""
     _vouched: bool = False
     _turn: threading.Lock = field(default_factory=threading.Lock)
 
     def answer(self, question: Question) -> Answer:
-        """Blocks for an fsync: call it in a thread."""
+        """Handle one request. Blocks for an fsync, so call it in a thread."""
         try:
             return self._answer(question)
         except SignerError as error:
@@ -102,7 +104,7 @@ class SigningService:
         ahead = now - self.clock()
         if ahead > AHEAD_S:
             raise SignerError(
-                Reason.SIGNER_REFUSED, f"The time noted is {ahead:.0f} s ahead of this machine's."
+                Reason.SIGNER_REFUSED, f"The heartbeat time is {ahead:.0f} s ahead of the signer's clock."
             )
         with self._turn:
             if self._vouched:
@@ -113,32 +115,38 @@ class SigningService:
             return doubtful
 
     def _check(self, slot: ObservationSlot | Slot, operator_set: OperatorSetId) -> None:
-        """Is it this operator's to sign at all? Raises SignerError(SIGNER_REFUSED | BELOW_WATERMARK)."""
+        """Raise SignerError(SIGNER_REFUSED | BELOW_WATERMARK) unless the signer may sign for this slot and operator
+        set.
+        """
         config = self.config
         contracts = {ContractKind.TASK: config.task_mailbox, ContractKind.REPORT: config.reports}
         contract = contracts.get(slot.kind, config.state_machine)
         if slot.chain_id != config.chain_id or str(slot.state_machine) != contract:
             where = f"{slot.state_machine} on chain {slot.chain_id}"
-            raise SignerError(Reason.SIGNER_REFUSED, f"Its settings do not name the contract {where}.")
+            raise SignerError(
+                Reason.SIGNER_REFUSED, f"The signer's settings do not name the contract {where}."
+            )
         if slot.kind is not ContractKind.PHASE and isinstance(slot, Slot) and slot.round != 0:
-            # A task's digest has no round: a second one would be a second digest for one and the same task.
-            raise SignerError(Reason.SIGNER_REFUSED, f"A {slot.kind.value} has one round.")
+            # A task's digest does not include the round, so a second round would allow two digests for the same task.
+            raise SignerError(Reason.SIGNER_REFUSED, f"A {slot.kind.value} has only one round.")
         if slot.kind is not ContractKind.of_attempt(slot.attempt):
-            # A journal would take it for another kind's slot.
+            # The journal derives a slot's kind from its attempt number, so the two must match.
             detail = f"A {slot.kind.value} has no attempt {slot.attempt}."
             raise SignerError(Reason.SIGNER_REFUSED, detail)
         named = {(one.avs, one.number) for one in config.operator_sets}
         if (str(operator_set.avs), operator_set.number) not in named:
-            raise SignerError(Reason.SIGNER_REFUSED, f"Its settings do not name operator set {operator_set}.")
+            raise SignerError(
+                Reason.SIGNER_REFUSED, f"The signer's settings do not name operator set {operator_set}."
+            )
         if not self._vouched:
             raise SignerError(
-                Reason.BELOW_WATERMARK, "Nobody has told the signer the chain's time since it started."
+                Reason.BELOW_WATERMARK, "The signer has not received the chain time since it started."
             )
 
 
 @dataclass(slots=True)
 class SignerServer:
-    """The service, and the connections to it. Owned by one event loop."""
+    """Manages the client connections of a `SigningService`. Must be used from a single event loop."""
 
     service: SigningService
     listen: SignerListenConfig
@@ -146,7 +154,7 @@ class SignerServer:
     _open: set[asyncio.Task[None]] = field(default_factory=set)
 
     def client_connected(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        """A connection: taken, or closed at once if there are too many or it is nobody's who may ask."""
+        """Accept a connection, or close it if the connection limit is reached or the peer is not authorized."""
         asker = _asker(writer)
         if len(self._open) >= MAX_CONNECTIONS or not self._may_ask(asker):
             log.warning("a connection is turned away", user=asker, open=len(self._open))
@@ -157,12 +165,12 @@ class SignerServer:
         task.add_done_callback(self._open.discard)
 
     def stop(self) -> None:
-        """Ends every connection; what is being signed is journaled, and not released."""
+        """Close all connections. A signature in progress is journaled but not released."""
         for task in self._open:
             task.cancel()
 
     def _may_ask(self, user: int | None) -> bool:
-        # Of an address, the certificate has told already.
+        # TCP clients have no user ID, and were already authenticated by their TLS certificate.
         return user is None or user in (os.getuid(), *self.listen.users)
 
     async def _serve_client(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -179,14 +187,14 @@ class SignerServer:
                 async with asyncio.timeout(FRAME_S):
                     await writer.drain()
         except DecodeError as error:
-            # Whoever speaks like this is no agent of this release: it is told why, and not listened to any longer.
+            # The client does not speak this release's protocol. Send the error and close the connection.
             log.warning("a question that is none", reason=error.reason.code, detail=error.detail)
             with suppress(OSError):
                 writer.write(
                     encode_answer(Failed(error.reason.code, truncate(error.detail, MAX_DETAIL_CHARACTERS)))
                 )
         except (EOFError, OSError) as error:
-            # Also what time limits and TLS raise. The agent connects anew.
+            # Timeouts and TLS errors are also OSErrors. The agent reconnects.
             log.debug("a connection has ended", error=type(error).__name__)
         finally:
             writer.close()
@@ -196,11 +204,11 @@ class SignerServer:
 async def serving(
     config: SignerConfig, signer: OperatorSigner, clock: Callable[[], float] = time.time
 ) -> AsyncIterator[int | None]:
-    """Answers for as long as it is open. Yields its port, of an address.
+    """Serve signer requests for the duration of the context. Yields the TCP port, or None for a Unix socket.
 
-    Raises ConfigError(INVALID_CONFIG) if it can't listen there, KEY_UNUSABLE for a certificate.
+    Raises ConfigError(INVALID_CONFIG) if the server cannot listen, or KEY_UNUSABLE for an unusable TLS certificate.
     """
-    # One for each who may ask: a remote key that hangs would hold up the others, and the notes of the time with them.
+    # Use one thread per connection, so that a hanging remote key cannot block other requests or heartbeats.
     asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(MAX_CONNECTIONS))
     async with asyncio.TaskGroup() as group:
         server = SignerServer(SigningService(config, signer, clock), config.listen, group)
@@ -224,7 +232,9 @@ async def _listen(config: SignerListenConfig, client_connected: ClientConnected)
                 client_connected, sock=_bound(config.socket, bool(config.users))
             )
         if config.address is None:
-            raise ConfigError(Reason.INVALID_CONFIG, "The signer listens nowhere.")
+            raise ConfigError(
+                Reason.INVALID_CONFIG, "The signer's `listen` setting has neither a socket nor an address."
+            )
         host, port = host_and_port(config.address)
         return await asyncio.start_server(
             client_connected,
@@ -245,7 +255,7 @@ def _bound(path: Path, shared: bool) -> socket.socket:
     if path.is_socket():
         if _is_answered(path):
             raise ConfigError(Reason.INVALID_CONFIG, f"Another process listens on {path}.")
-        path.unlink()  # what a killed signer left
+        path.unlink()  # stale socket file left by a killed signer
     made = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
     mask = os.umask(0o777 & ~SOCKET_MODE)
     try:
@@ -263,12 +273,12 @@ def _bound(path: Path, shared: bool) -> socket.socket:
 def _is_answered(path: Path) -> bool:
     with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as asking:
         asking.setblocking(False)
-        # The second: it is there, and has too many waiting.
+        # EAGAIN means that a process is listening but its backlog is full.
         return asking.connect_ex(str(path)) in (0, errno.EAGAIN)
 
 
 def _asker(writer: asyncio.StreamWriter) -> int | None:
-    """The user at the other end of a Unix socket, by the kernel's word; None at an address."""
+    """Return the user ID of a Unix socket's peer as reported by the kernel, or None for a TCP connection."""
     connection = writer.get_extra_info("socket")
     if connection.family != socket.AF_UNIX:
         return None
@@ -283,7 +293,7 @@ def _tls(config: SignerListenConfig) -> ssl.SSLContext:
     context.verify_mode = ssl.CERT_REQUIRED
     try:
         if config.certificate_file is not None:
-            # No password is ever asked for: an encrypted key is refused instead of prompting.
+            # Pass an empty password, so that an encrypted key fails instead of prompting.
             context.load_cert_chain(config.certificate_file, config.key_file, password="")
         context.load_verify_locations(cafile=config.client_ca_file)
     except (OSError, ValueError, TypeError) as error:

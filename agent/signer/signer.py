@@ -1,10 +1,18 @@
-"""The only one who signs with the operator's keys: one digest per slot, for ever, and only through the journal.
+"""Signs with the operator's keys and enforces slashing protection: at most one digest is ever signed per slot.
 
-It computes every digest itself, from the slot and the result: a digest handed to it could hide anything. A signature
-is journaled, on disk, before it is released; the same request again gives the same signature; another result for the
-same slot is refused, after a crash as well. So is a second result in rounds that share one (`shares_result`). These are
-the two offences for which `EquivocationJudge` convicts. Its methods block for the time of an fsync, and of a remote
-signer's answer: call them in a thread.
+`EquivocationJudge` convicts an operator of two offences: signing two different results in one slot, and signing
+different results in rounds that must share a result (`shares_result`), such as a speculative round and round 0. The
+signer prevents both:
+
+- It computes every digest itself from the slot and the result. A digest supplied by a caller could stand for any
+  message.
+
+- It writes each signature to the journal, with an fsync, before releasing it. A repeated request returns the same
+  signature, and a conflicting request is rejected, even after a crash.
+
+- It rejects new attestations for attempts that the journal may have no complete record of (the watermark).
+
+The methods block for an fsync or for a remote key's response, so call them in a thread.
 """
 
 import threading
@@ -37,41 +45,41 @@ from hourglass.workflow.speculation import round_name
 from messages.types import Attestation, Observation
 
 TURNS = 64
-"""Twice as many as threads ever ask at once: a remote key that is slow holds up few other slots."""
+"""Number of lock stripes: twice the number of signing threads, so that a slow remote key blocks few unrelated slots."""
 
 log = structlog.get_logger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
 class OperatorKeys:
-    """All that one operator signs with, wherever each key is kept."""
+    """All of an operator's signing keys, local or remote."""
 
     account: EcdsaSigner
-    """Names the operator, and signs its observations."""
+    """The key of the operator's address, used to sign observations."""
     bls: Mapping[OperatorSetId, BlsSigner] = field(default_factory=dict)
-    """One for each of its BN254 sets: a key is registered once, so two sets have two keys."""
+    """The key for each BN254 operator set. A key can be registered only once, so each set has its own key."""
     ecdsa: Mapping[OperatorSetId, EcdsaSigner] = field(default_factory=dict)
-    """One for each of its ECDSA sets."""
+    """The key for each ECDSA operator set."""
 
     @property
     def public_keys(self) -> Mapping[tuple[OperatorSetId, CurveType], bytes]:
-        """A G1 point's 64 bytes, or a secp256k1 key's address, by set and curve."""
+        """The public keys by operator set and curve: a 64-byte G1 point for BN254, or an address for ECDSA."""
         bls = {(one, CurveType.BN254): key.public_key.g1.to_bytes() for one, key in self.bls.items()}
         return bls | {(one, CurveType.ECDSA): bytes(key.address) for one, key in self.ecdsa.items()}
 
 
 @dataclass(frozen=True, slots=True)
 class Signer:
-    """Signs as one operator."""
+    """Signs observations and results for one operator, using the journal to prevent equivocation."""
 
     journal: SlotJournal
     _keys: OperatorKeys
     _turns: tuple[threading.Lock, ...] = field(
         default_factory=lambda: tuple(threading.Lock() for _ in range(TURNS)), repr=False, compare=False
     )
-    """One slot is signed by one thread at a time."""
+    """Striped locks that ensure that only one thread at a time signs in a slot."""
     waits_for_others: bool = field(init=False, repr=False, compare=False)
-    """Is any key in another process?"""
+    """True if any key is held by another process."""
 
     def __post_init__(self) -> None:
         keys = self._keys
@@ -82,49 +90,49 @@ class Signer:
 
     @property
     def operator(self) -> Address:
-        """Who signs."""
+        """The operator's address."""
         return self._keys.account.address
 
     @property
     def public_keys(self) -> Mapping[tuple[OperatorSetId, CurveType], bytes]:
-        """Like `OperatorKeys.public_keys`."""
+        """The public keys by operator set and curve. See `OperatorKeys.public_keys`."""
         return self._keys.public_keys
 
     def ask_keys(self) -> Mapping[tuple[OperatorSetId, CurveType], bytes]:
-        """They stay the same."""
+        """Return `public_keys`. A local signer's keys never change."""
         return self.public_keys
 
     def one_commit(self) -> AbstractContextManager[None]:
-        """Like `SlotJournal.one_commit`."""
+        """Group this thread's journal writes into one commit. See `SlotJournal.transaction`."""
         return self.journal.one_commit()
 
     def may_recall(self, slot: ObservationSlot) -> bool:
-        """Like `SlotJournal.may_have`."""
+        """Return False if the journal definitely has no entry for the slot."""
         return self.journal.may_have(slot)
 
     def recall(self, slot: ObservationSlot) -> SignedBefore:
-        """What was signed in this slot and its rounds, ready to be said again. Raises SignerError."""
+        """Return the observation and attestations signed in this slot, for resending. Raises SignerError."""
         return SignedBefore(self.journal.observation(slot), self.journal.attestations(slot))
 
     def vouch(self, now: ChainTime, trusted_s: int) -> bool:
-        """At the start, at chain time `now`: raise the watermark if the journal can't be trusted; True says so.
+        """Check the journal's freshness at startup. If it may be outdated, raise the watermark and return True.
 
-        Attempts that have begun are then signed no more, except where it says what was signed. Raises
-        SignerError(JOURNAL_UNAVAILABLE).
+        Attempts that started up to chain time `now` then get no new attestations; journaled attestations are still
+        resent. Raises SignerError(JOURNAL_UNAVAILABLE).
         """
         watermark = watermark_at_start(self.journal.alive, now, trusted_s)
         self.journal.record_time(now, watermark or ChainTime(0))
         return watermark is not None
 
     def stay_alive(self, now: ChainTime) -> None:
-        """The journal is in use, at chain time `now`. Raises SignerError(JOURNAL_UNAVAILABLE)."""
+        """Record a journal heartbeat at chain time `now`. Raises SignerError(JOURNAL_UNAVAILABLE)."""
         self.journal.record_time(now, ChainTime(0))
 
     def observe(self, unsigned: UnsignedObservation) -> Observation:
-        """The signed observation of its slot: of this value, or the one that was made before. Raises SignerError."""
+        """Sign and journal an observation, or return the slot's earlier observation. Raises SignerError."""
         if unsigned.slot.tick and self.journal.is_past(unsigned.slot):
             raise SignerError(
-                Reason.BELOW_WATERMARK, "The tick is so old that this journal has forgotten it."
+                Reason.BELOW_WATERMARK, "The tick is too old: its entries have been pruned from the journal."
             )
         about = unsigned.slot, unsigned.operator_set, unsigned.inputs_hash
         signature = self._keys.account.sign(observation_digest(*about, unsigned.value))
@@ -132,24 +140,28 @@ class Signer:
         return self.journal.record_observation(Observation(*about, signed))
 
     def attest(self, unsigned: UnsignedAttestation) -> Attestation:
-        """The attestation of its result.
+        """Sign and journal a result, or return the journaled attestation if the same digest was signed before.
 
-        Raises SignerError(WOULD_EQUIVOCATE) if another digest was signed in its slot, TICK_SIGNED if another value was
-        signed for its tick in any round, RESULT_SIGNED if another result was signed in a round that shares its result,
-        BELOW_WATERMARK if a digest may have been signed that the journal does not
-        know of, JOURNAL_UNAVAILABLE if the signature cannot be put on disk, KEY_MISSING for a set that this operator
-        has no key for, and a remote signer's own: SIGNER_UNREACHABLE, SIGNER_REFUSED, SIGNER_FALSE.
+        Raises SignerError with one of these reasons:
+
+            WOULD_EQUIVOCATE: Another digest was signed in the slot.
+            TICK_SIGNED: Another value was signed for the tick, in any round.
+            RESULT_SIGNED: Another result was signed in a round that must share this round's result.
+            BELOW_WATERMARK: The journal may lack a conflicting signature.
+            JOURNAL_UNAVAILABLE: The signature could not be written to disk.
+            KEY_MISSING: The operator has no key for the operator set.
+            SIGNER_UNREACHABLE, SIGNER_REFUSED, SIGNER_FALSE: A remote key failed.
         """
         slot, digest = unsigned.slot, _digest(unsigned)
         entry = self.journal.attestation(slot)
         if entry is None:
-            # Rounds that share a result are signed one after the other.
+            # Rounds that must share a result use the same lock, so they are signed sequentially.
             with self._turns[hash(slot.observation_slot if shares_result(slot) else slot) % TURNS]:
-                # Asked first, so that no second digest ever reaches a key, least of all one on another machine.
+                # Check the journal before signing, so that a conflicting digest never reaches a key, local or remote.
                 entry = self.journal.attestation(slot)
                 if entry is None:
                     self._check_other_rounds(unsigned)
-                    # Last, because pruning in another thread may have removed a row just before it was looked up.
+                    # Check this last: another thread may have pruned a row just before the lookups above.
                     self._check_remembered(unsigned)
                     entry = self.journal.record_attestation(digest, self._sign(digest, unsigned))
         if entry.digest != digest:
@@ -161,16 +173,20 @@ class Signer:
         if unsigned.began < self.journal.watermark:
             raise SignerError(
                 Reason.BELOW_WATERMARK,
-                f"It began at {unsigned.began}; this journal vouches from {self.journal.watermark} on.",
+                f"The attempt started at {unsigned.began}, before the journal's watermark {self.journal.watermark}.",
             )
         if self.journal.is_past(unsigned.slot):
-            # It began later than it was signed in: whoever had that done, by a false endpoint, waits for another one.
+            # The attempt was signed before its reported start. A malicious endpoint could have obtained that signature,
+            # and could now be trying to obtain a conflicting one.
             raise SignerError(
-                Reason.BELOW_WATERMARK, "What was signed there is so old that this journal has forgotten it."
+                Reason.BELOW_WATERMARK,
+                "Earlier signatures for this slot may have been pruned from the journal.",
             )
 
     def _check_other_rounds(self, unsigned: UnsignedAttestation) -> None:
-        """Raise SignerError(TICK_SIGNED | RESULT_SIGNED) if a round that shares this slot's result has another one."""
+        """Raise SignerError(TICK_SIGNED | RESULT_SIGNED) if a round that must share this slot's result has a different
+        result.
+        """
         slot = unsigned.slot
         if not shares_result(slot):
             return
@@ -182,7 +198,10 @@ class Signer:
                 and signed.result != unsigned.result
             ):
                 if slot.tick:
-                    raise SignerError(Reason.TICK_SIGNED, f"Tick {slot.tick}, in round {signed.slot.round}.")
+                    raise SignerError(
+                        Reason.TICK_SIGNED,
+                        f"Another value was signed for tick {slot.tick} in round {signed.slot.round}.",
+                    )
                 detail = f"Another result was signed in {round_name(signed.slot.round)}."
                 raise SignerError(Reason.RESULT_SIGNED, detail)
 
@@ -208,14 +227,14 @@ class Signer:
             signed=signed.hex(),
             asked=asked.hex(),
         )
-        raise SignerError(Reason.WOULD_EQUIVOCATE, f"In {where}.")
+        raise SignerError(Reason.WOULD_EQUIVOCATE, f"Another digest was already signed for {where}.")
 
     def __repr__(self) -> str:
         return f"Signer({self.operator})"
 
 
 def _digest(unsigned: UnsignedAttestation) -> Digest:
-    """What the operator set's verifier wants signed."""
+    """Compute the digest that the operator set's certificate verifier expects, for BN254 or ECDSA."""
     timestamp = unsigned.reference_timestamp
     about = message_hash(unsigned.slot, unsigned.operator_set, unsigned.inputs_hash, unsigned.result)
     if unsigned.ecdsa_domain is None:

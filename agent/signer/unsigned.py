@@ -31,11 +31,13 @@ class UnsignedAttestation:
     reference_timestamp: ReferenceTimestamp
     result: bytes
     began: ChainTime
-    """When anything could first be signed in this slot."""
+    """The earliest chain time at which anything could have been signed in this slot. Compared with the journal's
+    watermark.
+    """
     ecdsa_domain: bytes | None = None
     """The verifier's domain separator, for an ECDSA operator set; None: the set signs with BN254 keys."""
 
     def signed(self, operator: Address, signature: bytes) -> Attestation:
-        """The attestation with this signature."""
+        """Build the attestation from these fields and the given signature."""
         about = self.inputs_hash, self.reference_timestamp, self.result
         return Attestation(self.slot, self.operator_set, operator, *about, signature)

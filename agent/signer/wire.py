@@ -1,9 +1,9 @@
-"""What an agent and its signer's process say to each other: frames of one msgpack envelope each, as on the bus.
+"""The wire protocol between an agent and its remote signer. Each frame holds one msgpack envelope, as on the bus.
 
     4 bytes, big-endian: length │ {"v": 1, "t": "<kind>", "b": {"<field>": value, …}}
 
-There is no question that carries a digest: every one names the slot and all that its digest is made of. Decoding is
-total: any bytes give a question or an answer, or a DecodeError, within bounded time and memory.
+No request carries a digest: signing requests contain the slot and all fields from which the signer computes the digest.
+Decoding any input returns a request or a response, or raises DecodeError, in bounded time and memory.
 """
 
 from collections.abc import Mapping
@@ -44,16 +44,19 @@ from messages.wire import MAX_MESSAGE_BYTES, MAX_VALUES, decode, encode, unpack
 
 VERSION = 1
 COMMITTED = ":committed"
-"""Suffix of a question's kind, from an agent with `committed_to_judge`. Signers of earlier releases, which sign
-conflicting results across rounds, reject the question as unknown. That also covers a signer that is downgraded while
-its agent runs."""
+"""Suffix that an agent with `committed_to_judge` adds to each request kind. Signers of earlier releases, which sign
+conflicting results across rounds, reject such a request as unknown. This also protects against a signer that is
+downgraded while its agent runs.
+"""
 LENGTH_BYTES = 4
 MAX_FRAME_BYTES = 2 * MAX_MESSAGE_BYTES
 MAX_RECALLED = 64
-"""Rounds of one slot that an answer carries, the latest: a request that asks again asks about those."""
+"""Maximum number of rounds in a response to a journal lookup. The latest rounds are returned, since only those are
+resent.
+"""
 MAX_RECALLED_BYTES = MAX_MESSAGE_BYTES
 MAX_KEYS = MAX_RECALLED
-"""The most keys that an answer names: those of further sets are not told."""
+"""Maximum number of public keys in a response. Keys of further operator sets are omitted."""
 G1_BYTES = 64
 MAX_DETAIL_CHARACTERS = 1_024
 LATEST_TIME = 2**40
@@ -61,58 +64,58 @@ LATEST_TIME = 2**40
 
 @dataclass(frozen=True, slots=True)
 class Who:
-    """Who signs there?"""
+    """Requests the signer's operator address and public keys."""
 
 
 @dataclass(frozen=True, slots=True)
 class AskSigned:
-    """What was signed in this slot and its rounds?"""
+    """Requests the observation and attestations signed in a slot, across all rounds."""
 
     slot: ObservationSlot
 
 
 @dataclass(frozen=True, slots=True)
 class NoteTime:
-    """The chain's time is now this."""
+    """A heartbeat that carries the current chain time."""
 
     now: ChainTime
 
 
 @dataclass(frozen=True, slots=True)
 class SetKey:
-    """What it signs with for one set: a G1 point's 64 bytes, or a secp256k1 key's address."""
+    """The public key for one operator set: a 64-byte G1 point for BN254, or an address for ECDSA."""
 
     operator_set: OperatorSetId
     key: bytes
 
     @property
     def curve(self) -> CurveType:
-        """An address is of no other length."""
+        """The key's curve, derived from its length."""
         return CurveType.ECDSA if len(self.key) == ADDRESS_BYTES else CurveType.BN254
 
 
 @dataclass(frozen=True, slots=True)
 class Named:
-    """The operator that it signs for."""
+    """The response that identifies the signer's operator and public keys."""
 
     operator: Address
     keys: tuple[SetKey, ...] | None = None
-    """Its keys now; None: it is of an earlier release, and does not say."""
+    """The signer's current public keys. None for a signer of an earlier release, which does not report them."""
 
 
 @dataclass(frozen=True, slots=True)
 class Noted:
-    """Whether attempts that have begun before are signed no more."""
+    """The response to a heartbeat. `doubtful` is True if the freshness check raised the journal's watermark."""
 
     doubtful: bool
 
 
 @dataclass(frozen=True, slots=True)
 class Failed:
-    """Why not."""
+    """The response to a request that failed or was rejected."""
 
     reason_code: str
-    """A code of `hourglass.reasons`, perhaps of a later release's."""
+    """A reason code from `hourglass.reasons`. A signer of a later release may send an unknown code."""
     detail: str
 
 
@@ -122,7 +125,7 @@ Answer = Named | SignedBefore | Noted | Observation | Attestation | Failed
 
 def _unpack_flag(value: object) -> bool:
     if not isinstance(value, bool):
-        raise malformed("Expected yes or no.")
+        raise malformed("Expected a boolean.")
     return value
 
 
@@ -130,7 +133,7 @@ def _unpack_message(kind: type[Any]) -> Shape:
     def unpack(value: object) -> Any:
         message = decode(up_to(MAX_MESSAGE_BYTES).unpack(value))
         if not isinstance(message, kind):
-            raise malformed("Expected another message.")
+            raise malformed("The embedded message has an unexpected type.")
         return message
 
     return Shape(encode, unpack, up_to(MAX_MESSAGE_BYTES).schema)
@@ -181,17 +184,17 @@ ANSWERS: Tables = {
     ),
 }
 SIGNED: Mapping[str, Shape] = {"observed": OBSERVATION, "attested": ATTESTATION}
-"""Answers that are one signed message, as it goes on the bus."""
+"""Response kinds whose body is one signed message in its bus encoding."""
 
 
 def encode_question(question: Question, is_committed: bool = False) -> bytes:
-    """The frame. Raises DecodeError for a question of ours that breaks a bound."""
+    """Encode a request as a frame. Raises DecodeError if the request exceeds a size limit."""
     kind, body = _packed(question, QUESTIONS)
     return _frame(kind + COMMITTED if is_committed else kind, body)
 
 
 def encode_answer(answer: Answer) -> bytes:
-    """The frame. Raises DecodeError as `encode_question`."""
+    """Encode a response as a frame. Raises DecodeError if the response exceeds a size limit."""
     match answer:
         case Observation():
             return _frame("observed", {"message": OBSERVATION.pack(answer)})
@@ -202,14 +205,14 @@ def encode_answer(answer: Answer) -> bytes:
 
 
 def decode_question(data: bytes) -> Question:
-    """The question in a frame's bytes, without its length. Raises DecodeError."""
+    """Decode a request from a frame without its length prefix. Raises DecodeError."""
     kind, body = _opened(data)
     question: Question = _made(kind.removesuffix(COMMITTED), body, QUESTIONS)
     return question
 
 
 def decode_answer(data: bytes) -> Answer:
-    """The answer in a frame's bytes, without its length. Raises DecodeError."""
+    """Decode a response from a frame without its length prefix. Raises DecodeError."""
     kind, body = _opened(data)
     if kind in SIGNED:
         message: Observation | Attestation = SIGNED[kind].unpack(body.get("message"))
@@ -219,7 +222,7 @@ def decode_answer(data: bytes) -> Answer:
 
 
 def frame_length(head: bytes) -> int:
-    """How long a frame is that begins with these 4 bytes. Raises DecodeError(OVERSIZED)."""
+    """Decode a frame's 4-byte length prefix. Raises DecodeError(OVERSIZED)."""
     length = int.from_bytes(head, "big")
     if length > MAX_FRAME_BYTES:
         raise DecodeError(Reason.OVERSIZED, f"A frame has {length} bytes; {MAX_FRAME_BYTES} are allowed.")
@@ -227,7 +230,7 @@ def frame_length(head: bytes) -> int:
 
 
 def recalled(observation: Observation | None, attestations: tuple[Attestation, ...]) -> SignedBefore:
-    """The latest rounds that fit into one answer."""
+    """Build a journal lookup response from the latest rounds that fit within the size limits."""
     latest: list[Attestation] = []
     room = MAX_RECALLED_BYTES
     for one in reversed(attestations[-MAX_RECALLED:]):
@@ -268,20 +271,23 @@ def _opened(data: bytes) -> tuple[str, dict[str, Any]]:
             max_bin_len=MAX_MESSAGE_BYTES,
         )
     except ValueError as error:
-        raise malformed(f"It is not msgpack, or too much of it: {error}.") from error
+        raise malformed(f"The frame is not valid msgpack or exceeds a limit: {error}.") from error
     if not isinstance(envelope, dict):
         raise malformed("The envelope is not a map.")
     version, kind, body = envelope.get("v"), envelope.get("t"), envelope.get("b")
     if type(version) is not int or version < 1 or not isinstance(kind, str) or not isinstance(body, dict):
         raise malformed("The envelope has no version, no kind or no body.")
     if version > VERSION:
-        raise DecodeError(Reason.UNSUPPORTED_VERSION, f"It speaks version {version}, this is {VERSION}.")
+        raise DecodeError(
+            Reason.UNSUPPORTED_VERSION,
+            f"The peer uses protocol version {version}; this release supports version {VERSION}.",
+        )
     return kind, body
 
 
 def _made(kind: str, body: Mapping[str, Any], tables: Tables) -> Any:
     if kind not in tables:
-        raise DecodeError(Reason.UNKNOWN_MESSAGE, f"Its kind is {kind[:MAX_CODE_CHARACTERS]!r}.")
+        raise DecodeError(Reason.UNKNOWN_MESSAGE, f"Unknown message kind {kind[:MAX_CODE_CHARACTERS]!r}.")
     make, fields = tables[kind]
     missing = [name for name, shape in fields.items() if name not in body and not shape.optional]
     if missing:
