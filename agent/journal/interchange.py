@@ -81,25 +81,25 @@ class _File(StrictModel):
     past: tuple[_Past, ...] = ()
 
 
-def encode_journal(page: JournalPage) -> Iterator[bytes]:
+def encode_journal(contents: JournalPage) -> Iterator[bytes]:
     """Encode the interchange file deterministically, one entry at a time, because a journal may not fit in memory."""
     fields = {
         "version": VERSION,
-        "operator": str(page.operator),
-        "watermark": page.watermark,
-        "alive": page.alive,
+        "operator": str(contents.operator),
+        "watermark": contents.watermark,
+        "alive": contents.alive,
     }
     yield json.dumps(fields).removesuffix("}").encode()
     attested = (
-        {"digest": "0x" + one.digest.hex(), "message": "0x" + encode(one.attestation).hex()}
-        for one in page.entries
+        {"digest": "0x" + entry.digest.hex(), "message": "0x" + encode(entry.attestation).hex()}
+        for entry in contents.entries
     )
-    observed = ({"message": "0x" + encode(one).hex()} for one in page.observations)
+    observed = ({"message": "0x" + encode(observation).hex()} for observation in contents.observations)
     yield from _listed("attestations", attested)
     yield from _listed("observations", observed)
     past = (
         {"execution": "0x" + execution.hex(), "phase": phase, "attempt": attempt}
-        for execution, phase, attempt in page.past
+        for execution, phase, attempt in contents.past
     )
     yield from _listed("past", past)
     yield b"}\n"
@@ -107,8 +107,8 @@ def encode_journal(page: JournalPage) -> Iterator[bytes]:
 
 def _listed(name: str, entries: Iterable[Mapping[str, object]]) -> Iterator[bytes]:
     yield f',\n"{name}": ['.encode()
-    for place, one in enumerate(entries):
-        yield (b",\n" if place else b"\n") + json.dumps(one).encode()
+    for index, entry in enumerate(entries):
+        yield (b",\n" if index else b"\n") + json.dumps(entry).encode()
     yield b"]"
 
 
@@ -119,12 +119,12 @@ def decode_journal(data: bytes) -> JournalPage:
         if file.version != VERSION:
             raise ValueError(f"the file has version {file.version}, but this release reads version {VERSION}")
         operator = Address.parse(file.operator)
-        entries = tuple(_entry(one, operator) for one in file.attestations)
-        observations = tuple(_observation(one, operator) for one in file.observations)
+        entries = tuple(_entry(entry, operator) for entry in file.attestations)
+        observations = tuple(_observation(entry, operator) for entry in file.observations)
         past = tuple(map(_past, file.past))
     except ValidationError as error:
         first = error.errors()[0]
-        where = ".".join(str(one) for one in first["loc"])
+        where = ".".join(str(part) for part in first["loc"])
         raise DecodeError(Reason.MALFORMED, f"{where or 'The file'}: {first['msg']}.") from error
     except DecodeError:
         raise
@@ -134,24 +134,26 @@ def decode_journal(data: bytes) -> JournalPage:
     return JournalPage(operator, ChainTime(file.watermark), alive, entries, observations, past)
 
 
-def merge(page: JournalPage, into: MergeableJournal) -> int:
+def merge(contents: JournalPage, into: MergeableJournal) -> int:
     """Atomically add the entries that the target journal lacks, and return the number of attestations added.
 
     Raises SignerError(WOULD_EQUIVOCATE) if the two journals hold different digests for the same slot.
     """
     new: list[JournalEntry] = []
-    for one in page.entries:
-        kept = into.attestation(one.attestation.slot)
-        if kept is None:
-            new.append(one)
-        elif kept.digest != one.digest:
-            slot = one.attestation.slot
+    for entry in contents.entries:
+        existing = into.attestation(entry.attestation.slot)
+        if existing is None:
+            new.append(entry)
+        elif existing.digest != entry.digest:
+            slot = entry.attestation.slot
             raise SignerError(
                 Reason.WOULD_EQUIVOCATE,
                 f"The two journals hold conflicting signatures for execution 0x{slot.execution_id.hex()}, phase "
                 f"{slot.phase_index}, attempt {slot.attempt}, tick {slot.tick}, {round_name(slot.round)}.",
             )
-    into.record_all(new, page.observations, page.alive or ChainTime(0), page.watermark, page.past)
+    into.record_all(
+        new, contents.observations, contents.alive or ChainTime(0), contents.watermark, contents.past
+    )
     return len(new)
 
 
@@ -166,28 +168,28 @@ def page_of(
     return JournalPage(operator, journal.watermark, journal.alive, entries, observations, past)
 
 
-def _entry(one: _Attestation, operator: Address) -> JournalEntry:
-    message = decode(_bytes(one.message))
+def _entry(entry: _Attestation, operator: Address) -> JournalEntry:
+    message = decode(_bytes(entry.message))
     if not isinstance(message, Attestation) or message.operator != operator:
         raise ValueError(f"an entry is not an attestation by {operator}")
-    digest = _bytes(one.digest)
+    digest = _bytes(entry.digest)
     if len(digest) != 32:
         raise ValueError("a digest must be 32 bytes long")
     return JournalEntry(Digest(digest), message)
 
 
-def _observation(one: _Observation, operator: Address) -> Observation:
-    message = decode(_bytes(one.message))
+def _observation(entry: _Observation, operator: Address) -> Observation:
+    message = decode(_bytes(entry.message))
     if not isinstance(message, Observation) or message.operator != operator:
         raise ValueError(f"an entry is not an observation by {operator}")
     return message
 
 
-def _past(one: _Past) -> PastAttempt:
-    execution = _bytes(one.execution)
+def _past(entry: _Past) -> PastAttempt:
+    execution = _bytes(entry.execution)
     if len(execution) != WORD_BYTES:
         raise ValueError(f"an execution ID must be {WORD_BYTES} bytes long")
-    return ExecutionId(execution), PhaseIndex(one.phase), Attempt(one.attempt)
+    return ExecutionId(execution), PhaseIndex(entry.phase), Attempt(entry.attempt)
 
 
 def _bytes(text: str) -> bytes:

@@ -60,14 +60,14 @@ Change = tuple[str, Iterable[tuple[object, ...]]]
 
 def forgotten(connection: sqlite3.Connection, now: ChainTime) -> tuple[ChainTime, tuple[Change, ...]]:
     """Return the new watermark and the pruning statements for time `now`. Both must be committed together."""
-    note = (NOTE, [(now, now - DAY_S)])
+    checkpoint = (NOTE, [(now, now - DAY_S)])
     latest = connection.execute(LATEST, (now - KEPT_S,)).fetchone()
     if latest is None:
-        return ChainTime(0), (note,)
+        return ChainTime(0), (checkpoint,)
     time, attested, observed = latest
     # Add a day of margin: a signature can be about a block newer than its checkpoint's time.
     return ChainTime(time + DAY_S), (
-        note,
+        checkpoint,
         (f"{REMEMBER} {_oldest('attestations')}", [(attested, AT_ONCE)]),
         (f"DELETE {_oldest('attestations')}", [(attested, AT_ONCE)]),
         (f"DELETE {_oldest('observations')}", [(observed, AT_ONCE)]),

@@ -41,8 +41,8 @@ def look_at_journal(path: Path) -> JournalSeen | None:
     """
     try:
         mark = path.with_name(path.name + MARK_SUFFIX)
-        said = mark.read_text("ascii") if mark.exists() else ""
-        marked = int(said or "0")
+        mark_text = mark.read_text("ascii") if mark.exists() else ""
+        marked = int(mark_text or "0")
         if not path.exists():
             if not marked:
                 return None
@@ -65,7 +65,11 @@ def look_at_journal(path: Path) -> JournalSeen | None:
         )
         raise SignerError(Reason.JOURNAL_UNAVAILABLE, detail)
     # Discard the heartbeat of a possibly outdated journal, as an agent would.
-    return replace(seen, alive=None, is_doubtful=True) if is_doubtful(said, undo_of(path).exists()) else seen
+    return (
+        replace(seen, alive=None, is_doubtful=True)
+        if is_doubtful(mark_text, undo_of(path).exists())
+        else seen
+    )
 
 
 def _read(path: Path) -> JournalSeen:

@@ -21,12 +21,12 @@ class SlotFilter:
 
     def add(self, phases: Iterable[tuple[bytes, int]]) -> None:
         """Add phases, given as (execution ID, phase index), before their entries are written. Not thread-safe."""
-        taken = self._taken
+        bits = self._taken
         for phase in phases:
-            place = hash(phase) % PLACES
-            taken[place >> 3] |= 1 << (place & 7)
+            bit = hash(phase) % PLACES
+            bits[bit >> 3] |= 1 << (bit & 7)
 
     def may_have(self, slot: ObservationSlot | Slot) -> bool:
         """Return False if the journal definitely has no entry for the slot."""
-        place = hash((slot.execution_id, slot.phase_index)) % PLACES
-        return bool(self._taken[place >> 3] & 1 << (place & 7))
+        bit = hash((slot.execution_id, slot.phase_index)) % PLACES
+        return bool(self._taken[bit >> 3] & 1 << (bit & 7))

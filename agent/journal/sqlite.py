@@ -161,9 +161,9 @@ class Journal:
                 )
                 _lock(connection)
                 generation = _prepare(connection)
-                said = os.pread(mark, 32, 0).decode("ascii")
-                marked = int(said or "0")
-                if generation and is_doubtful(said, can_undo):
+                mark_text = os.pread(mark, 32, 0).decode("ascii")
+                marked = int(mark_text or "0")
+                if generation and is_doubtful(mark_text, can_undo):
                     # The journal may be outdated, so discard its heartbeat. The freshness check then raises the
                     # watermark.
                     connection.execute("UPDATE times SET alive = NULL")
@@ -296,39 +296,39 @@ class Journal:
         Outside `transaction`, the entry is on disk when this method returns. The caller must compare the digests to
         detect a conflict.
         """
-        mine = _Waiting(JournalEntry(digest, attestation))
-        self._waiting.append(mine)
+        own_write = _Waiting(JournalEntry(digest, attestation))
+        self._waiting.append(own_write)
         try:
             with self._turn, _unavailable_if(self.path, sqlite3.Error, OSError):
                 # The previous lock holder may already have committed this entry in its batch.
-                return mine.recorded or self._record_waiting(mine)
+                return own_write.recorded or self._record_waiting(own_write)
         finally:
-            if mine.recorded is None:
-                self._waiting.remove(mine)
+            if own_write.recorded is None:
+                self._waiting.remove(own_write)
 
-    def _record_waiting(self, mine: "_Waiting") -> JournalEntry:
+    def _record_waiting(self, own_write: "_Waiting") -> JournalEntry:
         """Record all queued attestations in one commit, so that they share one fsync (group commit)."""
         self._raise_mark()
         # An open transaction can still fail, so it must not mark other threads' entries as recorded.
-        waiting = tuple(self._waiting) if self._shared is None else (mine,)
+        waiting = tuple(self._waiting) if self._shared is None else (own_write,)
         stands: dict[Slot, JournalEntry] = {}
         new: list[JournalEntry] = []
-        for one in waiting:
-            slot = one.wanted.attestation.slot
+        for queued in waiting:
+            slot = queued.wanted.attestation.slot
             if slot not in stands:
                 found = self._entry(slot)
-                stands[slot] = found or one.wanted
+                stands[slot] = found or queued.wanted
                 if found is None:
-                    new.append(one.wanted)
+                    new.append(queued.wanted)
         if new:
-            keys = [_key(one.attestation.slot) for one in new]
+            keys = [_key(entry.attestation.slot) for entry in new]
             self._write(
                 (f"INSERT INTO {ATTESTED}", self._attested(new)), without_old_ticks("attestations", keys)
             )
-        for one in waiting:
-            one.recorded = stands[one.wanted.attestation.slot]
-            self._waiting.remove(one)
-        return stands[mine.wanted.attestation.slot]
+        for queued in waiting:
+            queued.recorded = stands[queued.wanted.attestation.slot]
+            self._waiting.remove(queued)
+        return stands[own_write.wanted.attestation.slot]
 
     def record_observation(self, observation: Observation) -> Observation:
         """Record the observation unless the slot already has one, and return the slot's stored observation."""
@@ -346,9 +346,9 @@ class Journal:
     def record_time(self, alive: ChainTime, watermark: ChainTime) -> None:
         """Durably advance the heartbeat time and the watermark, and prune expired entries. Neither time ever decreases."""
         with self._turn, _unavailable_if(self.path, sqlite3.Error, OSError):
-            below, changes = forgotten(self._connection, alive)
-            self._may_have_forgotten |= below > 0
-            self._note(alive, ChainTime(max(watermark, below)), *changes)
+            pruning_watermark, changes = forgotten(self._connection, alive)
+            self._may_have_forgotten |= pruning_watermark > 0
+            self._note(alive, ChainTime(max(watermark, pruning_watermark)), *changes)
 
     def record_all(
         self,
@@ -377,14 +377,14 @@ class Journal:
 
     def _attested(self, entries: Iterable[JournalEntry]) -> Iterator[tuple[object, ...]]:
         """Yield rows to insert, adding each slot to the filter first, so that the filter never gives a false negative."""
-        for one in entries:
-            self._slots.add([(one.attestation.slot.execution_id, one.attestation.slot.phase_index)])
-            yield _attested_row(one.digest, one.attestation)
+        for entry in entries:
+            self._slots.add([(entry.attestation.slot.execution_id, entry.attestation.slot.phase_index)])
+            yield _attested_row(entry.digest, entry.attestation)
 
     def _observed(self, observations: Iterable[Observation]) -> Iterator[tuple[object, ...]]:
-        for one in observations:
-            self._slots.add([(one.slot.execution_id, one.slot.phase_index)])
-            yield _observed_row(one)
+        for observation in observations:
+            self._slots.add([(observation.slot.execution_id, observation.slot.phase_index)])
+            yield _observed_row(observation)
 
     def _all(self, table: str, read: Callable[[tuple[object, ...]], T]) -> Iterator[T]:
         with self._turn, _unavailable_if(self.path, sqlite3.Error):
@@ -393,10 +393,10 @@ class Journal:
             # Release the lock between batches: the caller may abandon the iterator, and closing the journal needs the
             # lock.
             with self._turn, _unavailable_if(self.path, sqlite3.Error, ValueError):
-                some = [read(row) for row in rows.fetchmany(READ_AT_ONCE)]
-            if not some:
+                batch = [read(row) for row in rows.fetchmany(READ_AT_ONCE)]
+            if not batch:
                 return
-            yield from some
+            yield from batch
 
     def _note(self, alive: ChainTime, watermark: ChainTime, *changes: Change) -> None:
         later = ChainTime(max(self._alive or 0, alive))

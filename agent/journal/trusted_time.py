@@ -73,7 +73,7 @@ async def stay_alive(
     Between chain reads, the time is extrapolated from a block's timestamp. The result is never later than the real
     time, so a copy of the journal cannot appear fresher than it is.
     """
-    told: Reason | None = None
+    logged_reason: Reason | None = None
     block_time, read_at = 0, float("-inf")
     while True:
         await asyncio.sleep(NOTE_S)
@@ -84,13 +84,13 @@ async def stay_alive(
             await asyncio.to_thread(signer.stay_alive, ChainTime(block_time + int(loop_time() - read_at)))
         except (ChainError, SignerError) as error:
             reason = error.reason
-            if reason is not told:
+            if reason is not logged_reason:
                 log.warning(reason.summary, reason=reason.code, detail=error.detail, advice=reason.advice)
-            told = reason
+            logged_reason = reason
             if isinstance(error, SignerError):
                 yield error
         else:
-            told = None
+            logged_reason = None
             yield None
 
 

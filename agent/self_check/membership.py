@@ -30,70 +30,79 @@ class SetMembership:
     tables: dict[OperatorSetId, AnyTable | Objection] = field(default_factory=dict)
     """Each operator set's latest operator table, or the reason why no usable table exists."""
 
-    async def look(self, chain: EvmChain, me: Identity, sets: Iterable[OperatorSetId]) -> None:
+    async def look(self, chain: EvmChain, identity: Identity, sets: Iterable[OperatorSetId]) -> None:
         """Read each operator set's latest table, and check it against this operator's address and keys."""
         now = (await chain.head()).timestamp
-        for which in sets:
+        for operator_set in sets:
             try:
-                state = await operator_set_state(chain, which)
+                state = await operator_set_state(chain, operator_set)
                 if state.table is None and state.reference_timestamp is not None and not state.is_disabled:
                     # Read the table again to surface the error: the endpoint may lack the state needed to rebuild it.
-                    table = await chain.operator_table(which, state.reference_timestamp)
+                    table = await chain.operator_table(operator_set, state.reference_timestamp)
                     state = replace(state, table=table)
             except ChainError as error:
                 if error.reason in ABOUT_TABLES:
-                    self.tables[which] = Objection(error.reason, error.detail, error.advice)
+                    self.tables[operator_set] = Objection(error.reason, error.detail, error.advice)
             else:
                 if state.is_disabled:
                     detail = (
-                        f"The table of operator set {which} is disabled at reference timestamp "
+                        f"The table of operator set {operator_set} is disabled at reference timestamp "
                         f"{state.reference_timestamp}."
                     )
-                    self.tables[which] = Objection(Reason.TABLE_DISABLED, detail)
+                    self.tables[operator_set] = Objection(Reason.TABLE_DISABLED, detail)
                 elif state.table is None:
-                    detail = f"Operator set {which} has no table: check the AVS address and set number."
-                    self.tables[which] = Objection(Reason.TABLE_UNAVAILABLE, detail)
-                elif state.fresh_until is not None and state.fresh_until < now:
                     detail = (
-                        f"The table of operator set {which} is stale: no phase can start until it is updated."
+                        f"Operator set {operator_set} has no table: check the AVS address and set number."
                     )
-                    self.tables[which] = Objection(Reason.TABLE_STALE, detail)
+                    self.tables[operator_set] = Objection(Reason.TABLE_UNAVAILABLE, detail)
+                elif state.fresh_until is not None and state.fresh_until < now:
+                    detail = f"The table of operator set {operator_set} is stale: no phase can start until it is updated."
+                    self.tables[operator_set] = Objection(Reason.TABLE_STALE, detail)
                 else:
-                    self.tables[which] = state.table
-        self.judge(me)
+                    self.tables[operator_set] = state.table
+        self.judge(identity)
 
-    def judge(self, me: Identity) -> None:
+    def judge(self, identity: Identity) -> None:
         """Check the cached operator tables against this operator's address and keys, and log new problems."""
-        for which, newest in self.tables.items():
-            objection = newest if isinstance(newest, Objection) else _objection_to(newest, me)
-            if objection is not None and self.sets.get(which) != objection:
+        for operator_set, latest_table in self.tables.items():
+            objection = (
+                latest_table if isinstance(latest_table, Objection) else _objection_to(latest_table, identity)
+            )
+            if objection is not None and self.sets.get(operator_set) != objection:
                 reason, advice = objection.reason, objection.advice or objection.reason.advice
                 log.warning(reason.summary, reason=reason.code, detail=objection.detail, advice=advice)
-            self.sets[which] = objection
+            self.sets[operator_set] = objection
 
     async def ask(self) -> None:
         """Raise HourglassError if the operator's signature counts in none of its operator sets."""
-        against = [one for one in self.sets.values() if one is not None]
-        if against and len(against) == len(self.sets):
-            raise HourglassError(against[0].reason, against[0].detail)
+        rejections = [rejection for rejection in self.sets.values() if rejection is not None]
+        if rejections and len(rejections) == len(self.sets):
+            raise HourglassError(rejections[0].reason, rejections[0].detail)
 
     def told(self) -> dict[str, str]:
         """Map each operator set to `counts` or to a reason code, for the status API."""
-        return {str(which): "counts" if one is None else one.reason.code for which, one in self.sets.items()}
+        return {
+            str(operator_set): "counts" if rejection is None else rejection.reason.code
+            for operator_set, rejection in self.sets.items()
+        }
 
     def cause_of(self, label: str, value: str) -> HourglassError | None:
         """Return the cause of an alert with this label and value, if it concerns operator set membership."""
-        against: Mapping[str, Objection | None] = {str(which): one for which, one in self.sets.items()}
-        objection = against.get(value) if label == "operator_set" else None
+        rejections: Mapping[str, Objection | None] = {
+            str(operator_set): rejection for operator_set, rejection in self.sets.items()
+        }
+        objection = rejections.get(value) if label == "operator_set" else None
         return None if objection is None else HourglassError(objection.reason, objection.detail)
 
 
-def _objection_to(table: AnyTable, me: Identity) -> Objection | None:
-    objection = check_membership(table, me)
+def _objection_to(table: AnyTable, identity: Identity) -> Objection | None:
+    objection = check_membership(table, identity)
     if objection is not None:
         return objection
-    if me.public_keys and (table.operator_set, table.curve) not in me.public_keys:
+    if identity.public_keys and (table.operator_set, table.curve) not in identity.public_keys:
         return Objection(Reason.KEY_MISSING, f"Set {table.operator_set} signs with {table.curve.name} keys.")
-    index = table.index_of(me.operator)
+    index = table.index_of(identity.operator)
     has_stake = index is not None and any(table.operators[index].weights)
-    return unless(has_stake, Reason.NOT_A_MEMBER, f"{me.operator} has no stake in set {table.operator_set}.")
+    return unless(
+        has_stake, Reason.NOT_A_MEMBER, f"{identity.operator} has no stake in set {table.operator_set}."
+    )

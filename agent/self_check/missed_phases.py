@@ -73,19 +73,19 @@ class MissedPhases:
         """Record that a message about the slot was received."""
         self._heard[slot.execution_id, slot.phase_index, slot.attempt] = None
 
-    def answered(self, answer: Observation | Attestation | Refusal) -> None:
+    def answered(self, response: Observation | Attestation | Refusal) -> None:
         """Record a response that the agent published."""
-        match answer:
+        match response:
             case Attestation():
-                self._unsigned[answer.slot.observation_slot] = None
+                self._unsigned[response.slot.observation_slot] = None
             case Observation():
                 # The handler works again. Whether a result gets signed also depends on other operators.
-                if self._unsigned.get(answer.slot) is not None:
-                    del self._unsigned[answer.slot]
+                if self._unsigned.get(response.slot) is not None:
+                    del self._unsigned[response.slot]
             case Refusal():
-                reason = reason_by_code(answer.reason_code)
+                reason = reason_by_code(response.reason_code)
                 if reason is not None and _counts(reason):
-                    self._missed(answer.slot, reason)
+                    self._missed(response.slot, reason)
 
     def _missed(self, slot: ObservationSlot, reason: Reason) -> None:
         """Record the slot as missed, unless it has already been signed."""
@@ -95,7 +95,7 @@ class MissedPhases:
     async def ask(self) -> None:
         """Raise HourglassError if the agent missed all of its most recent phases."""
         latest = list(self._unsigned.values())[-IN_A_ROW:]
-        reasons = [one for one in latest if one is not None]
+        reasons = [reason for reason in latest if reason is not None]
         if len(reasons) == IN_A_ROW:
             raise HourglassError(reasons[-1], f"The agent has signed none of its latest {IN_A_ROW} phases.")
 

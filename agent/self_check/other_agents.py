@@ -37,31 +37,31 @@ class OtherAgents:
 
     async def until_alone(self, count: Count) -> bool:
         """Wait until no other process is subscribed, and return True if one was found. Call this before subscribing."""
-        met, pause_s = False, RETRY_S
+        found_duplicate, backoff_s = False, RETRY_S
         while True:
             try:
                 if not await count():
                     self._tell(False)
-                    return met
-                met = True
+                    return found_duplicate
+                found_duplicate = True
                 self._tell(True)
             except BusError as error:
                 if error.reason is Reason.BUS_DENIED:
-                    return met  # the subscription attempt will report the missing permission
+                    return found_duplicate  # the subscription attempt will report the missing permission
                 log.info("waiting for the bus", reason=error.reason.code, detail=error.detail)
-            await asyncio.sleep(pause_s)
-            pause_s = min(2 * pause_s, RETRY_CEILING_S)
+            await asyncio.sleep(backoff_s)
+            backoff_s = min(2 * backoff_s, RETRY_CEILING_S)
 
     async def look(self, count: Count) -> None:
         """Count the subscribers while this agent is subscribed. Raises BusError."""
         self._sightings = self._sightings + 1 if await count() > 1 else 0
         self._tell(self._sightings >= IN_A_ROW)
 
-    def _tell(self, are_there: bool) -> None:
-        if are_there and not self.are_there:
+    def _tell(self, detected: bool) -> None:
+        if detected and not self.are_there:
             reason = Reason.BUS_KEY_SHARED
             log.error(reason.summary, reason=reason.code, cause=reason.cause, advice=reason.advice)
-        self.are_there = are_there
+        self.are_there = detected
 
     async def ask(self) -> None:
         """Raise HourglassError if another agent is using the same bus key."""

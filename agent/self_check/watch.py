@@ -32,9 +32,9 @@ log = structlog.get_logger(__name__)
 async def keep_looking(chain: EvmChain, config: AgentConfig, node: AgentNode) -> None:
     """Run the self-checks periodically until the node stops."""
     async with asyncio.TaskGroup() as group:
-        looking = group.create_task(_look_for_ever(chain, config, node))
+        task = group.create_task(_look_for_ever(chain, config, node))
         await node.stopping.wait()
-        looking.cancel()
+        task.cancel()
 
 
 async def _look_for_ever(chain: EvmChain, config: AgentConfig, node: AgentNode) -> None:
@@ -45,37 +45,37 @@ async def _look_for_ever(chain: EvmChain, config: AgentConfig, node: AgentNode) 
     async def look_at_own_tables() -> None:
         nonlocal tables_due_at
         await chain.check_id()
-        me, membership = await node.with_keys(), node.membership
+        identity, membership = await node.with_keys(), node.membership
         counts_in_all = len(membership.sets) == len(sets) and not any(membership.sets.values())
         if counts_in_all and loop_time() < tables_due_at:
-            membership.judge(me)
+            membership.judge(identity)
             return
-        await membership.look(chain, me, sets)
+        await membership.look(chain, identity, sets)
         tables_due_at = loop_time() + TABLES_EVERY_POLLS * config.chain.poll_interval_s
 
-    looks: tuple[Callable[[], Awaitable[None]], ...] = (
+    checks: tuple[Callable[[], Awaitable[None]], ...] = (
         partial(node.other_agents.look, partial(node.listeners, config)),
         look_at_own_tables,
         partial(node.io.missed.look, sets),
     )
     repeated = RepeatedLines()
     while True:
-        for look in looks:
-            await _try(look, repeated)
+        for check in checks:
+            await _try(check, repeated)
         for _ in range(AGAIN):
             await asyncio.sleep(LOOK_S / AGAIN)
             if any(node.membership.sets.values()):
                 await _try(look_at_own_tables, repeated)
 
 
-async def _try(look: Callable[[], Awaitable[None]], repeated: RepeatedLines) -> None:
+async def _try(check: Callable[[], Awaitable[None]], repeated: RepeatedLines) -> None:
     try:
-        await look()
+        await check()
     except (BusError, ChainError) as error:
         if repeated.times(error.reason):
-            tell = log.warning if error.reason in HOLDS_UP_NODE else log.info
-            told = {"reason": error.reason.code, "detail": error.detail}
-            tell("the operator's standing is looked at later", **told)
+            write_log = log.warning if error.reason in HOLDS_UP_NODE else log.info
+            fields = {"reason": error.reason.code, "detail": error.detail}
+            write_log("the operator's standing is looked at later", **fields)
     except Exception:
         # A failed self-check must not stop the agent from signing.
         log.exception("the operator's standing was not looked at")

@@ -66,12 +66,14 @@ class RemoteSigner:
         earlier release raises SIGNER_REFUSED.
         """
         where = str(config.socket or config.address)
-        made = cls(Address.parse(config.operator), where, _connecting(config), config.timeout_s, is_committed)
+        signer = cls(
+            Address.parse(config.operator), where, _connecting(config), config.timeout_s, is_committed
+        )
         try:
-            made.ask_keys()
-            yield made
+            signer.ask_keys()
+            yield signer
         finally:
-            made.close()
+            signer.close()
 
     @property
     def public_keys(self) -> Mapping[tuple[OperatorSetId, CurveType], bytes]:
@@ -83,10 +85,10 @@ class RemoteSigner:
 
         Raises SignerError(SIGNER_UNREACHABLE), or SIGNER_FALSE if the signer serves another operator.
         """
-        named = self._ask(Who())
-        if not isinstance(named, Named) or named.operator != self.operator:
+        response = self._ask(Who())
+        if not isinstance(response, Named) or response.operator != self.operator:
             raise SignerError(Reason.SIGNER_FALSE, f"The remote signer does not sign for {self.operator}.")
-        return {(one.operator_set, one.curve): one.key for one in named.keys or ()}
+        return {(set_key.operator_set, set_key.curve): set_key.key for set_key in response.keys or ()}
 
     @property
     def waits_for_others(self) -> bool:
@@ -111,20 +113,20 @@ class RemoteSigner:
         """Fetch what was signed in the slot. If there are too many rounds for one response, only the latest are
         returned.
         """
-        answer = self._ask(AskSigned(slot))
-        if not isinstance(answer, SignedBefore):
+        response = self._ask(AskSigned(slot))
+        if not isinstance(response, SignedBefore):
             raise _false("The remote signer returned an unexpected response to a journal lookup")
-        others = {one.slot.observation_slot for one in answer.attestations} - {slot}
-        if others or (answer.observation is not None and answer.observation.slot != slot):
+        others = {attestation.slot.observation_slot for attestation in response.attestations} - {slot}
+        if others or (response.observation is not None and response.observation.slot != slot):
             raise _false("The remote signer returned signatures for another slot")
-        return answer
+        return response
 
     def vouch(self, now: ChainTime, trusted_s: int) -> bool:
         """Run the journal freshness check. `trusted_s` is ignored, because the signer uses its own `journal_trusted_s`."""
-        answer = self._ask(NoteTime(now))
-        if not isinstance(answer, Noted):
+        response = self._ask(NoteTime(now))
+        if not isinstance(response, Noted):
             raise _false("The remote signer did not acknowledge the heartbeat")
-        return answer.doubtful
+        return response.doubtful
 
     def stay_alive(self, now: ChainTime) -> None:
         """Send a heartbeat. A restarted signer treats the first heartbeat as its freshness check, and signs nothing
@@ -134,52 +136,59 @@ class RemoteSigner:
 
     def observe(self, unsigned: UnsignedObservation) -> Observation:
         """Request a signed observation, and verify its slot, operator and signature."""
-        answer, slot = self._ask(unsigned), unsigned.slot
-        if not isinstance(answer, Observation) or answer.slot != slot or answer.operator != self.operator:
+        response, slot = self._ask(unsigned), unsigned.slot
+        if (
+            not isinstance(response, Observation)
+            or response.slot != slot
+            or response.operator != self.operator
+        ):
             raise _false(
                 "The remote signer did not return this operator's observation for the requested slot"
             )
-        if not is_authentic(answer.observation, slot, answer.operator_set, answer.inputs_hash):
+        if not is_authentic(response.observation, slot, response.operator_set, response.inputs_hash):
             raise _false("The remote signer's observation is not signed by this operator")
-        return answer
+        return response
 
     def attest(self, unsigned: UnsignedAttestation) -> Attestation:
         """Request an attestation, and verify that its fields match the request."""
-        answer = self._ask(unsigned)
-        if not isinstance(answer, Attestation) or unsigned.signed(self.operator, answer.signature) != answer:
+        response = self._ask(unsigned)
+        if (
+            not isinstance(response, Attestation)
+            or unsigned.signed(self.operator, response.signature) != response
+        ):
             raise _false("The remote signer's attestation does not match the request")
-        return answer
+        return response
 
     # ── How ───────────────────────────────────────────────────────────────────────────────────────────
 
-    def _ask(self, question: Question) -> Answer:
+    def _ask(self, request: Question) -> Answer:
         try:
-            frame = encode_question(question, self._is_committed)
+            frame = encode_question(request, self._is_committed)
         except DecodeError as error:
             raise SignerError(Reason.SIGNER_REFUSED, error.detail) from error
         with self._turn:
-            kept = self._idle.pop() if self._idle else None
+            pooled = self._idle.pop() if self._idle else None
         try:
-            answer = self._exchange(frame, kept)
+            response = self._exchange(frame, pooled)
         except (OSError, EOFError) as error:
             why = getattr(error, "strerror", None) or str(error) or type(error).__name__
             raise SignerError(Reason.SIGNER_UNREACHABLE, f"{self._where}: {why}.") from error
         except DecodeError as error:
             raise _false(error.detail.rstrip(".")) from error
-        if isinstance(answer, Failed):
-            if self._is_committed and answer.reason_code == Reason.UNKNOWN_MESSAGE.code:
+        if isinstance(response, Failed):
+            if self._is_committed and response.reason_code == Reason.UNKNOWN_MESSAGE.code:
                 detail = (
                     f"The signer at {self._where} is of an earlier release, which could get an operator with "
                     "`committed_to_judge` slashed: update the signer."
                 )
                 raise SignerError(Reason.SIGNER_REFUSED, detail)
-            raise SignerError(reason_by_code(answer.reason_code) or Reason.SIGNER_REFUSED, answer.detail)
-        return answer
+            raise SignerError(reason_by_code(response.reason_code) or Reason.SIGNER_REFUSED, response.detail)
+        return response
 
-    def _exchange(self, frame: bytes, kept: socket.socket | None) -> Answer:
-        if kept is not None:
+    def _exchange(self, frame: bytes, pooled: socket.socket | None) -> Answer:
+        if pooled is not None:
             try:
-                return self._on(kept, frame)
+                return self._on(pooled, frame)
             except TimeoutError:
                 raise
             except (OSError, EOFError):
@@ -190,7 +199,7 @@ class RemoteSigner:
         try:
             connection.settimeout(self._timeout_s)
             connection.sendall(frame)
-            answer = decode_answer(_exactly(connection, frame_length(_exactly(connection, LENGTH_BYTES))))
+            response = decode_answer(_exactly(connection, frame_length(_exactly(connection, LENGTH_BYTES))))
         except BaseException:
             connection.close()
             raise
@@ -200,7 +209,7 @@ class RemoteSigner:
                 self._idle.append(connection)
         if not keep:
             connection.close()
-        return answer
+        return response
 
     def __repr__(self) -> str:
         return f"RemoteSigner({self.operator})"
@@ -228,14 +237,14 @@ def _connecting(config: RemoteSignerConfig) -> Connect:
 
 
 def _to_socket(path: str, timeout_s: float) -> socket.socket:
-    made = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
+    connection = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
     try:
-        made.settimeout(timeout_s)
-        made.connect(path)
+        connection.settimeout(timeout_s)
+        connection.connect(path)
     except OSError:
-        made.close()
+        connection.close()
         raise
-    return made
+    return connection
 
 
 def _to_address(host: str, port: int, context: ssl.SSLContext, timeout_s: float) -> socket.socket:
@@ -255,8 +264,8 @@ def _tls(config: RemoteSignerConfig) -> ssl.SSLContext:
             # Pass an empty password, so that an encrypted key fails instead of prompting.
             context.load_cert_chain(config.client_certificate_file, config.client_key_file, password="")
     except (OSError, ValueError, TypeError) as error:
-        named = f"{config.ca_file}, {config.client_certificate_file}, {config.client_key_file}"
-        raise ConfigError(Reason.KEY_UNUSABLE, f"{named}: {type(error).__name__}.") from error
+        files = f"{config.ca_file}, {config.client_certificate_file}, {config.client_key_file}"
+        raise ConfigError(Reason.KEY_UNUSABLE, f"{files}: {type(error).__name__}.") from error
     return context
 
 

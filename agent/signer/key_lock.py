@@ -35,8 +35,14 @@ def lock_keys(keys: OperatorKeys, folder: Path | None = None) -> Iterator[None]:
     """
     names = {
         f"account {keys.account.address}": bytes(keys.account.address),
-        **{f"BLS key for {which}": signer.public_key.g1.to_bytes() for which, signer in keys.bls.items()},
-        **{f"ECDSA key for {which}": bytes(signer.address) for which, signer in keys.ecdsa.items()},
+        **{
+            f"BLS key for {operator_set}": signer.public_key.g1.to_bytes()
+            for operator_set, signer in keys.bls.items()
+        },
+        **{
+            f"ECDSA key for {operator_set}": bytes(signer.address)
+            for operator_set, signer in keys.ecdsa.items()
+        },
     }
     if not _folder(folder).is_dir():
         raise ConfigError(Reason.INVALID_CONFIG, f"key_locks: the folder {folder} does not exist.")
@@ -60,8 +66,8 @@ def held_since(operator: Address, folder: Path | None) -> float | None:
         return None
 
 
-def _folder(named: Path | None) -> Path:
-    return named if named is not None else Path(tempfile.gettempdir())
+def _folder(folder: Path | None) -> Path:
+    return folder if folder is not None else Path(tempfile.gettempdir())
 
 
 def _lock_of(public: bytes, folder: Path | None) -> Path:
@@ -70,21 +76,21 @@ def _lock_of(public: bytes, folder: Path | None) -> Path:
 
 def _locked(path: Path, name: str) -> int:
     while True:
-        opened = _open(path, name)
+        descriptor = _open(path, name)
         with ExitStack() as unless_held:
-            unless_held.callback(os.close, opened)
+            unless_held.callback(os.close, descriptor)
             try:
-                fcntl.flock(opened, fcntl.LOCK_EX | fcntl.LOCK_NB)
+                fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
             except OSError as error:
-                holder = os.pread(opened, 32, 0).decode("ascii", "replace").strip() or "unknown"
+                holder = os.pread(descriptor, 32, 0).decode("ascii", "replace").strip() or "unknown"
                 raise ConfigError(Reason.KEY_IN_USE, f"{name}: locked by process {holder}.") from error
             # The previous holder may have deleted the file between open and flock. A lock on a deleted file has no
             # effect.
-            if _is_at(path, opened):
-                os.ftruncate(opened, 0)
-                os.pwrite(opened, str(os.getpid()).encode("ascii"), 0)
+            if _is_at(path, descriptor):
+                os.ftruncate(descriptor, 0)
+                os.pwrite(descriptor, str(os.getpid()).encode("ascii"), 0)
                 unless_held.pop_all()
-                return opened
+                return descriptor
 
 
 def _open(path: Path, name: str) -> int:
@@ -96,14 +102,14 @@ def _open(path: Path, name: str) -> int:
         ) from error
 
 
-def _is_at(path: Path, opened: int) -> bool:
+def _is_at(path: Path, descriptor: int) -> bool:
     try:
-        return os.path.samestat(os.fstat(opened), path.lstat())
+        return os.path.samestat(os.fstat(descriptor), path.lstat())
     except FileNotFoundError:
         return False
 
 
-def _release(path: Path, opened: int) -> None:
+def _release(path: Path, descriptor: int) -> None:
     """Delete the lock file before unlocking it, so that a process that opened the old file notices and retries."""
     path.unlink(missing_ok=True)
-    os.close(opened)
+    os.close(descriptor)

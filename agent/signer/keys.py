@@ -45,15 +45,18 @@ async def open_keys(config: AgentConfig | SignerConfig, backend: Backend) -> Asy
                 accounts[key] = await open_account(key)
             return accounts[key]
 
-        of_sets = [(OperatorSetId(Address.parse(one.avs), one.number), one) for one in config.operator_sets]
+        set_configs = [
+            (OperatorSetId(Address.parse(set_config.avs), set_config.number), set_config)
+            for set_config in config.operator_sets
+        ]
         yield OperatorKeys(
             await account(config.operator_key),
             {
                 which: await bls_signer(key)
-                for which, one in of_sets
+                for which, one in set_configs
                 if (key := one.bls_key or config.bls_key)
             },
-            {which: await account(one.ecdsa_key) for which, one in of_sets if one.ecdsa_key is not None},
+            {which: await account(one.ecdsa_key) for which, one in set_configs if one.ecdsa_key is not None},
         )
 
 

@@ -49,11 +49,11 @@ class SigningQueue:
         """Run a signer method in a thread and return its result. Exceptions are propagated."""
         if signer.waits_for_others:
             return await asyncio.to_thread(call, *arguments)
-        answer: asyncio.Future[T] = asyncio.get_running_loop().create_future()
-        self._waiting.append((call, arguments, answer))
+        result: asyncio.Future[T] = asyncio.get_running_loop().create_future()
+        self._waiting.append((call, arguments, result))
         if not self._is_at_work:
             self._plan(signer)
-        return await answer
+        return await result
 
     def _plan(self, signer: OperatorSigner) -> None:
         if self._planned is not None:
@@ -66,35 +66,35 @@ class SigningQueue:
 
     def _begin(self, signer: OperatorSigner) -> None:
         self._planned, self._is_at_work = None, True
-        asked, self._waiting = self._waiting, []
-        work = asyncio.get_running_loop().run_in_executor(None, _answers, signer, asked)
-        work.add_done_callback(partial(self._hand_out, signer, asked))
+        batch, self._waiting = self._waiting, []
+        work = asyncio.get_running_loop().run_in_executor(None, _answers, signer, batch)
+        work.add_done_callback(partial(self._hand_out, signer, batch))
 
     def _hand_out(
-        self, signer: OperatorSigner, asked: Sequence[_Question], work: asyncio.Future[list[Any]]
+        self, signer: OperatorSigner, batch: Sequence[_Question], work: asyncio.Future[list[Any]]
     ) -> None:
         if work.cancelled():  # the loop is closing
             return
-        for (_, _, waiting), answer in zip(asked, work.result(), strict=True):
+        for (_, _, waiting), result in zip(batch, work.result(), strict=True):
             if waiting.done():
                 continue
-            if isinstance(answer, Exception):
-                waiting.set_exception(answer)
+            if isinstance(result, Exception):
+                waiting.set_exception(result)
             else:
-                waiting.set_result(answer)
+                waiting.set_result(result)
         self._is_at_work = False
         if self._waiting:
             self._plan(signer)
 
 
-def _answers(signer: OperatorSigner, asked: Sequence[_Question]) -> list[Any]:
+def _answers(signer: OperatorSigner, batch: Sequence[_Question]) -> list[Any]:
     """Run a batch of calls in one journal transaction. Each element of the result is a return value or an exception."""
     try:
         with signer.one_commit():
-            return [_answer(call, arguments) for call, arguments, _ in asked]
+            return [_answer(call, arguments) for call, arguments, _ in batch]
     except Exception as error:
         # The commit failed, so no signature may be released. Fail every call.
-        return [error for _ in asked]
+        return [error for _ in batch]
 
 
 def _answer(call: Callable[..., Any], arguments: tuple[Any, ...]) -> Any:

@@ -77,28 +77,30 @@ class SigningService:
     _vouched: bool = False
     _turn: threading.Lock = field(default_factory=threading.Lock)
 
-    def answer(self, question: Question) -> Answer:
+    def answer(self, request: Question) -> Answer:
         """Handle one request. Blocks for an fsync, so call it in a thread."""
         try:
-            return self._answer(question)
+            return self._answer(request)
         except SignerError as error:
             return Failed(error.reason.code, truncate(error.detail, MAX_DETAIL_CHARACTERS))
 
-    def _answer(self, question: Question) -> Answer:
-        match question:
+    def _answer(self, request: Question) -> Answer:
+        match request:
             case Who():
-                keys = [SetKey(one, key) for (one, _), key in self.signer.public_keys.items()]
+                keys = [
+                    SetKey(operator_set, key) for (operator_set, _), key in self.signer.public_keys.items()
+                ]
                 return Named(self.signer.operator, tuple(keys[:MAX_KEYS]))
             case NoteTime(now):
                 return Noted(self._note(now))
             case AskSigned(slot):
                 return recalled(*self.signer.recall(slot))
             case UnsignedObservation():
-                self._check(question.slot, question.operator_set)
-                return self.signer.observe(question)
+                self._check(request.slot, request.operator_set)
+                return self.signer.observe(request)
             case UnsignedAttestation():
-                self._check(question.slot, question.operator_set)
-                return self.signer.attest(question)
+                self._check(request.slot, request.operator_set)
+                return self.signer.attest(request)
 
     def _note(self, now: ChainTime) -> bool:
         ahead = now - self.clock()
@@ -110,9 +112,9 @@ class SigningService:
             if self._vouched:
                 self.signer.stay_alive(now)
                 return False
-            doubtful = self.signer.vouch(now, self.config.journal_trusted_s)
+            may_be_outdated = self.signer.vouch(now, self.config.journal_trusted_s)
             self._vouched = True
-            return doubtful
+            return may_be_outdated
 
     def _check(self, slot: ObservationSlot | Slot, operator_set: OperatorSetId) -> None:
         """Raise SignerError(SIGNER_REFUSED | BELOW_WATERMARK) unless the signer may sign for this slot and operator
@@ -133,8 +135,8 @@ class SigningService:
             # The journal derives a slot's kind from its attempt number, so the two must match.
             detail = f"A {slot.kind.value} has no attempt {slot.attempt}."
             raise SignerError(Reason.SIGNER_REFUSED, detail)
-        named = {(one.avs, one.number) for one in config.operator_sets}
-        if (str(operator_set.avs), operator_set.number) not in named:
+        allowed_sets = {(set_config.avs, set_config.number) for set_config in config.operator_sets}
+        if (str(operator_set.avs), operator_set.number) not in allowed_sets:
             raise SignerError(
                 Reason.SIGNER_REFUSED, f"The signer's settings do not name operator set {operator_set}."
             )
@@ -155,9 +157,9 @@ class SignerServer:
 
     def client_connected(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         """Accept a connection, or close it if the connection limit is reached or the peer is not authorized."""
-        asker = _asker(writer)
-        if len(self._open) >= MAX_CONNECTIONS or not self._may_ask(asker):
-            log.warning("a connection is turned away", user=asker, open=len(self._open))
+        peer_uid = _asker(writer)
+        if len(self._open) >= MAX_CONNECTIONS or not self._may_ask(peer_uid):
+            log.warning("a connection is turned away", user=peer_uid, open=len(self._open))
             writer.close()
             return
         task = self.group.create_task(self._serve_client(reader, writer))
@@ -179,11 +181,11 @@ class SignerServer:
                 async with asyncio.timeout(IDLE_S):
                     head = await reader.readexactly(LENGTH_BYTES)
                 async with asyncio.timeout(FRAME_S):
-                    question = decode_question(await reader.readexactly(frame_length(head)))
-                answer = await asyncio.to_thread(self.service.answer, question)
-                if isinstance(answer, Failed):
-                    log.warning("not signed", reason=answer.reason_code, detail=answer.detail)
-                writer.write(encode_answer(answer))
+                    request = decode_question(await reader.readexactly(frame_length(head)))
+                response = await asyncio.to_thread(self.service.answer, request)
+                if isinstance(response, Failed):
+                    log.warning("not signed", reason=response.reason_code, detail=response.detail)
+                writer.write(encode_answer(response))
                 async with asyncio.timeout(FRAME_S):
                     await writer.drain()
         except DecodeError as error:
@@ -256,25 +258,25 @@ def _bound(path: Path, shared: bool) -> socket.socket:
         if _is_answered(path):
             raise ConfigError(Reason.INVALID_CONFIG, f"Another process listens on {path}.")
         path.unlink()  # stale socket file left by a killed signer
-    made = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
+    listener = socket.socket(socket.AF_UNIX, socket.SOCK_STREAM)
     mask = os.umask(0o777 & ~SOCKET_MODE)
     try:
-        made.bind(str(path))
+        listener.bind(str(path))
         if shared:
             path.chmod(SHARED_SOCKET_MODE)
     except OSError:
-        made.close()
+        listener.close()
         raise
     finally:
         os.umask(mask)
-    return made
+    return listener
 
 
 def _is_answered(path: Path) -> bool:
-    with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as asking:
-        asking.setblocking(False)
+    with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as probe:
+        probe.setblocking(False)
         # EAGAIN means that a process is listening but its backlog is full.
-        return asking.connect_ex(str(path)) in (0, errno.EAGAIN)
+        return probe.connect_ex(str(path)) in (0, errno.EAGAIN)
 
 
 def _asker(writer: asyncio.StreamWriter) -> int | None:
@@ -297,6 +299,6 @@ def _tls(config: SignerListenConfig) -> ssl.SSLContext:
             context.load_cert_chain(config.certificate_file, config.key_file, password="")
         context.load_verify_locations(cafile=config.client_ca_file)
     except (OSError, ValueError, TypeError) as error:
-        named = f"{config.certificate_file}, {config.key_file}, {config.client_ca_file}"
-        raise ConfigError(Reason.KEY_UNUSABLE, f"{named}: {type(error).__name__}.") from error
+        files = f"{config.certificate_file}, {config.key_file}, {config.client_ca_file}"
+        raise ConfigError(Reason.KEY_UNUSABLE, f"{files}: {type(error).__name__}.") from error
     return context

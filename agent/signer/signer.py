@@ -64,8 +64,13 @@ class OperatorKeys:
     @property
     def public_keys(self) -> Mapping[tuple[OperatorSetId, CurveType], bytes]:
         """The public keys by operator set and curve: a 64-byte G1 point for BN254, or an address for ECDSA."""
-        bls = {(one, CurveType.BN254): key.public_key.g1.to_bytes() for one, key in self.bls.items()}
-        return bls | {(one, CurveType.ECDSA): bytes(key.address) for one, key in self.ecdsa.items()}
+        bls = {
+            (operator_set, CurveType.BN254): key.public_key.g1.to_bytes()
+            for operator_set, key in self.bls.items()
+        }
+        return bls | {
+            (operator_set, CurveType.ECDSA): bytes(key.address) for operator_set, key in self.ecdsa.items()
+        }
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,8 +88,8 @@ class Signer:
 
     def __post_init__(self) -> None:
         keys = self._keys
-        local = all(isinstance(one, LocalBlsSigner) for one in keys.bls.values()) and all(
-            isinstance(one, Account) for one in (keys.account, *keys.ecdsa.values())
+        local = all(isinstance(key, LocalBlsSigner) for key in keys.bls.values()) and all(
+            isinstance(key, Account) for key in (keys.account, *keys.ecdsa.values())
         )
         object.__setattr__(self, "waits_for_others", not local)
 
@@ -134,10 +139,10 @@ class Signer:
             raise SignerError(
                 Reason.BELOW_WATERMARK, "The tick is too old: its entries have been pruned from the journal."
             )
-        about = unsigned.slot, unsigned.operator_set, unsigned.inputs_hash
-        signature = self._keys.account.sign(observation_digest(*about, unsigned.value))
+        fields = unsigned.slot, unsigned.operator_set, unsigned.inputs_hash
+        signature = self._keys.account.sign(observation_digest(*fields, unsigned.value))
         signed = SignedObservation(self.operator, unsigned.value, signature)
-        return self.journal.record_observation(Observation(*about, signed))
+        return self.journal.record_observation(Observation(*fields, signed))
 
     def attest(self, unsigned: UnsignedAttestation) -> Attestation:
         """Sign and journal a result, or return the journaled attestation if the same digest was signed before.
@@ -216,7 +221,7 @@ class Signer:
             raise SignerError(Reason.KEY_MISSING, f"Operator set {operator_set} signs with {curve} keys.")
         return unsigned.signed(self.operator, signature)
 
-    def _refuse(self, slot: Slot, signed: bytes, asked: bytes) -> None:
+    def _refuse(self, slot: Slot, signed: bytes, requested: bytes) -> None:
         where = f"execution 0x{slot.execution_id.hex()}, phase {slot.phase_index}, {round_name(slot.round)}"
         log.error(
             "refused to sign a second digest for one slot",
@@ -225,7 +230,7 @@ class Signer:
             phase=slot.phase_index,
             round=round_name(slot.round),
             signed=signed.hex(),
-            asked=asked.hex(),
+            asked=requested.hex(),
         )
         raise SignerError(Reason.WOULD_EQUIVOCATE, f"Another digest was already signed for {where}.")
 
@@ -236,7 +241,9 @@ class Signer:
 def _digest(unsigned: UnsignedAttestation) -> Digest:
     """Compute the digest that the operator set's certificate verifier expects, for BN254 or ECDSA."""
     timestamp = unsigned.reference_timestamp
-    about = message_hash(unsigned.slot, unsigned.operator_set, unsigned.inputs_hash, unsigned.result)
+    result_message_hash = message_hash(
+        unsigned.slot, unsigned.operator_set, unsigned.inputs_hash, unsigned.result
+    )
     if unsigned.ecdsa_domain is None:
-        return certificate_digest(timestamp, about)
-    return ecdsa_certificate_digest(unsigned.ecdsa_domain, timestamp, about)
+        return certificate_digest(timestamp, result_message_hash)
+    return ecdsa_certificate_digest(unsigned.ecdsa_domain, timestamp, result_message_hash)

@@ -39,5 +39,5 @@ class UnsignedAttestation:
 
     def signed(self, operator: Address, signature: bytes) -> Attestation:
         """Build the attestation from these fields and the given signature."""
-        about = self.inputs_hash, self.reference_timestamp, self.result
-        return Attestation(self.slot, self.operator_set, operator, *about, signature)
+        fields = self.inputs_hash, self.reference_timestamp, self.result
+        return Attestation(self.slot, self.operator_set, operator, *fields, signature)

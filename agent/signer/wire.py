@@ -143,7 +143,7 @@ FLAG = Shape(lambda value: value, _unpack_flag, {"type": "boolean"})
 TIME = integer(LATEST_TIME)
 PUBLIC_KEY = row(
     SetKey,
-    lambda one: (one.operator_set, one.key),
+    lambda set_key: (set_key.operator_set, set_key.key),
     operator_set=OPERATOR_SET,
     key=one_of(ADDRESS_BYTES, G1_BYTES),
 )
@@ -187,28 +187,28 @@ SIGNED: Mapping[str, Shape] = {"observed": OBSERVATION, "attested": ATTESTATION}
 """Response kinds whose body is one signed message in its bus encoding."""
 
 
-def encode_question(question: Question, is_committed: bool = False) -> bytes:
+def encode_question(request: Question, is_committed: bool = False) -> bytes:
     """Encode a request as a frame. Raises DecodeError if the request exceeds a size limit."""
-    kind, body = _packed(question, QUESTIONS)
+    kind, body = _packed(request, QUESTIONS)
     return _frame(kind + COMMITTED if is_committed else kind, body)
 
 
-def encode_answer(answer: Answer) -> bytes:
+def encode_answer(response: Answer) -> bytes:
     """Encode a response as a frame. Raises DecodeError if the response exceeds a size limit."""
-    match answer:
+    match response:
         case Observation():
-            return _frame("observed", {"message": OBSERVATION.pack(answer)})
+            return _frame("observed", {"message": OBSERVATION.pack(response)})
         case Attestation():
-            return _frame("attested", {"message": ATTESTATION.pack(answer)})
+            return _frame("attested", {"message": ATTESTATION.pack(response)})
         case _:
-            return _frame(*_packed(answer, ANSWERS))
+            return _frame(*_packed(response, ANSWERS))
 
 
 def decode_question(data: bytes) -> Question:
     """Decode a request from a frame without its length prefix. Raises DecodeError."""
     kind, body = _opened(data)
-    question: Question = _made(kind.removesuffix(COMMITTED), body, QUESTIONS)
-    return question
+    request: Question = _made(kind.removesuffix(COMMITTED), body, QUESTIONS)
+    return request
 
 
 def decode_answer(data: bytes) -> Answer:
@@ -217,8 +217,8 @@ def decode_answer(data: bytes) -> Answer:
     if kind in SIGNED:
         message: Observation | Attestation = SIGNED[kind].unpack(body.get("message"))
         return message
-    answer: Answer = _made(kind, body, ANSWERS)
-    return answer
+    response: Answer = _made(kind, body, ANSWERS)
+    return response
 
 
 def frame_length(head: bytes) -> int:
@@ -233,16 +233,18 @@ def recalled(observation: Observation | None, attestations: tuple[Attestation, .
     """Build a journal lookup response from the latest rounds that fit within the size limits."""
     latest: list[Attestation] = []
     room = MAX_RECALLED_BYTES
-    for one in reversed(attestations[-MAX_RECALLED:]):
-        room -= len(encode(one))
+    for attestation in reversed(attestations[-MAX_RECALLED:]):
+        room -= len(encode(attestation))
         if room < 0:
             break
-        latest.append(one)
+        latest.append(attestation)
     return SignedBefore(observation, tuple(reversed(latest)))
 
 
 def _packed(message: Any, tables: Tables) -> tuple[str, dict[str, object]]:
-    (kind, fields) = next((kind, fields) for kind, (made, fields) in tables.items() if made is type(message))
+    (kind, fields) = next(
+        (kind, fields) for kind, (message_type, fields) in tables.items() if message_type is type(message)
+    )
     values = {name: (shape, getattr(message, name)) for name, shape in fields.items()}
     return kind, {
         name: shape.pack(value)
