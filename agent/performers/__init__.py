@@ -1,8 +1,9 @@
-"""What runs the AVS's code: a process of its own, which has no keys and may crash, hang or lie to itself.
+"""Performers run the AVS's code in a separate process, which holds no keys and can crash or hang without harming the
+agent.
 
-`port` says what a performer does. `python` runs Python workflows in a child process; `python_worker` is that child.
-`grpc` asks a gRPC performer, `grpc_statuses` says what its refusals mean, `reducing` reduces for it; `restarts` keeps
-one running that the agent has started, as a `command` or a `container`. `routing` joins both kinds, `opening` opens
-what is configured. `grpc_server` is the other side: Python handlers as a gRPC performer. What happens to a value
-afterwards, and which reason a failure gets towards aggregators, is the agent's.
+`port` defines the interface. `python` runs Python workflows in a child process, whose entry point is `python_worker`.
+`grpc` is the client for a gRPC performer, `grpc_statuses` maps its status codes to reasons, and `reducing` provides its
+reducers. `restarts` supervises a performer that the agent launched as a `command` or a `container`. `opening` opens the
+configured performers and routes between them. `grpc_server` does the reverse of `grpc`: it serves Python handlers as a
+gRPC performer.
 """

@@ -1,7 +1,7 @@
-"""The AVS's own processes: what they see of the agent's environment, what they print, and how they ended.
+"""Helpers for the AVS's child processes: environment variables, output logging and exit status.
 
-Each has a pipe for what it prints that asyncio does not know of: it tells that a process has ended when all the pipes
-that it knows have, and what the process had started in a session of its own may hold one open for years.
+Output goes through a pipe that asyncio's subprocess support does not manage. asyncio reports an exit only after all
+managed pipes have closed, and a detached grandchild process could keep one open indefinitely.
 """
 
 import asyncio
@@ -22,22 +22,24 @@ PASSED_ON = (
     "PYTHONPATH",
     "VIRTUAL_ENV",
 )
-"""What processes get of the agent's own environment. All else that they need stands in the agent's configuration."""
+"""Environment variables that child processes inherit from the agent. All others must be set in the agent's
+configuration.
+"""
 LAST_WORDS_S = 1.0
-"""The time for what a process has said before it ended."""
+"""Time allowed for logging a process's remaining output after it exits."""
 TURN_S = 0.01
-"""So long lines are logged before anything else has its turn."""
+"""Maximum time spent logging lines before yielding to the event loop."""
 
 log = structlog.get_logger(__name__)
 
 
 def environment_with(configured: Mapping[str, str]) -> dict[str, str]:
-    """All that such a process sees."""
+    """Return the full environment of a child process: the inherited variables plus the configured ones."""
     return {name: os.environ[name] for name in PASSED_ON if name in os.environ} | dict(configured)
 
 
 async def reader_of(descriptor: int) -> tuple[asyncio.StreamReader, asyncio.ReadTransport]:
-    """A reader of a pipe's end, which is closed with the transport."""
+    """Wrap a pipe's read end in a stream reader. Closing the transport closes the descriptor."""
     reader = asyncio.StreamReader()
     transport, _ = await asyncio.get_running_loop().connect_read_pipe(
         lambda: asyncio.StreamReaderProtocol(reader), os.fdopen(descriptor, "rb", 0)
@@ -46,7 +48,7 @@ async def reader_of(descriptor: int) -> tuple[asyncio.StreamReader, asyncio.Read
 
 
 async def log_lines(event: str, descriptor: int) -> None:
-    """Log what comes out of a pipe, until nobody holds its other end."""
+    """Log each line read from a pipe until all of its write ends are closed."""
     reader, transport = await reader_of(descriptor)
     clock = asyncio.get_running_loop().time
     began = clock()
@@ -57,7 +59,7 @@ async def log_lines(event: str, descriptor: int) -> None:
                 return
             log.info(event, line=line.decode("utf-8", errors="replace").rstrip())
             if clock() - began > TURN_S:
-                # Lines that have come already are read without a pause, and may be a hundred thousand.
+                # Reading buffered lines never suspends, and there can be very many, so yield to the event loop.
                 await asyncio.sleep(0)
                 began = clock()
     finally:
@@ -85,19 +87,19 @@ async def _next_line(reader: asyncio.StreamReader) -> bytes:
 
 
 async def finish_log(output: asyncio.Task[None]) -> None:
-    """Once the process has ended: log what it has still said, and no more."""
+    """Log the remaining output of a process that has exited, then stop the logging task."""
     await asyncio.wait({output}, timeout=LAST_WORDS_S)
     output.cancel()
     await asyncio.wait({output})
 
 
 def how_it_ended(code: int | None) -> str:
-    """What its exit code means, which is negative if a signal ended it."""
+    """Describe an exit code in a sentence. A negative code means that a signal killed the process."""
     if code is None:
         return ""
     if code >= 0:
-        return f"It ended with exit code {code}."
+        return f"The process ended with exit code {code}."
     try:
-        return f"It was ended by {signal.Signals(-code).name}."
+        return f"The process was ended by {signal.Signals(-code).name}."
     except ValueError:
-        return f"It was ended by signal {-code}."
+        return f"The process was ended by signal {-code}."

@@ -1,7 +1,7 @@
-"""The files of the AVS's Python code, which may change while an agent runs.
+"""Detects changes to the AVS's Python source files while the agent runs.
 
-Where the settings say `reload`, it takes up what has changed. Elsewhere it goes on with the code that it has loaded
-and says so: until all operators have the new code, those who have it are outvoted, so their owners decide when.
+With the `reload` setting, the agent loads the changed code. Otherwise it keeps running the old code and logs a warning.
+Agents with new code are outvoted until enough operators run it, so operators must choose when to restart.
 """
 
 import asyncio
@@ -19,9 +19,9 @@ from messages.subjects import serving_notes
 
 LOOK_S = 10.0
 LOOK_TO_RELOAD_S = 0.25
-"""Somebody has just saved a file, and waits."""
+"""Polling interval with `reload`. It is short because a developer is waiting for the change to take effect."""
 RELOADED, NOT_RELOADED = "changed code is at work", "changed code does not load: the old one goes on"
-"""In the agent's log."""
+"""Log event names for a successful and a failed reload."""
 OUTDATED = (
     "the files of the handlers have changed, and the code before is at work: restart the agent to load them"
 )
@@ -31,25 +31,25 @@ log = structlog.get_logger(__name__)
 
 @dataclass(slots=True)
 class CodeFiles:
-    """Follows the files that an agent's handlers are from."""
+    """Watches the source files of an agent's handlers."""
 
     reload: bool = False
     changed: tuple[str, ...] = ()
-    """Those that have changed since the code at work was loaded."""
+    """The files that have changed since the running code was loaded."""
     takes_anything: bool = False
-    """Is there a gRPC performer, which says of no definition that it does not know it?"""
+    """True if the agent has a gRPC performer, which is assumed to serve any workflow definition."""
     _performers: Sequence[PythonPerformer] = ()
     _seen: dict[int, Mapping[str, str]] = field(default_factory=dict)
-    """The files of each performer at the last look."""
+    """Each performer's file hashes at the previous poll."""
 
     def notes(self) -> dict[str, str]:
-        """What this agent says of itself on the bus."""
+        """Return the metadata that this agent advertises on the bus: the workflow definitions that it serves."""
         served = (definition for one in self._performers for definition in one.definitions.values())
         return serving_notes(served, self.takes_anything)
 
     @asynccontextmanager
     async def following(self, performers: Sequence[PythonPerformer]) -> AsyncIterator[None]:
-        """Look at the files of these performers until the context is left."""
+        """Watch these performers' source files for the duration of the context."""
         self._performers = performers
         async with asyncio.TaskGroup() as tasks:
             follower = tasks.create_task(self._follow(performers))
@@ -71,14 +71,14 @@ class CodeFiles:
             self.changed = tuple(changed)
 
     async def _reload_if_changed(self, place: int, performer: PythonPerformer) -> None:
-        """Have a change loaded, once it has stood for one look: an editor may still be writing."""
+        """Reload changed files once they are stable for one poll, because an editor may still be writing them."""
         now = await asyncio.to_thread(digests, performer.files_tried)
         before, self._seen[place] = self._seen.get(place), now
         files = changed_among(performer.files_tried, now)
         if not files or now != before:
             return
         known = dict(performer.definitions)
-        # What is found now has been tried, whatever comes of it.
+        # Mark this version as tried, so that a failed load is not repeated until the files change again.
         performer.files_tried = now
         try:
             await performer.reload()
@@ -90,17 +90,17 @@ class CodeFiles:
 
 
 def digests(files: Mapping[str, str]) -> dict[str, str]:
-    """What these files are now; of one that is not there, an empty text."""
+    """Return the current SHA-256 of each file, or an empty string for a file that cannot be read."""
     return {path: _digest(Path(path)) for path in files}
 
 
 def changed_among(loaded: Mapping[str, str], now: Mapping[str, str]) -> tuple[str, ...]:
-    """Those that are not as they were loaded."""
+    """Return the paths whose current hash differs from the hash at load time."""
     return tuple(path for path, digest in loaded.items() if now.get(path) != digest)
 
 
 def _name(files: Mapping[str, str]) -> str:
-    """The same for all agents that have the same code."""
+    """Return a short hash that identifies this version of the code."""
     return sha256(repr(sorted(files.items())).encode()).hexdigest()[:8]
 
 

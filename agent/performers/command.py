@@ -1,4 +1,4 @@
-"""A performer that is a process of this machine, started by the agent."""
+"""Launches a gRPC performer as a local child process of the agent."""
 
 import asyncio
 import os
@@ -20,24 +20,26 @@ SIGNALLED = 128
 
 @dataclass(frozen=True, slots=True)
 class Command:
-    """One run of it."""
+    """A running performer process."""
 
     address: str
     process: asyncio.subprocess.Process
 
     async def ended(self) -> str:
-        """Wait until it has ended; how."""
+        """Wait for the process to exit, and return a description of how it exited."""
         code = await self.process.wait()
         if code == NOT_STARTED:
-            return "It could not be started."
+            return "The command could not be started."
         return how_it_ended(SIGNALLED - code if code > SIGNALLED else code)
 
 
 @asynccontextmanager
 async def launch_command(config: PerformerConfig) -> AsyncIterator[Command]:
-    """Start it; on leaving it is ended, and killed if it does not end within some seconds."""
+    """Start the performer's command. On exit, terminate the process, and kill it if it outlasts the grace period."""
     if config.address is None:
-        raise ConfigError(Reason.INVALID_CONFIG, "A command needs the `address` where it listens.")
+        raise ConfigError(
+            Reason.INVALID_CONFIG, "A performer `command` needs the `address` where it listens."
+        )
     printed, prints = os.pipe()
     output = asyncio.create_task(log_lines("performer", printed))
     try:

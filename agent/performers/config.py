@@ -1,4 +1,4 @@
-"""How an agent reaches a gRPC performer, or starts it."""
+"""Settings for connecting to a gRPC performer, or for launching one."""
 
 from pydantic import Field, field_validator, model_validator
 
@@ -6,57 +6,62 @@ from hourglass.settings.types import FilePath, StrictModel
 
 
 class ContainerConfig(StrictModel):
-    """A container that the agent starts, watches, restarts and removes."""
+    """A performer container that the agent starts, monitors, restarts and removes."""
 
     image: str = Field(min_length=1)
-    """`repository@sha256:…` or `repository:tag`, pulled if the engine does not have it."""
+    """The image, as `repository@sha256:…` or `repository:tag`. It is pulled if the Docker engine does not have it."""
     port: int = Field(default=8080, gt=0, lt=2**16)
-    """The port at which the performer listens in the container."""
+    """The port on which the performer listens inside the container."""
     environment: dict[str, str] = Field(default={})
-    """Variables besides the image's own. Never put the agent's secrets here."""
+    """Environment variables in addition to the image's own. Never put the agent's secrets here."""
     network: str | None = None
-    """A network of the engine, to which the agent must belong, too. Default: a port on this machine's loopback
-    address."""
+    """A Docker network for the container, which the agent must also be attached to. By default, the performer's port is
+    published on the host's loopback address.
+    """
     memory_mib: int = Field(default=2_048, ge=8)
-    """The container is killed and restarted if it uses more."""
+    """Memory limit in MiB. The container is killed and restarted if it exceeds the limit."""
     processes: int = Field(default=512, ge=1)
-    """The most processes and threads."""
+    """Maximum number of processes and threads in the container."""
     writable: bool = False
     """Whether the container may write to its root file system. It may always write to /tmp."""
 
     @field_validator("image")
     @classmethod
     def _is_one_image(cls, value: str) -> str:
-        # Of a bare name an engine pulls every tag.
+        # Given a repository name without a tag, Docker pulls every tag.
         if "@" not in value and ":" not in value.rpartition("/")[2]:
             raise ValueError("add the image's tag or digest")
         return value
 
 
 class PerformerConfig(StrictModel):
-    """A gRPC performer: a running one, or a container or command that the agent starts."""
+    """A gRPC performer: either an already running server, or a container or command that the agent starts."""
 
     address: str | None = None
-    """host:port where the performer listens, a `command` included."""
+    """host:port on which the performer listens. Also required with `command`."""
     ca_file: FilePath | None = None
-    """PEM certificates of the performer's authority. Without it the connection has no TLS: let the performer listen
-    only on this machine."""
+    """PEM file with the CA certificates that verify the performer. Without it the connection does not use TLS, so the
+    performer should listen only on localhost.
+    """
     command: tuple[str, ...] = ()
-    """A command that the agent starts, and restarts whenever it ends. It must listen at `address`."""
+    """A command that the agent starts, and restarts whenever it exits. The command must listen on `address`."""
     environment: dict[str, str] = Field(default={})
-    """Variables for the command, besides those that Python handlers have. Never put the agent's secrets here."""
+    """Environment variables for `command`, in addition to those that Python handlers inherit from the agent. Never put
+    the agent's secrets here.
+    """
     container: ContainerConfig | None = None
     idempotent: bool = False
-    """Whether to repeat a request whose connection broke. Otherwise the agent reports the failure."""
+    """Retry a request whose connection broke, which may run the task twice. If false, the agent reports the failure."""
     patience_s: float = Field(default=5.0, gt=0)
-    """How long a request waits for the performer to be ready before the agent refuses it; the aggregator then asks
-    again."""
+    """How long a request waits for the performer to become ready. After that the agent refuses the request, and the
+    aggregator resends it.
+    """
     health_interval_s: float = Field(default=15.0, gt=0)
-    """Between health checks."""
+    """Interval between health checks."""
     unhealthy_after: int = Field(default=3, ge=1)
-    """After this many failed checks in a row, the agent restarts a container or command."""
+    """Number of consecutive failed health checks after which the agent restarts the container or command."""
     start_timeout_s: float = Field(default=60.0, gt=0)
-    """How long a container or command may take until it serves, and any performer to answer StartSync."""
+    """Timeout for a container or command to start serving, and for any performer to respond to `StartSync`."""
 
     @field_validator("address")
     @classmethod

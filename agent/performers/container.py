@@ -1,7 +1,7 @@
-"""A performer that is a container, started by the agent through a Docker engine. The only import of aiodocker.
+"""Launches a gRPC performer as a Docker container. This is the only module that imports aiodocker.
 
-The engine's own restart policy stays off: the agent decides when, says why, and waits longer each time. What it starts
-bears its operator's address as a label, so that what an earlier run left behind is found and removed.
+Docker's restart policy is disabled, because the agent restarts the container itself, with logging and backoff.
+Containers are labeled with the operator's address, so that leftovers from an earlier run can be found and removed.
 """
 
 import asyncio
@@ -25,12 +25,14 @@ from hourglass.workflow.identifiers import Address
 OWNER_LABEL = "hourglass.operator"
 PULL_TIMEOUT_S = 600.0
 ENGINE_TIMEOUT_S = 60.0
-"""The time for anything else that the engine is asked."""
+"""Timeout for all Docker operations except image pulls."""
 STOP_GRACE_S = 1
-"""It holds nothing that would have to be saved, and an agent that stops is not to be waited for."""
+"""Grace period for stopping the container. It is short because the performer has no state to save and must not delay
+shutdown.
+"""
 NOT_FOUND = 404
 LONGEST_LINE = 64 * 1024
-"""Characters of output that are kept for the rest of their line."""
+"""Maximum number of output characters buffered while waiting for the end of a line."""
 MEBIBYTE = 1024 * 1024
 LOOPBACK = "127.0.0.1"
 
@@ -39,24 +41,24 @@ log = structlog.get_logger(__name__)
 
 @dataclass(frozen=True, slots=True)
 class Container:
-    """One run of it."""
+    """A running performer container."""
 
     address: str
     container: DockerContainer
 
     async def ended(self) -> str:
-        """Wait until it has ended; how."""
+        """Wait for the container to exit, and return a description of how it exited."""
         with _translated():
             code = (await self.container.wait())["StatusCode"]
         with suppress(aiodocker.DockerError):
             if (await self.container.show())["State"]["OOMKilled"]:
-                return f"It had too little memory, and ended with exit code {code}."
-        return f"It ended with exit code {code}."
+                return f"The container ran out of memory and ended with exit code {code}."
+        return f"The container ended with exit code {code}."
 
 
 @dataclass(frozen=True, slots=True)
 class Engine:
-    """Starts one operator's performer."""
+    """Launches one operator's performer container on a Docker engine."""
 
     docker: aiodocker.Docker
     config: ContainerConfig
@@ -64,7 +66,7 @@ class Engine:
 
     @asynccontextmanager
     async def launch(self) -> AsyncIterator[Container]:
-        """Start one; on leaving it is stopped and removed. Raises HandlerError(PERFORMER_UNREACHABLE)."""
+        """Start a container, and stop and remove it on exit. Raises HandlerError(PERFORMER_UNREACHABLE)."""
         container = None
         try:
             with _translated():
@@ -88,7 +90,7 @@ class Engine:
                 await asyncio.shield(_remove(container))
 
     async def remove_leftovers(self) -> None:
-        """Remove the containers that bear this operator's label: an agent runs one."""
+        """Remove all containers labeled with this operator's address. An agent runs only one container."""
         found = await self.docker.containers.list(
             all=1, filters=f'{{"label": ["{OWNER_LABEL}={self.operator}"]}}'
         )
@@ -124,20 +126,20 @@ class Engine:
     async def _address_of(self, container: DockerContainer) -> str:
         shown = (await container.show())["NetworkSettings"]
         if self.config.network is not None:
-            # The only one; the engine may know it by another name than the settings, which can give its id.
+            # Take the container's only network. The settings may give its ID, while Docker lists it by name.
             (joined,) = shown["Networks"].values()
             return f"{joined['IPAddress']}:{self.config.port}"
         bindings = shown["Ports"].get(f"{self.config.port}/tcp")
         if not bindings:
-            raise HandlerError(Reason.PERFORMER_CRASHED, "Its container ended at once.")
+            raise HandlerError(Reason.PERFORMER_CRASHED, "The performer's container exited immediately.")
         return f"{LOOPBACK}:{bindings[0]['HostPort']}"
 
 
 @asynccontextmanager
 async def open_engine(config: ContainerConfig, operator: Address) -> AsyncIterator[Engine]:
-    """The engine that DOCKER_HOST names, or this machine's. Raises ConfigError if none answers.
+    """Connect to the Docker engine at DOCKER_HOST, or to the local one, and remove this operator's leftover containers.
 
-    On leaving, whatever of this operator still runs there is removed.
+    Raises ConfigError if the engine is unreachable.
     """
     async with connect() as docker:
         engine = Engine(docker, config, operator)
@@ -146,12 +148,17 @@ async def open_engine(config: ContainerConfig, operator: Address) -> AsyncIterat
                 async with asyncio.timeout(ENGINE_TIMEOUT_S):
                     await engine.remove_leftovers()
         except HandlerError as error:
-            raise ConfigError(Reason.INVALID_CONFIG, f"No Docker engine answers: {error.detail}") from error
+            raise ConfigError(
+                Reason.INVALID_CONFIG, f"The Docker engine is unreachable: {error.detail}"
+            ) from error
         yield engine
 
 
 async def has_image(image: str) -> bool:
-    """Does the engine have it already? Raises ConfigError or HandlerError(PERFORMER_UNREACHABLE) without an engine."""
+    """Return True if the image is present locally.
+
+    Raises ConfigError or HandlerError(PERFORMER_UNREACHABLE) if no Docker engine is available.
+    """
     async with connect() as docker:
         with _translated():
             async with asyncio.timeout(ENGINE_TIMEOUT_S):
@@ -169,33 +176,34 @@ async def _is_stored(docker: aiodocker.Docker, image: str) -> bool:
 
 
 def connect() -> aiodocker.Docker:
-    """A client that has asked nothing yet. Raises ConfigError if there is no engine that it could ask."""
+    """Create a Docker client without contacting the engine. Raises ConfigError if no engine is configured."""
     try:
         return aiodocker.Docker()
     except (AssertionError, ValueError) as error:
-        # It asserts, with no words, that some engine's socket is there.
-        said = str(error) or "there is no engine's socket, and DOCKER_HOST is not set"
+        # aiodocker raises an AssertionError without a message if it finds no Docker socket.
+        said = str(error) or "no Docker socket was found and DOCKER_HOST is not set"
         raise ConfigError(Reason.INVALID_CONFIG, f"No Docker engine: {said}.") from error
 
 
 @contextmanager
 def _translated() -> Iterator[None]:
-    """Whatever the engine says no with, as a reason."""
+    """Convert Docker and connection errors to HandlerError(PERFORMER_UNREACHABLE)."""
     try:
         yield
     except aiodocker.DockerError as error:
         raise HandlerError(
-            Reason.PERFORMER_UNREACHABLE, truncate(f"The engine refuses: {error.message}", 300)
+            Reason.PERFORMER_UNREACHABLE,
+            truncate(f"The Docker engine returned an error: {error.message}", 300),
         ) from error
     except (aiohttp.ClientError, OSError, TimeoutError) as error:
         raise HandlerError(
             Reason.PERFORMER_UNREACHABLE,
-            truncate(f"The engine does not answer: {type(error).__name__} {error}", 300),
+            truncate(f"The Docker engine did not respond: {type(error).__name__} {error}", 300),
         ) from error
 
 
 async def _remove(container: DockerContainer) -> None:
-    """Stop it if it runs, and remove it. What is gone already is fine."""
+    """Stop and remove a container. A container that no longer exists is ignored."""
     try:
         async with asyncio.timeout(ENGINE_TIMEOUT_S):
             try:
@@ -209,16 +217,16 @@ async def _remove(container: DockerContainer) -> None:
 
 
 async def _log_output(container: DockerContainer) -> None:
-    """What it prints, line by line."""
+    """Log the container's output line by line."""
     rest = ""
     with suppress(aiodocker.DockerError, aiohttp.ClientError):
         async for piece in container.log(stdout=True, stderr=True, follow=True):
             *lines, rest = (rest + piece).split("\n")
             if len(rest) > LONGEST_LINE:
-                # The end is held back: it may be the start of a secret.
+                # Keep the tail in the buffer, because it may be the start of a secret that must be redacted.
                 part, rest = split_outside_secrets(rest, len(rest) - LOOKAHEAD)
                 lines.append(part)
             for line in lines:
                 log.info("performer", line=line.rstrip())
-                # One piece may have thousands of them.
+                # Yield to the event loop, because one chunk can contain thousands of lines.
                 await asyncio.sleep(0)

@@ -1,7 +1,7 @@
-"""Runs one command, and ends it and all that it started when standard input closes.
+"""A wrapper that runs a command and terminates its process group when standard input closes.
 
-The agent holds the other end. However the agent ends, its end closes with it, and no performer stays behind that
-would hold the port against the next one.
+The agent holds the other end of the pipe, which closes however the agent exits. An orphaned performer therefore cannot
+keep the port that its successor needs.
 """
 
 import contextlib
@@ -14,7 +14,7 @@ import time
 
 GRACE_S = 5.0
 NOT_STARTED = 127
-"""What shells say of a command that cannot be run."""
+"""The exit code that shells use for a command that cannot be run."""
 
 
 def _signal(group: int, which: signal.Signals) -> None:
@@ -31,7 +31,7 @@ def _end_when_let_go(child: "subprocess.Popen[bytes]") -> None:
 
 
 def main(command: list[str]) -> int:
-    """Its exit code; of one that a signal ended, 128 and the signal's number."""
+    """Run the command and return its exit code, or 128 plus the signal number if a signal killed it."""
     try:
         child = subprocess.Popen(command, stdin=subprocess.DEVNULL, start_new_session=True)
     except OSError as error:

@@ -1,9 +1,11 @@
-"""Runs tasks and phases on a gRPC performer: an AVS's own server, in whatever language, as Hourglass asks it.
+"""The client for a gRPC performer: an AVS's own server, written in any language, that implements the Hourglass
+protocol.
 
-A plain task goes as it came. A phase goes as a task whose payload says what it is (`hourglass.workflow.phase_payload`).
-Deadlines are the phase's own. Nothing is asked twice that may have been taken: whether the performer is there is found
-out by its health check, which may be repeated; the call itself may only if the operator says so. The only import of
-grpc in the agent, with `server` beside it.
+A TaskMailbox task is forwarded unchanged. A workflow phase is sent as a task whose payload describes the phase
+(`hourglass.workflow.phase_payload`). The call's deadline follows the phase's deadline.
+
+A request that the performer may have received is retried only if the operator sets `idempotent`. Availability is tested
+with health checks instead, which are safe to repeat.
 """
 
 import asyncio
@@ -36,19 +38,19 @@ EXECUTE_TASK = f"/{SERVICE}/ExecuteTask"
 START_SYNC = f"/{SERVICE}/StartSync"
 HEALTH = "/grpc.health.v1.Health/Check"
 MAX_MESSAGE_BYTES = 3 * 1024 * 1024 // 2
-"""1.5 MiB each way, as Hourglass allows itself."""
+"""Maximum message size in each direction: 1.5 MiB, the same limit as in upstream Hourglass."""
 HEALTH_TIMEOUT_S = 2.0
-"""The limit of stock Hourglass."""
+"""Timeout of a health check, the same as in upstream Hourglass."""
 FIRST_PAUSE_S, LONGEST_PAUSE_S = 0.1, 2.0
 MAX_REPEATS = 5
-"""The most attempts of work that may be repeated: what ends its performer five times over will do so again."""
-NOT_UP = "It is being started."
+"""Maximum retries of an idempotent request. A task that keeps crashing its performer is unlikely to succeed."""
+NOT_UP = "The performer is still starting."
 OPTIONS = (
     ("grpc.max_send_message_length", MAX_MESSAGE_BYTES),
     ("grpc.max_receive_message_length", MAX_MESSAGE_BYTES),
-    # gRPC's own repetitions may run a task twice.
+    # gRPC's built-in retries could run a task twice.
     ("grpc.enable_retries", 0),
-    # The performer is asked directly, and as soon as it is back.
+    # Bypass HTTP proxies, and reconnect quickly after the performer restarts.
     ("grpc.enable_http_proxy", 0),
     ("grpc.initial_reconnect_backoff_ms", 200),
     ("grpc.max_reconnect_backoff_ms", 2_000),
@@ -60,29 +62,31 @@ log = structlog.get_logger(__name__)
 
 @dataclass(slots=True)
 class GrpcPerformer(DefinedReducers):
-    """Opened with `open`, which asks nothing yet: the performer may come up later, and go, and come again."""
+    """A client for one gRPC performer. `open` sends no request, so the performer can start later and restart at any
+    time.
+    """
 
     config: PerformerConfig
     has_served: bool = False
-    """Has it ever served where it is asked now?"""
+    """True if the performer at the current address has been healthy at least once."""
     _channel: grpc.aio.Channel | None = None
     _address: str = ""
     _synced: bool = False
-    """Has this connection been told to start?"""
+    """True if `StartSync` has completed on this connection."""
     _starting: asyncio.Task[str | None] | None = None
-    """The call that has told it to, until it has answered."""
+    """The `StartSync` call in progress, if any."""
     _served_at: float = float("-inf")
-    """The time at which it last said that it serves, by the event loop's clock."""
+    """The event loop time of the last successful health check."""
     _checking: asyncio.Lock = field(default_factory=asyncio.Lock)
     _knows_no_health: bool = False
     _at_work: int = 0
     _problem: str | None = NOT_UP
-    """Why it did not serve when it was last looked at; None if it did."""
+    """The problem found by the latest health check, or None if the performer was healthy."""
 
     @classmethod
     @asynccontextmanager
     async def open(cls, config: PerformerConfig) -> AsyncIterator["GrpcPerformer"]:
-        """A performer, its connection closed on leaving. Raises ConfigError for a `ca_file` that cannot be read."""
+        """Create a client, and close its connection on exit. Raises ConfigError if `ca_file` cannot be read."""
         performer = cls(config)
         try:
             if config.address is not None:
@@ -92,12 +96,12 @@ class GrpcPerformer(DefinedReducers):
             await performer.disconnect()
 
     async def connect(self, address: str) -> None:
-        """Ask at this address from now on. What is under way at another one is given up."""
+        """Switch to the given address. Calls in flight on the previous connection fail."""
         await self.disconnect()
         self._channel, self._address = _channel_to(address, self.config.ca_file), address
 
     async def disconnect(self) -> None:
-        """Ask nowhere: what is under way is given up, what comes waits."""
+        """Close the connection. Calls in flight fail, and new calls wait for the next `connect`."""
         channel, self._channel = self._channel, None
         self.has_served = False
         self._forget()
@@ -106,25 +110,29 @@ class GrpcPerformer(DefinedReducers):
 
     @property
     def is_at_work(self) -> bool:
-        """Has it been asked for something that it has not answered yet?"""
+        """True if at least one task request is in flight."""
         return self._at_work > 0
 
     async def perform(self, work: Work, timeout_s: float) -> bytes:
-        """A task's result, a phase's value or observation.
+        """Execute a task or phase on the performer, and return the encoded result or observation.
 
-        Raises HandlerError: PERFORMER_UNREACHABLE if it was not asked, PERFORMER_CRASHED if it may have been and the
-        connection broke, PERFORMER_WRONG_ANSWER, PERFORMER_UNSUITED, TASK_POSES_AS_PHASE, and what handlers do.
+        Raises HandlerError with PERFORMER_UNREACHABLE if the request was not sent, or PERFORMER_CRASHED if the
+        connection broke after it may have been sent. Other reasons are PERFORMER_WRONG_ANSWER, PERFORMER_UNSUITED,
+        TASK_POSES_AS_PHASE, and those of handler failures.
         """
         if work.is_ahead:
             raise HandlerError(
-                Reason.NOT_AHEAD, "A gRPC performer is told the deadline, which is not known yet."
+                Reason.NOT_AHEAD,
+                "A gRPC performer needs the phase's deadline, which is unknown during speculative execution.",
             )
         ends = asyncio.get_running_loop().time() + timeout_s
         request = request_of(work)
         response = await self._ask(request, ends)
         if response.task_id != request.task_id:
             theirs = shown(bytes(response.task_id).decode("ascii", errors="replace"))
-            raise HandlerError(Reason.PERFORMER_WRONG_ANSWER, f"It answers for {theirs or 'no task'!r}.")
+            raise HandlerError(
+                Reason.PERFORMER_WRONG_ANSWER, f"The performer's response is for {theirs or 'no task'!r}."
+            )
         result = bytes(response.result)
         if work.kind is ContractKind.PHASE and PLANS[work.phase_type].ticks:
             try:
@@ -134,16 +142,17 @@ class GrpcPerformer(DefinedReducers):
         return result
 
     async def health(self) -> str | None:
-        """Ask for its health and for nothing else. None if it serves, else what is wrong.
+        """Run only the health check. Return None if the performer is serving, or else a description of the problem.
 
-        Raises HandlerError(PERFORMER_UNSUITED | PERFORMER_WRONG_ANSWER) if waiting will not help.
+        Raises HandlerError(PERFORMER_UNSUITED | PERFORMER_WRONG_ANSWER) for a permanent failure.
         """
         return NOT_UP if self._channel is None else await self._health(self._channel)
 
     async def probe(self) -> str | None:
-        """Ask for its health, and tell it to start if that is due. None if it serves, else what is wrong.
+        """Run the health check, and `StartSync` if needed. Return None if the performer is serving, or else the
+        problem.
 
-        Raises HandlerError(PERFORMER_UNSUITED | PERFORMER_WRONG_ANSWER) if waiting will not help.
+        Raises HandlerError(PERFORMER_UNSUITED | PERFORMER_WRONG_ANSWER) for a permanent failure.
         """
         problem = NOT_UP if self._channel is None else await self._probe(self._channel)
         if problem is not None and problem != self._problem:
@@ -178,7 +187,7 @@ class GrpcPerformer(DefinedReducers):
             except grpc.aio.AioRpcError as error:
                 failure = failure_of(error)
             except _ChannelClosedError:
-                failure = HandlerError(Reason.PERFORMER_CRASHED, "The connection was closed meanwhile.")
+                failure = HandlerError(Reason.PERFORMER_CRASHED, "The connection was closed during the call.")
             finally:
                 self._at_work -= 1
             if failure.reason is Reason.PERFORMER_CRASHED:
@@ -192,7 +201,9 @@ class GrpcPerformer(DefinedReducers):
             raise failure
 
     async def _serving(self, ends: float) -> grpc.aio.Channel:
-        """The channel, once the performer serves. Raises HandlerError(PERFORMER_UNREACHABLE) if it does not in time."""
+        """Wait until the performer is serving, and return the channel. Raises HandlerError(PERFORMER_UNREACHABLE) on
+        timeout.
+        """
         loop = asyncio.get_running_loop()
         ends = min(ends, loop.time() + self.config.patience_s)
         pause_s = FIRST_PAUSE_S
@@ -225,7 +236,7 @@ class GrpcPerformer(DefinedReducers):
             answer = await _call(channel, HEALTH, HealthCheckRequest(), HealthCheckResponse, HEALTH_TIMEOUT_S)
         except grpc.aio.AioRpcError as error:
             if error.code() is grpc.StatusCode.UNIMPLEMENTED:
-                # It is there and speaks gRPC. Hourglass' own always say that they serve, so little is lost.
+                # The server is reachable and speaks gRPC. Upstream performers always report SERVING, so little is lost.
                 if not self._knows_no_health:
                     log.warning("the performer has no health check; it is used nevertheless")
                 self._knows_no_health = True
@@ -235,13 +246,13 @@ class GrpcPerformer(DefinedReducers):
             return NOT_UP
         if answer.status != HealthCheckResponse.SERVING:
             states = {number: name for name, number in HealthCheckResponse.ServingStatus.items()}
-            return f"Its health check says {states.get(answer.status, answer.status)}."
+            return f"The performer's health check returned {states.get(answer.status, answer.status)}."
         return None
 
     async def _start(self, channel: grpc.aio.Channel) -> str | None:
         if self._starting is None:
             self._starting = asyncio.create_task(self._sync(channel))
-        # It may load all of its state now: who can't wait so long must not have it begin again.
+        # StartSync may load a lot of state. Shield it, so that a caller's timeout does not make it start over.
         return await asyncio.shield(self._starting)
 
     async def _sync(self, channel: grpc.aio.Channel) -> str | None:
@@ -260,7 +271,7 @@ class GrpcPerformer(DefinedReducers):
 
 
 def request_of(work: Work) -> TaskRequest:
-    """What a performer is asked. Raises HandlerError(TASK_POSES_AS_PHASE)."""
+    """Build the gRPC request for a task or phase. Raises HandlerError(TASK_POSES_AS_PHASE)."""
     if work.kind is ContractKind.TASK:
         if is_phase(work.payload):
             raise HandlerError(Reason.TASK_POSES_AS_PHASE)
@@ -271,7 +282,7 @@ def request_of(work: Work) -> TaskRequest:
 
 
 def payload_fields(source: Work | PhasePayload) -> dict[str, Any]:
-    """The fields of a phase's payload, which `Work` has under the same names."""
+    """Extract the fields of `PhasePayload` from a payload or a performer call, which share these field names."""
     return {one.name: getattr(source, one.name) for one in fields(PhasePayload)}
 
 
@@ -279,7 +290,7 @@ def _channel_to(address: str, ca_file: Path | None) -> grpc.aio.Channel:
     if ca_file is None:
         return grpc.aio.insecure_channel(address, options=OPTIONS)
     try:
-        # gRPC takes anything, and says at each call that nobody is there.
+        # Validate the file here: gRPC accepts invalid certificates, and then reports every call as unavailable.
         ssl.create_default_context(cafile=ca_file)
         roots = ca_file.read_bytes()
     except OSError as error:
@@ -288,13 +299,16 @@ def _channel_to(address: str, ca_file: Path | None) -> grpc.aio.Channel:
 
 
 class _ChannelClosedError(Exception):
-    """The agent closed the channel under a call, since the performer that it had started has ended."""
+    """The agent closed the channel during a call, because the performer that it launched has exited."""
 
 
 async def _call(
     channel: grpc.aio.Channel, method: str, request: Message, answer: Any, timeout_s: float
 ) -> Any:
-    """Its answer. Raises AioRpcError, _ChannelClosedError, and HandlerError(PERFORMER_WRONG_ANSWER) for other bytes."""
+    """Make a unary gRPC call and return the response.
+
+    Raises AioRpcError, _ChannelClosedError, or HandlerError(PERFORMER_WRONG_ANSWER) if the response cannot be decoded.
+    """
     try:
         ask: Any = channel.unary_unary(
             method,
@@ -307,6 +321,9 @@ async def _call(
         if task is not None and task.cancelling():
             raise  # the task itself is cancelled, not only this call
         raise _ChannelClosedError from None
-    if answered is None:  # gRPC logs what it can't decode, and says nothing
-        raise HandlerError(Reason.PERFORMER_WRONG_ANSWER, f"It is no {answer.DESCRIPTOR.name}.")
+    if answered is None:  # gRPC logs a decoding error and returns None instead of raising
+        raise HandlerError(
+            Reason.PERFORMER_WRONG_ANSWER,
+            f"The performer's response is not a valid {answer.DESCRIPTOR.name}.",
+        )
     return answered

@@ -1,4 +1,4 @@
-"""Offers Python handlers as a gRPC performer, as stock Hourglass drives one: plain tasks, and phases."""
+"""Serves Python handlers for tasks and phases as a gRPC performer that upstream Hourglass can call."""
 
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
@@ -38,12 +38,14 @@ STATUS = {
     Reason.RESULT_TOO_LARGE: grpc.StatusCode.OUT_OF_RANGE,
     Reason.PERFORMER_CRASHED: grpc.StatusCode.ABORTED,
 }
-"""Not those that stock Hourglass repeats (UNAVAILABLE, INTERNAL, RESOURCE_EXHAUSTED): to ask again would not help."""
+"""The gRPC status for each failure reason. These avoid the codes that upstream Hourglass retries (UNAVAILABLE,
+INTERNAL, RESOURCE_EXHAUSTED), because a retry would not help.
+"""
 OTHERWISE = grpc.StatusCode.UNKNOWN
 OPTIONS = (
     ("grpc.max_send_message_length", MAX_MESSAGE_BYTES),
     ("grpc.max_receive_message_length", MAX_MESSAGE_BYTES),
-    # Two servers must not share a port and take half of the tasks each.
+    # Disable port sharing, which would silently split tasks between two servers.
     ("grpc.so_reuseport", 0),
 )
 
@@ -55,10 +57,10 @@ log = structlog.get_logger(__name__)
 async def serving(
     performer: Performer, listen: str, timeout_s: float, grace_s: float = 10.0
 ) -> AsyncIterator[int]:
-    """Serve at host:port until the context is left; the port. What is under way then has `grace_s` to end.
+    """Serve on host:port for the duration of the context, and yield the port. On exit, calls get `grace_s` to finish.
 
-    `timeout_s`: the longest that a handler may take; a caller's deadline may end it sooner. Raises
-    ConfigError(INVALID_CONFIG) if nothing can listen there.
+    `timeout_s` is a handler's maximum run time; the caller's deadline can shorten it. Raises
+    ConfigError(INVALID_CONFIG) if the server cannot listen on the address.
     """
     server = grpc.aio.server(options=OPTIONS)
     methods = {
@@ -71,7 +73,7 @@ async def serving(
     try:
         port = server.add_insecure_port(listen)
     except RuntimeError as error:
-        raise ConfigError(Reason.INVALID_CONFIG, f"Nothing can listen at {listen}.") from error
+        raise ConfigError(Reason.INVALID_CONFIG, f"The performer cannot listen on {listen}.") from error
     await server.start()
     try:
         for name in ("", SERVICE):
@@ -105,9 +107,9 @@ async def _start_sync(request: StartSyncRequest, context: Context) -> StartSyncR
 
 
 def work_of(request: TaskRequest) -> Work:
-    """What is asked for. Raises ValueError for a request that is none.
+    """Convert a gRPC request to a performer call. Raises ValueError if the request is malformed.
 
-    Nobody says who runs a plain task and until when: its operator is the zero address, its deadline 0.
+    A TaskMailbox task request carries no operator or deadline, so the zero address and 0 are used.
     """
     which, payload = bytes(request.task_id), bytes(request.payload)
     try:
@@ -115,7 +117,7 @@ def work_of(request: TaskRequest) -> Work:
     except ValueError as error:
         raise ValueError("the task id is not hexadecimal") from error
     if task_id(digest) != which.lower() or len(digest) != WORD_BYTES:
-        raise ValueError("the task id is not 0x and the hexadecimal digits of 32 bytes")
+        raise ValueError("the task id must be 0x followed by 32 bytes in hexadecimal")
     if is_phase(payload):
         return Work(**payload_fields(PhasePayload.decode(payload)))
     return Work(

@@ -1,4 +1,4 @@
-"""What a gRPC status means for the work: the reason that an operator sees."""
+"""Maps the gRPC status of a failed performer call to the reason code that the operator sees."""
 
 import grpc
 
@@ -7,7 +7,7 @@ from hourglass.reasons import Reason, reason_by_code
 from hourglass.secrets.redaction import truncate
 
 REASON_KEY = "hourglass-reason"
-"""Trailing metadata: why, in words of `hourglass.reasons`, where this project's own server says no."""
+"""The trailing metadata key in which this project's gRPC server sends a reason code from `hourglass.reasons`."""
 SAID_BY_PERFORMERS = frozenset(
     {
         Reason.UNKNOWN_WORKFLOW,
@@ -24,7 +24,7 @@ SHOWN_CHARACTERS = 2_000
 
 
 def problem_of(error: grpc.aio.AioRpcError) -> str:
-    """Why it is not there. Raises HandlerError(PERFORMER_UNSUITED) if waiting will not help."""
+    """Describe a failed health check or StartSync call. Raises HandlerError(PERFORMER_UNSUITED) if access is denied."""
     match error.code():
         case grpc.StatusCode.UNAUTHENTICATED | grpc.StatusCode.PERMISSION_DENIED:
             raise failure_of(error) from None
@@ -33,7 +33,7 @@ def problem_of(error: grpc.aio.AioRpcError) -> str:
 
 
 def failure_of(error: grpc.aio.AioRpcError) -> HandlerError:
-    """What a status means for the work. Raised without its cause: gRPC's errors spell out all that was sent."""
+    """Convert a gRPC error to a HandlerError. Raise the result without its cause, which can include the whole request."""
     code, said = error.code(), error.details() or ""
     detail = f"{code.name}, {shown(said)}"
     for key, value in error.trailing_metadata() or ():
@@ -42,7 +42,9 @@ def failure_of(error: grpc.aio.AioRpcError) -> HandlerError:
             return HandlerError(reason, shown(said))
     match code:
         case grpc.StatusCode.UNAVAILABLE:
-            return HandlerError(Reason.PERFORMER_CRASHED, f"It may have begun: {detail}")
+            return HandlerError(
+                Reason.PERFORMER_CRASHED, f"The performer may have started the task: {detail}"
+            )
         case grpc.StatusCode.DEADLINE_EXCEEDED:
             return HandlerError(Reason.HANDLER_TIMED_OUT, detail)
         case (

@@ -1,4 +1,4 @@
-"""Opens what the agent's configuration names: Python workflows, a gRPC performer, or both."""
+"""Opens the performers in the agent's configuration: Python workflows, a gRPC performer, or both."""
 
 from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
@@ -22,11 +22,12 @@ from hourglass.workflow.trigger_conditions import Condition
 async def open_performer(
     config: AgentConfig, operator: Address, files: CodeFiles | None = None
 ) -> AsyncIterator[Performer]:
-    """Everything that runs the AVS's code for this operator; what was started ends with the context.
+    """Open one performer that routes to all of the configured AVS code. Launched processes are stopped on exit.
 
-    `files`: follows those of the workflows.
+    If `files` is given, it watches the workflows' source files.
 
-    Raises ConfigError for a workflow that does not load, for two handlers of tasks, and without the extra `grpc`.
+    Raises ConfigError if a workflow fails to load, if there are two task handlers, or if the `grpc` extra is needed but
+    missing.
     """
     async with AsyncExitStack() as stack:
         foreign = None
@@ -39,13 +40,14 @@ async def open_performer(
         if foreign is not None and answering:
             raise ConfigError(
                 Reason.INVALID_CONFIG,
-                "Plain tasks go to the `performer`, and one of the `workflows` has a handler for them: remove one.",
+                "TaskMailbox tasks go to the `performer`, but one of the `workflows` also has a task handler: "
+                "remove one.",
             )
         if len(answering) > 1:
             raise ConfigError(
-                Reason.INVALID_CONFIG, "Plain tasks have one handler, and several `workflows` have one."
+                Reason.INVALID_CONFIG, "Only one task handler is allowed, but several `workflows` have one."
             )
-        # The last in the row gets the plain tasks.
+        # Build a routing chain. The last performer in the chain receives the TaskMailbox tasks.
         row: Performer = foreign if foreign is not None else (answering or pythons)[0]
         for python in pythons:
             if python is not row:
@@ -60,10 +62,10 @@ async def open_performer(
 async def open_workflows(
     specs: Sequence[str], environment: Mapping[str, str]
 ) -> AsyncIterator[tuple[PythonPerformer, ...]]:
-    """One process for the files of each folder. Raises ConfigError for a workflow that does not load.
+    """Start one worker process per folder of workflow files. Raises ConfigError if a workflow fails to load.
 
-    A process imports a name once: of two releases side by side, each with modules of the same names, one would compute
-    with the other's.
+    Python imports each module name once per process. Two workflow versions with the same module names would otherwise
+    run each other's code.
     """
     async with AsyncExitStack() as stack:
         starting = [PythonPerformer.start(own, environment) for own in _by_folder(specs)]
@@ -97,39 +99,39 @@ async def _open_foreign(config: PerformerConfig, operator: Address) -> AsyncIter
 
 @dataclass(frozen=True, slots=True)
 class RoutingPerformer:
-    """Both in one agent.
+    """Routes calls between a Python performer and a fallback performer.
 
-    Phases go by the definition on-chain: to Python if one of its workflows compiles to it. Plain tasks go to the gRPC
-    performer, always: a workflow with a task handler of its own beside it is refused at the start.
+    A phase goes to the Python performer if one of its workflows compiles to the on-chain definition, and to the
+    fallback otherwise. TaskMailbox tasks always go to the fallback.
     """
 
     python: PythonPerformer
     foreign: Performer
 
     async def perform(self, work: Work, timeout_s: float) -> bytes:
-        """Done by the performer that knows how."""
+        """Run the handler on the performer responsible for the phase or task."""
         return await self._performer_for(work).perform(work, timeout_s)
 
     async def watch(self, work: Work, timeout_s: float) -> list[bytes] | None:
-        """Done by the phase's performer."""
+        """Run the `watch` function on the performer responsible for the phase."""
         return await self._performer_for(work).watch(work, timeout_s)
 
     def look_every_s(self, definition: bytes, phase_index: PhaseIndex) -> int | None:
-        """Said by the phase's performer."""
+        """Return the condition's polling interval from the performer responsible for the phase."""
         return self._by_definition(definition).look_every_s(definition, phase_index)
 
     async def condition(self, work: Work, timeout_s: float) -> Condition:
-        """Done by the phase's performer."""
+        """Compute the condition on the performer responsible for the phase."""
         return await self._performer_for(work).condition(work, timeout_s)
 
     async def first_accepted(
         self, work: Work, place: int, events: Sequence[SeenEvent], timeout_s: float
     ) -> int | None:
-        """Done by the phase's performer."""
+        """Run the event filter on the performer responsible for the phase."""
         return await self._performer_for(work).first_accepted(work, place, events, timeout_s)
 
     async def reduce(self, reduction: Reduction, timeout_s: float) -> bytes:
-        """Done by the phase's performer."""
+        """Run the reducer on the performer responsible for the phase."""
         return await self._by_definition(reduction.definition_hash).reduce(reduction, timeout_s)
 
     def _performer_for(self, work: Work) -> Performer:

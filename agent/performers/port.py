@@ -1,4 +1,4 @@
-"""A performer as the agent sees it."""
+"""The interface through which the agent runs AVS code."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
@@ -22,7 +22,7 @@ from hourglass.workflow.trigger_conditions import Condition
 
 @dataclass(frozen=True, slots=True)
 class Work:
-    """One handler call: everything that it may compute from."""
+    """All inputs of one handler call."""
 
     definition_hash: bytes
     execution_id: ExecutionId
@@ -30,7 +30,7 @@ class Work:
     phase_name: str
     phase_type: PhaseType
     metadata: bytes
-    """The metadata of the phase's definition on-chain."""
+    """The metadata from the phase's on-chain definition."""
     attempt: Attempt
     tick: Tick
     payload: bytes
@@ -39,17 +39,20 @@ class Work:
     operator: Address
     deadline: ChainTime
     kind: ContractKind = ContractKind.PHASE
-    """A task has nothing but its payload, and `execution_id` is its hash."""
+    """Whether the call is for a phase or a TaskMailbox task. A task's only input is `payload`, and `execution_id` is
+    its hash.
+    """
     awaited: SeenEvent | None = None
-    """The event for which the phase's condition holds."""
+    """The event that satisfied the phase's trigger condition."""
     chain: ChainReader | None = field(default=None, repr=False, compare=False)
-    """What handlers in Python read the chain with."""
+    """The reader through which Python handlers access the chain."""
     is_ahead: bool = False
-    """The chain has yet to start the phase: code that wants the chain or the deadline must wait for that."""
+    """True during speculative execution. Code that needs chain reads or the deadline must wait until the phase starts.
+    """
 
     @property
     def public_inputs(self) -> tuple[bytes, ...]:
-        """The bytes that other parties chose, and that anybody can read on-chain."""
+        """The inputs that other parties chose and that are publicly readable on-chain."""
         event = () if self.awaited is None else (*self.awaited.topics, self.awaited.data)
         return (
             self.payload,
@@ -61,48 +64,48 @@ class Work:
 
 @dataclass(frozen=True, slots=True)
 class Reduction:
-    """One reducer call."""
+    """The inputs of one reducer call."""
 
     definition_hash: bytes
     phase_index: PhaseIndex
     phase: PhaseDefinition
     observations: Sequence[tuple[bytes, StakeWeight]]
-    """Each encoded, with its operator's stake."""
+    """Each encoded observation, with its operator's stake weight."""
 
 
 class Performer(Protocol):
-    """Runs handlers, reducers and watches.
+    """Runs handlers, reducers and `watch` functions.
 
-    Work may be asked for again, after a crash or a lost answer: code that must not run twice has to see to it
-    itself. Raises HandlerError: UNKNOWN_WORKFLOW, HANDLER_FAILED, HANDLER_TIMED_OUT, HANDLER_WRONG_TYPE, NOT_AHEAD,
-    REDUCER_FAILED, PERFORMER_CRASHED, and what a performer of its kind adds.
+    Execution is at-least-once: a call can be repeated after a crash or a lost response, so code with side effects must
+    be idempotent. Methods raise HandlerError with UNKNOWN_WORKFLOW, HANDLER_FAILED, HANDLER_TIMED_OUT,
+    HANDLER_WRONG_TYPE, NOT_AHEAD, REDUCER_FAILED, PERFORMER_CRASHED, or an implementation-specific reason.
     """
 
     async def perform(self, work: Work, timeout_s: float) -> bytes:
-        """Run the phase's handler; its value, encoded, and of a tick as a `TickValue`. Of a task, the result."""
+        """Run the handler of a phase or task and return its encoded value. For a tick, the value is a `TickValue`."""
         ...
 
     async def watch(self, work: Work, timeout_s: float) -> list[bytes] | None:
-        """Run what the author gave to watch a condition with: one value, or approvals; None if there is nothing."""
+        """Run the phase's `watch` function and return its value or approvals, or None if the phase has no `watch`."""
         ...
 
     def look_every_s(self, definition_hash: bytes, phase_index: PhaseIndex) -> int | None:
-        """How often the author wants the phase's condition looked at; None: as often as somebody asks."""
+        """Return the condition's polling interval in seconds, or None to evaluate the condition on every request."""
         ...
 
     async def condition(self, work: Work, timeout_s: float) -> Condition:
-        """Ask the author's code for the phase's condition, where the definition says that it gives one.
+        """Run the workflow code that computes the phase's condition, for a definition that delegates it to code.
 
-        Raises HandlerError(INVALID_DEFINITION) for what is none, or could never hold.
+        Raises HandlerError(INVALID_DEFINITION) if the code returns an invalid or unsatisfiable condition.
         """
         ...
 
     async def first_accepted(
         self, work: Work, place: int, events: Sequence[SeenEvent], timeout_s: float
     ) -> int | None:
-        """Which of these the condition's `where` accepts first, for its `FilteredEvent` of this place; None: none."""
+        """Return the index of the first event accepted by the condition's `where` filter with the given index, or None."""
         ...
 
     async def reduce(self, reduction: Reduction, timeout_s: float) -> bytes:
-        """Run the phase's reducer; the agreed value, encoded."""
+        """Run the phase's reducer and return the encoded result."""
         ...

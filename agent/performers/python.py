@@ -1,9 +1,9 @@
 """Runs Python workflows in a child process.
 
-A handler is the AVS's code: it may hang in a loop that no event loop can interrupt, exhaust the memory, or end the
-interpreter. In a process of its own it can be killed without taking the agent along, and it never sees a key. The
-child is started when needed and again after it died; a handler that overruns its time is cancelled, and a child that
-does not let itself be cancelled is killed.
+A handler is the AVS's code, and can block the event loop, exhaust memory or exit the interpreter. In its own process it
+can be killed without affecting the agent, and it has no access to the agent's keys. The worker process is restarted on
+demand after it dies. A handler that times out is cancelled, and a worker that does not confirm the cancellation is
+killed.
 """
 
 import asyncio
@@ -30,10 +30,11 @@ from hourglass.workflow.trigger_encoding import decode_filtered
 
 START_TIMEOUT_S = 30.0
 CANCEL_TIMEOUT_S = 10.0
-"""A worker whose loop is alive cancels a handler in its turn, after all others that compute; one that takes longer is
-stuck in code."""
+"""Time for the worker to confirm a cancellation. A responsive worker may first run other CPU-bound handlers; a worker
+that takes longer is considered stuck.
+"""
 MAX_ERROR_CHARACTERS = 2_000
-"""The part of an exception that the agent logs. A refusal on the bus is shorter."""
+"""Maximum length of an exception message in the agent's log. Refusals on the bus are truncated further."""
 CODE_LOCATION = re.compile(r" \([^()\n]{1,255}, line \d+\)\Z")
 
 log = structlog.get_logger(__name__)
@@ -41,26 +42,28 @@ log = structlog.get_logger(__name__)
 
 @dataclass(slots=True)
 class PythonPerformer:
-    """Opened with `start`, which fails early if a workflow does not load."""
+    """Runs Python workflows in a worker process. Create it with `start`, which fails if a workflow does not load."""
 
     specs: tuple[str, ...]
     environment: Mapping[str, str]
     _tasks: asyncio.TaskGroup
     _places: dict[bytes, int | None] = field(default_factory=dict)
-    """Which of the worker's workflows has which definition; None of one that a later worker has found changed."""
+    """The worker's workflow index for each definition hash. None if a reload or restart no longer provides the
+    definition.
+    """
     files: dict[str, str] = field(default_factory=dict)
-    """What the code at work was read from: the SHA-256 of each file of the author's."""
+    """The SHA-256 of each source file from which the running code was loaded."""
     files_tried: dict[str, str] = field(default_factory=dict)
-    """The same of what was loaded last, which may have had a mistake."""
+    """The source file hashes from the most recent load attempt, which may have failed."""
     definitions: dict[str, bytes] = field(default_factory=dict)
-    """What each of the specs compiles to; one with plain tasks only is not here."""
+    """The definition hash of each workflow spec. Workflows that have only a task handler are omitted."""
     _look_every_s: dict[tuple[bytes, int], int] = field(default_factory=dict)
-    """How often conditions are looked at whose authors say so, by definition and phase."""
+    """The condition polling intervals that workflows specify, by definition hash and phase index."""
     _task_place: int | None = None
-    """Which of them answers plain tasks."""
+    """The index of the workflow that handles TaskMailbox tasks, if any."""
     _worker: PythonProcess | None = None
     _finishing: set[PythonProcess] = field(default_factory=set)
-    """Those with older code that still have work."""
+    """Workers with outdated code that are still finishing calls after a reload."""
     _starting: asyncio.Task[PythonProcess | ConfigError] | None = None
     _ids: Iterator[int] = field(default_factory=count)
     _time_limits: TimeLimits = field(default_factory=TimeLimits)
@@ -70,8 +73,11 @@ class PythonPerformer:
     async def start(
         cls, specs: Sequence[str], environment: Mapping[str, str]
     ) -> AsyncIterator["PythonPerformer"]:
-        """Start the worker. Raises ConfigError(CODE_DOES_NOT_LOAD), (PERFORMER_CRASHED) if it does not get so far, or
-        (UNKNOWN_NAME) for two handlers of tasks."""
+        """Start the worker process, and stop it on exit.
+
+        Raises ConfigError with CODE_DOES_NOT_LOAD if a workflow fails to load, PERFORMER_CRASHED if the worker dies or
+        times out while loading, or UNKNOWN_NAME if two workflows have a task handler.
+        """
         async with asyncio.TaskGroup() as tasks:
             performer = cls(tuple(specs), environment, tasks)
             try:
@@ -86,38 +92,38 @@ class PythonPerformer:
 
     @property
     def definition_hashes(self) -> frozenset[bytes]:
-        """The definitions that the loaded workflows compile to."""
+        """The hashes of all workflow definitions that this performer has loaded."""
         return frozenset(self._places)
 
     @property
     def answers_tasks(self) -> bool:
-        """Has one of the workflows a handler for plain tasks?"""
+        """True if one of the workflows has a handler for TaskMailbox tasks."""
         return self._task_place is not None
 
     async def perform(self, work: Work, timeout_s: float) -> bytes:
-        """Run the phase's handler; its value, encoded."""
+        """Run the handler of a phase or task and return its encoded value."""
         kind = "task" if work.kind is ContractKind.TASK else "perform"
         value: bytes = await self._ask_about(work, timeout_s, kind=kind)
         return value
 
     async def watch(self, work: Work, timeout_s: float) -> list[bytes] | None:
-        """Run what the author gave to watch a condition with."""
+        """Run the phase's `watch` function, if it has one."""
         seen: list[bytes] | None = await self._ask_about(work, timeout_s, kind="watch")
         return seen
 
     def look_every_s(self, definition: bytes, phase_index: PhaseIndex) -> int | None:
-        """The interval that the workflow names which the worker has loaded."""
+        """Return the condition's polling interval from the loaded workflow, or None."""
         return self._look_every_s.get((definition, phase_index))
 
     async def condition(self, work: Work, timeout_s: float) -> Condition:
-        """Ask the author's code for the phase's condition."""
+        """Run the workflow code that computes the phase's condition."""
         encoded, places = await self._ask_about(work, timeout_s, kind="condition")
         return decode_filtered(encoded, places, [index for index, _ in work.results])
 
     async def first_accepted(
         self, work: Work, place: int, events: Sequence[SeenEvent], timeout_s: float
     ) -> int | None:
-        """Which of these the condition's `where` accepts first."""
+        """Return the index of the first event that the condition's `where` filter accepts, or None."""
         packed = [pack_event(one) for one in events]
         accepted: bytes = await self._ask_about(work, timeout_s, kind="accept", place=place, events=packed)
         return int.from_bytes(accepted, "big") if accepted else None
@@ -135,12 +141,16 @@ class PythonPerformer:
         if definition is None:
             if self._task_place is None:
                 raise HandlerError(
-                    Reason.UNKNOWN_WORKFLOW, "None of its workflows has a handler of plain tasks."
+                    Reason.UNKNOWN_WORKFLOW, "None of the agent's workflows has a task handler."
                 )
             return self._task_place
         place = self._places.get(definition)
         if place is None:
-            changed = " Its file has changed since the agent started." if definition in self._places else ""
+            changed = (
+                " The workflow's file has changed since the agent started."
+                if definition in self._places
+                else ""
+            )
             raise HandlerError(Reason.UNKNOWN_WORKFLOW, f"Definition 0x{definition.hex()}.{changed}")
         return place
 
@@ -156,7 +166,7 @@ class PythonPerformer:
         worker = self._worker
         if worker is None or not worker.alive:
             worker = await self._started_again(timeout_s)
-        # Only now: a new worker has read the files anew, and the same place may be another workflow's.
+        # Look up the index only now: a restarted worker reloads the files, which can change the definitions.
         place = self._place(definition)
         which = next(self._ids)
         future = worker.ask({"id": which, "workflow": place, **request})
@@ -165,7 +175,9 @@ class PythonPerformer:
                 answer = await self._time_limits.wait(future, ends - loop.time())
         except TimeoutError as error:
             await self._cancel(worker, which)
-            raise HandlerError(Reason.HANDLER_TIMED_OUT, f"After {timeout_s:.0f} s.") from error
+            raise HandlerError(
+                Reason.HANDLER_TIMED_OUT, f"The call timed out after {timeout_s:.0f} s."
+            ) from error
         except asyncio.CancelledError:
             worker.waiting.pop(which, None)
             if worker.alive:
@@ -182,40 +194,44 @@ class PythonPerformer:
             async with asyncio.timeout(timeout_s):
                 worker = await self._start()
         except TimeoutError as error:
-            detail = f"It was being started again, and not up after {timeout_s:.0f} s."
+            detail = f"The worker process was restarting and was not ready after {timeout_s:.0f} s."
             raise HandlerError(Reason.PERFORMER_CRASHED, detail) from error
         except ConfigError as error:
-            # It loaded when the agent started; whatever has changed since is this operator's to mend.
+            # The code loaded at agent startup, so a failure now is the operator's fault, not the workflow author's.
             raise HandlerError(Reason.PERFORMER_CRASHED, error.detail) from error
         if not worker.alive:
-            raise HandlerError(Reason.PERFORMER_CRASHED, "It ended as soon as it was started again.")
+            raise HandlerError(
+                Reason.PERFORMER_CRASHED, "The worker process exited immediately after its restart."
+            )
         return worker
 
     async def _cancel(self, worker: PythonProcess, which: int) -> None:
-        """Cancel one handler. A worker that does not say so is killed."""
+        """Cancel one handler call. Kill the worker if it does not confirm the cancellation in time."""
         worker.waiting.pop(which, None)
         confirmed = worker.ask({"id": next(self._ids), "kind": "cancel", "cancelled": which})
         try:
             async with asyncio.timeout(CANCEL_TIMEOUT_S):
                 await confirmed
         except HandlerError:
-            return  # it has ended by itself
+            return  # the worker has already exited
         except TimeoutError:
             log.warning(
                 "a handler does not let itself be cancelled; its process is killed, and says where it is"
             )
             if self._worker is worker:
                 self._worker = None
-            worker.killed_for = "Another handler hung there, and did not let itself be cancelled."
+            worker.killed_for = (
+                "The worker process was killed because another handler hung and could not be cancelled."
+            )
             try:
                 await worker.say_where_it_is()
             finally:
                 worker.kill()
 
     async def reload(self) -> None:
-        """Read the files again: from now on the new code is asked, and the old one finishes what it has begun.
+        """Start a worker with the current source files. New calls go to it, while the old worker finishes its calls.
 
-        Raises ConfigError if it does not load; then the old code goes on.
+        Raises ConfigError if the new code fails to load. The old worker then stays in use.
         """
         old = self._worker
         new = await self._start()
@@ -232,7 +248,7 @@ class PythonPerformer:
     async def _start(self) -> PythonProcess:
         if self._starting is None:
             self._starting = self._tasks.create_task(self._new_worker())
-        # The start goes on if a caller runs out of time: else code that loads slowly would never be up.
+        # Shield the startup from the caller's timeout. Otherwise code that loads slowly would never finish loading.
         started = await asyncio.shield(self._starting)
         if isinstance(started, ConfigError):
             raise started
@@ -252,21 +268,24 @@ class PythonPerformer:
         except ConfigError as error:
             return error
         except OSError as error:
-            # No process or file more for this user, or no Python any more where it was when the agent started.
-            return ConfigError(Reason.PERFORMER_CRASHED, f"It cannot be started again: {error.strerror}.")
+            # For example, the process or file limit was reached, or the Python executable was removed.
+            return ConfigError(
+                Reason.PERFORMER_CRASHED, f"The worker process cannot be started: {error.strerror}."
+            )
         finally:
             self._starting = None
 
     async def _learn(self, worker: PythonProcess) -> None:
-        """What the worker has loaded."""
-        silence = "its process has ended while loading"
+        """Read the worker's first message, which describes the loaded workflows. Raises ConfigError if loading failed."""
+        silence = "the worker process exited while loading"
         try:
             async with asyncio.timeout(START_TIMEOUT_S):
                 hello = await worker.receive()
         except TimeoutError:
             hello, silence = None, f"not loaded within {START_TIMEOUT_S:.0f} s"
         if hello is None or "loaded" not in hello:
-            # Not the code's own word: on a machine that has just come up it may go better the next time.
+            # Report a crash rather than a code error, because a retry may succeed, for example on a host that just
+            # booted.
             hello = hello or {"failed": silence, "reason": Reason.PERFORMER_CRASHED.code}
             self.files_tried = self.files_tried | hello.get("sources", {})
             reason = reason_by_code(hello["reason"]) or Reason.CODE_DOES_NOT_LOAD
@@ -276,7 +295,9 @@ class PythonPerformer:
         answering = [place for place, one in enumerate(hello["loaded"]) if one["takes_tasks"]]
         if len(answering) > 1:
             both = " and ".join(self.specs[place] for place in answering)
-            raise ConfigError(Reason.UNKNOWN_NAME, f"Plain tasks have one handler: {both} both have one.")
+            raise ConfigError(
+                Reason.UNKNOWN_NAME, f"Only one task handler is allowed, but {both} each have one."
+            )
         self._task_place = answering[0] if answering else None
         loaded = dict(zip(self.specs, hello["loaded"], strict=True))
         self.definitions = {spec: one["definition"] for spec, one in loaded.items() if one["definition"]}
@@ -299,7 +320,7 @@ def _shortened(detail: str) -> str:
 
 
 def request_of(work: Work) -> dict[str, Any]:
-    """A handler call as the worker takes it."""
+    """Convert a performer call to the request fields that the worker expects."""
     return {
         "phase": work.phase_index,
         "execution": work.execution_id,

@@ -1,4 +1,4 @@
-"""The child process in which Python workflows run, and the agent's end of its pipes: see `agent.performers.python`."""
+"""The agent's handle to a Python worker process and its pipes. See `agent.performers.python`."""
 
 import asyncio
 import os
@@ -20,9 +20,9 @@ from hourglass.workflow.chain_reads import ChainReader, ChainSource, answered
 
 WORKER = Path(__file__).with_name("python_worker.py")
 READ_BYTES = 65_536
-"""What a pipe holds."""
+"""Bytes read at a time, equal to the default capacity of a pipe."""
 LAST_WORDS_S = 0.1
-"""The time that a stuck process has to say where it is: that takes no turn of its loop."""
+"""Time for a stuck worker to dump its stack trace. The dump runs in a signal handler and needs no event loop."""
 
 Message = dict[str, Any]
 log = structlog.get_logger(__name__)
@@ -30,7 +30,7 @@ log = structlog.get_logger(__name__)
 
 @dataclass(slots=True, eq=False)
 class PythonProcess:
-    """One process that has the workflows loaded."""
+    """A worker process that has loaded the workflows."""
 
     process: asyncio.subprocess.Process
     requests: asyncio.StreamWriter
@@ -39,25 +39,25 @@ class PythonProcess:
     output: asyncio.Task[None]
     waiting: dict[int, asyncio.Future[Message]] = field(default_factory=dict)
     alive: bool = True
-    """False as soon as its answers have ended, which may be before the process is reaped."""
+    """False once the response pipe has closed, which can happen before the process is reaped."""
     killed_for: str = ""
-    """Why, if the agent has killed it."""
+    """The reason why the agent killed the process, if it did."""
     _unsent: list[bytes] = field(default_factory=list)
     _unpacker: msgpack.Unpacker = field(default_factory=lambda: msgpack.Unpacker(max_buffer_size=0))
     _sources: dict[int, ChainSource] = field(default_factory=dict)
-    """Where each request's handler reads the chain."""
+    """The chain source that serves each request's reads, by request ID."""
     _reads: dict[int, set[asyncio.Task[None]]] = field(default_factory=dict)
-    """Each request's reads that are under way."""
+    """The chain reads in progress, by request ID."""
 
     def send(self, message: Message) -> None:
-        """A request, or the cancelling of one. What one turn of the loop sends is written at once."""
+        """Queue a message for the worker. Messages from one event loop iteration are written together."""
         data: bytes = msgpack.packb(message, use_bin_type=True)
         if not self._unsent:
             asyncio.get_running_loop().call_soon(self._write)
         self._unsent.append(data)
 
     def ask(self, request: Message) -> asyncio.Future[Message]:
-        """Send a request; its answer to come."""
+        """Send a request and return a future for its response."""
         future = self.waiting[request["id"]] = asyncio.get_running_loop().create_future()
         self.send(request)
         return future
@@ -69,7 +69,7 @@ class PythonProcess:
             self.requests.write(data)
 
     async def receive(self) -> Message | None:
-        """The next answer; None once there will be none."""
+        """Return the worker's next message, or None once the pipe has closed."""
         while (message := next(self._unpacker, None)) is None:
             try:
                 data = await self.answers.read(READ_BYTES)
@@ -81,7 +81,7 @@ class PythonProcess:
         return cast("Message", message)
 
     async def hand_out(self) -> None:
-        """Give every answer to whoever waits for it, until the worker is gone."""
+        """Dispatch the worker's responses and chain reads until it exits, then fail all pending requests."""
         while (message := await self.receive()) is not None:
             if "read" in message:
                 self._begin_read(message)
@@ -102,7 +102,7 @@ class PythonProcess:
 
     @contextmanager
     def reading(self, request: int, chain: ChainReader | None) -> Iterator[None]:
-        """Meanwhile the request's handler may read this chain. Its reads end with the context."""
+        """Serve the request's chain reads for the duration of the context. Unfinished reads are cancelled on exit."""
         if chain is not None:
             self._sources[request] = chain.source
         try:
@@ -123,24 +123,26 @@ class PythonProcess:
         try:
             found = await answered(source, question["asked"])
         except Exception as error:
-            # Else the handler would wait for it until its time is over.
+            # Always respond, or the handler would wait for this read until it times out.
             log.exception("a handler's read of the chain failed")
             found = {"reason": Reason.HANDLER_FAILED.code, "detail": f"{type(error).__name__} in the agent."}
         self.send({"kind": "read", "read": question["read"], "answer": found})
 
     async def say_where_it_is(self) -> None:
-        """Into its output: the lines that its code is at."""
+        """Signal the worker to print its current stack trace to its output."""
         with suppress(ProcessLookupError):
             self.process.send_signal(signal.SIGUSR1)
             await asyncio.sleep(LAST_WORDS_S)
 
     def kill(self) -> None:
-        """It and all that its handlers have started: they would hold its output open, and never end."""
+        """Kill the worker's process group, including any subprocesses of handlers, which would keep the output pipe
+        open.
+        """
         with suppress(ProcessLookupError):
             os.killpg(self.process.pid, signal.SIGKILL)
 
     async def end(self) -> None:
-        """Kill it if it still runs, and give back what it held."""
+        """Kill the worker if it is still running, and close its pipes."""
         self.kill()
         await self.process.wait()
         self.requests.close()
@@ -151,7 +153,7 @@ class PythonProcess:
 async def start_process(
     specs: Sequence[str], environment: Mapping[str, str], tasks: asyncio.TaskGroup
 ) -> PythonProcess:
-    """Start it; the first that it says is what it has loaded. Raises OSError."""
+    """Start a worker process. Its first message describes the loaded workflows. Raises OSError."""
     theirs_in, ours_out = os.pipe()
     ours_in, theirs_out = os.pipe()
     printed, prints = os.pipe()
@@ -166,7 +168,7 @@ async def start_process(
             stdout=prints,
             stderr=asyncio.subprocess.STDOUT,
             pass_fds=(theirs_in, theirs_out),
-            # A terminal's Ctrl-C is for the agent, which lets handlers finish.
+            # Shield the worker from the terminal's Ctrl-C, so that the agent can let handlers finish.
             start_new_session=True,
             env=environment_with(environment),
         )

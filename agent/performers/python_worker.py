@@ -1,8 +1,8 @@
 """The child process that loads the AVS's workflows and runs their handlers.
 
-It is started as a script, not as a module of `agent`: nothing of `agent`, `aggregator` or `messages` is imported
-here, so the author's own modules of those names are found, and are his. Requests come and answers go as msgpack maps
-on two pipes of their own; what handlers print goes to the agent's log. It ends when its pipe closes.
+It runs as a script and imports nothing from `agent`, `aggregator` or `messages`, so workflow authors can use these
+names for their own modules. Requests and responses are msgpack maps on two dedicated pipes. Handler output goes to the
+agent's log. The process exits when its request pipe closes.
 """
 
 import asyncio
@@ -50,25 +50,29 @@ from hourglass.workflow.trigger_encoding import encode_filtered, filtered_event
 from hourglass.workflow.value_codecs import BYTES, INT, type_name
 
 READ_BYTES = 65_536
-"""What a pipe holds."""
+"""Bytes read at a time, equal to the default capacity of a pipe."""
 EVENT_NUMBER_BYTES = 4
 THREADS = 128
-"""Python's own default goes by the processors: on a small machine six slow answers would hold up all other phases."""
+"""Size of the thread pool. Python's default depends on the CPU count: on a small machine, six slow calls would block
+all other phases.
+"""
 GRACE_S = 1.0
-"""The time that handlers have to clean up, once the agent is gone."""
+"""Time that handlers get to clean up after the agent exits."""
 MAX_WORDS = 20_000
-"""The most characters of an exception that are sent to the agent. Only the agent knows the secrets, so this exceeds
-what it keeps by more than `redaction.LOOKAHEAD`: a secret that is cut here is in the part that it drops."""
+"""Maximum length of an exception message sent to the agent. Only the agent can redact secrets, so this exceeds the
+agent's own limit by more than `redaction.LOOKAHEAD`: a secret that is cut here lies in the part that the agent drops.
+"""
 CANCEL_AGAIN_S = 2.0
-"""What a handler does to clean up is rarely longer."""
+"""Interval at which a handler is cancelled again until it ends. Cleanup code rarely takes longer."""
 GIVEN = LatestConditions()
 Message = dict[str, Any]
 
 
 class Threads(ThreadPoolExecutor):
-    """The threads in which `asyncio.to_thread` runs what blocks.
+    """The thread pool behind `asyncio.to_thread`, which tracks threads that outlive their handlers.
 
-    No thread can be ended, so one that hangs stays when its handler was given up. Once all do, nobody else gets one.
+    Python cannot kill a thread, so a hanging thread stays occupied after its handler is cancelled. Such threads can
+    exhaust the pool.
     """
 
     def __init__(self) -> None:
@@ -76,18 +80,18 @@ class Threads(ThreadPoolExecutor):
         self._for: dict[Future[Any], asyncio.Task[Any] | None] = {}
 
     def submit(self, call: Callable[..., Any], /, *args: Any, **kwargs: Any) -> Future[Any]:
-        """Like any pool's, but remembers for whom."""
+        """Submit a call, and record which asyncio task submitted it."""
         future = super().submit(call, *args, **kwargs)
         try:
             self._for[future] = asyncio.current_task()
-        except RuntimeError:  # from a thread, which is no handler
+        except RuntimeError:  # called from a thread, not from a handler's task
             return future
         future.add_done_callback(lambda done: self._for.pop(done, None))
         return future
 
     @property
     def all_lost(self) -> bool:
-        """Is each of them at work for somebody who has given up?"""
+        """True if every thread is still running a call for a task that has already ended."""
         lost = [
             one for one, task in [*self._for.items()] if task is not None and task.done() and one.running()
         ]
@@ -95,7 +99,7 @@ class Threads(ThreadPoolExecutor):
 
 
 def describe(workflow: Workflow) -> Message:
-    """What the agent has to know of a workflow. One with only plain tasks has no definition."""
+    """Describe a loaded workflow for the agent. A workflow that has only a task handler has no definition hash."""
     return {
         "takes_tasks": workflow.task_handler is not None,
         "definition": None if workflow.has_only_tasks else definition_hash(workflow.compile()),
@@ -107,13 +111,13 @@ def describe(workflow: Workflow) -> Message:
 
 @contextmanager
 def _told(code: Any) -> Iterator[None]:
-    """Whatever the author's code raises becomes this one call's failure: other handlers run in the same process."""
+    """Convert any exception from workflow code to a HandlerError, so that other handlers in the process are unaffected."""
     try:
         yield
-    except BaseException as error:  # also what is no Exception: panics of extensions written in Rust are none
+    except BaseException as error:  # includes non-Exception errors, such as panics in Rust extensions
         task = asyncio.current_task()
         if isinstance(error, asyncio.CancelledError) and task is not None and task.cancelling():
-            raise  # it is we who cancel, and not something within the handler
+            raise  # the worker cancelled this task; the error did not originate in the handler
         if isinstance(error, ChainReadError):
             raise
         _print_traceback()
@@ -121,13 +125,13 @@ def _told(code: Any) -> Iterator[None]:
 
 
 def _print_traceback() -> None:
-    # The output may be closed: whoever puts another stream in its place easily closes both.
+    # stderr may be closed: handler code that replaces the stream can easily close the original.
     with suppress(OSError, ValueError):
         traceback.print_exc()
 
 
 def _words(error: BaseException, code: Any) -> str:
-    """The exception, and the last line in the author's file that led to it: others than he see it, too."""
+    """Format an exception with the last line of the author's file in its traceback. The text is published in refusals."""
     file = getattr(getattr(code, "__code__", None), "co_filename", "")
     lines = [frame.lineno for frame in traceback.extract_tb(error.__traceback__) if frame.filename == file]
     place = f" ({Path(file).name}, line {lines[-1]})" if lines else ""
@@ -135,7 +139,7 @@ def _words(error: BaseException, code: Any) -> str:
 
 
 async def perform(workflow: Workflow, request: Message, chain: ChainSource | None = None) -> bytes:
-    """Run one handler; of a CONTINUOUS phase, its observation of one tick."""
+    """Run a phase's handler and return its encoded value. For a CONTINUOUS phase, return the observation of one tick."""
     phase = workflow.phases[request["phase"]]
     stop, context = False, _context(workflow, request, chain)
     with _told(phase.handler):
@@ -149,12 +153,14 @@ async def perform(workflow: Workflow, request: Message, chain: ChainSource | Non
     if PLANS[phase.phase_type].ticks:
         return TickValue(stop, encoded).encode()
     if stop:
-        raise HandlerError(Reason.HANDLER_FAILED, "It raised EarlyStop, which is for CONTINUOUS phases.")
+        raise HandlerError(
+            Reason.HANDLER_FAILED, "The handler raised EarlyStop, which is only for CONTINUOUS phases."
+        )
     return encoded
 
 
 def _require_reads(context: Context) -> None:
-    """The code may have gone on without what others have read: it would give something else than theirs."""
+    """Re-raise a failed chain read that the code caught. Continuing without it would diverge from other operators."""
     if isinstance(context, ContextAhead):
         if context.wanted:
             raise context.wanted[0]
@@ -163,9 +169,9 @@ def _require_reads(context: Context) -> None:
 
 
 async def perform_task(workflow: Workflow, request: Message) -> bytes:
-    """Run the handler of plain tasks."""
+    """Run the handler for TaskMailbox tasks."""
     if workflow.task_handler is None:
-        raise HandlerError(Reason.UNKNOWN_WORKFLOW, f"Workflow {workflow.name!r} has no handler of tasks.")
+        raise HandlerError(Reason.UNKNOWN_WORKFLOW, f"Workflow {workflow.name!r} has no task handler.")
     context = TaskContext(
         task_hash=request["execution"],
         payload=request["payload"],
@@ -178,7 +184,7 @@ async def perform_task(workflow: Workflow, request: Message) -> bytes:
 
 
 async def watch(workflow: Workflow, request: Message, chain: ChainSource | None = None) -> list[bytes] | None:
-    """Run what the author gave to watch the phase's condition with: one value, or a MULTI_SIG's approvals."""
+    """Run the phase's `watch` function, and return its encoded value or its MULTI_SIG approvals."""
     phase = workflow.phases[request["phase"]]
     if phase.watch is None:
         return None
@@ -193,12 +199,13 @@ async def watch(workflow: Workflow, request: Message, chain: ChainSource | None 
     given = f"a list of {odd}" if isinstance(seen, list) else odd
     raise HandlerError(
         Reason.HANDLER_WRONG_TYPE,
-        f'Its `watch` returned {given}: it gives int, bytes, or a list of signatures; b"" while there is no value.',
+        f'`watch` returned {given}: it must return int, bytes, or a list of signatures, or b"" while there is no '
+        "value.",
     )
 
 
 async def condition(workflow: Workflow, request: Message, chain: ChainSource | None = None) -> Condition:
-    """Ask the author's function for the phase's condition."""
+    """Run the workflow function that computes the phase's condition."""
     phase, context = workflow.phases[request["phase"]], _context(workflow, request, chain)
     if (known := GIVEN.last(phase, context)) is not None:
         return known
@@ -209,7 +216,7 @@ async def condition(workflow: Workflow, request: Message, chain: ChainSource | N
 
 
 async def accept(workflow: Workflow, request: Message, chain: ChainSource | None = None) -> int | None:
-    """Which of some events the `where` of the phase's condition accepts first."""
+    """Return the index of the first event that the condition's `where` filter accepts, or None."""
     wanted = filtered_event(await condition(workflow, request, chain), request["place"])
     with _told(wanted.where):
         return wanted.first_accepted(map(unpack_event, request["events"]))
@@ -256,7 +263,7 @@ def reduce(workflow: Workflow, request: Message) -> bytes:
 
 
 async def answer(workflows: list[Workflow], request: Message, chain: ChainSource) -> Message:
-    """One request's answer; never raises."""
+    """Handle one request and return its response. Failures become error responses."""
     try:
         workflow = workflows[request["workflow"]]
         match request["kind"]:
@@ -277,7 +284,7 @@ async def answer(workflows: list[Workflow], request: Message, chain: ChainSource
     except HourglassError as error:
         return {"id": request["id"], "reason": error.reason.code, "detail": error.detail}
     except Exception as error:
-        # One handler's odd value must not take the others' process along.
+        # An unexpected value from one handler must not crash the process that other handlers share.
         _print_traceback()
         detail = f"{type(error).__name__}: {error}"[:MAX_WORDS]
         return {"id": request["id"], "reason": Reason.HANDLER_FAILED.code, "detail": ascii(detail)}
@@ -285,17 +292,19 @@ async def answer(workflows: list[Workflow], request: Message, chain: ChainSource
 
 
 def _check_size(value: bytes | list[bytes] | None) -> None:
-    """Each kind of value has a limit of its own, which the agent knows. Beyond the highest no value leaves: no other
-    handler would get a turn meanwhile, and the agent has to hold it all."""
+    """Reject a value above the largest size limit. The agent enforces the exact limit for each kind of value.
+
+    Sending a huge value would block other handlers, and the agent would have to buffer all of it.
+    """
     size = sum(map(len, value)) if isinstance(value, list) else len(value or b"")
     if size > MAX_TASK_BYTES:
         raise HandlerError(
-            Reason.RESULT_TOO_LARGE, f"It has {size} bytes; {MAX_TASK_BYTES} are the most allowed."
+            Reason.RESULT_TOO_LARGE, f"The value has {size} bytes; the limit is {MAX_TASK_BYTES}."
         )
 
 
 async def serve(requests: int, answers: int, specs: list[str]) -> None:
-    """Load, say what was loaded, and answer requests side by side until the pipe closes."""
+    """Load the workflows, report them to the agent, and handle requests concurrently until the pipe closes."""
     loop, threads = asyncio.get_running_loop(), Threads()
     reads: dict[int, asyncio.Future[Message]] = {}
     numbers = count()
@@ -304,7 +313,7 @@ async def serve(requests: int, answers: int, specs: list[str]) -> None:
     await loop.connect_read_pipe(lambda: asyncio.StreamReaderProtocol(reader), os.fdopen(requests, "rb", 0))
 
     def send(message: Message) -> None:
-        # An error may quote a file's name or a reply that is no Unicode.
+        # An error message can contain a file name or other text that is not valid Unicode.
         data: bytes = msgpack.packb(message, use_bin_type=True, unicode_errors="backslashreplace")
         while data:
             data = data[os.write(answers, data) :]
@@ -315,7 +324,7 @@ async def serve(requests: int, answers: int, specs: list[str]) -> None:
         send(answered)
 
     async def ask(which: int, question: list[Any]) -> Message:
-        """What the handler of this request wants to read from the chain."""
+        """Forward a handler's chain read to the agent and wait for the result."""
         number = next(numbers)
         reads[number] = loop.create_future()
         try:
@@ -325,7 +334,9 @@ async def serve(requests: int, answers: int, specs: list[str]) -> None:
             del reads[number]
 
     async def confirm(which: int) -> None:
-        """In the turn after a handler was cancelled: by then it is known whether its thread is lost."""
+        """Confirm a cancellation. Runs one loop iteration later, when it is known whether the handler left a thread
+        hanging.
+        """
         _end_without_threads(threads)
         send({"id": which, "value": None})
 
@@ -360,8 +371,7 @@ async def serve(requests: int, answers: int, specs: list[str]) -> None:
 
 
 def _cancel(task: asyncio.Task[None]) -> None:
-    """Until it has ended: a handler that tries again whatever it catches has caught the first one, too. It would go on
-    for ever, beside those that are asked for after it."""
+    """Cancel the task repeatedly until it ends. A handler that catches all exceptions could otherwise run forever."""
     if not task.done():
         task.cancel()
         task.get_loop().call_later(CANCEL_AGAIN_S, _cancel, task)
@@ -375,10 +385,10 @@ def _forget(
 
 
 def _end_without_threads(threads: Threads) -> None:
-    """The agent starts another process for the next request: this one has no more use."""
+    """Kill this process if abandoned calls occupy all threads. The agent starts a new worker for the next request."""
     if threads.all_lost:
         sys.stdout.write(
-            "every thread hangs in what a handler had it do, long given up: the process is ended\n"
+            "every thread hangs in a blocking call from a cancelled handler: terminating the worker process\n"
         )
         faulthandler.dump_traceback(sys.stdout)
         os.killpg(0, signal.SIGKILL)
@@ -393,7 +403,7 @@ async def _requests(reader: asyncio.StreamReader) -> AsyncIterator[Message]:
 
 
 def _run(served: Coroutine[Any, Any, None]) -> None:
-    """Until it is done. asyncio stops where any task ends the interpreter, and a handler may have tasks of its own."""
+    """Run the coroutine to completion, even if a task that a handler spawned raises SystemExit or KeyboardInterrupt."""
     with asyncio.Runner() as runner:
         task = runner.get_loop().create_task(served)
         while not task.done():
@@ -403,25 +413,25 @@ def _run(served: Coroutine[Any, Any, None]) -> None:
 
 
 def _end_with_the_agent(requests: int) -> None:
-    """However the agent ends, its end of the pipe closes: nothing that handlers do or have started goes on for long."""
+    """Wait until the agent's end of the pipe closes, then kill this process group after a grace period."""
     pipe = select.poll()
-    pipe.register(requests, 0)  # that it was hung up is told without being asked for
+    pipe.register(requests, 0)  # poll reports a hang-up even with an empty event mask
     pipe.poll()
     time.sleep(GRACE_S)
     os.killpg(0, signal.SIGKILL)
 
 
 if __name__ == "__main__":
-    # The folder of this very script holds the agent's own modules: the author's code must not find them.
+    # Remove this script's folder from the import path, so that workflow code cannot import the agent's modules.
     sys.path[:] = [
         entry for entry in sys.path if Path(entry or ".").resolve() != Path(__file__).resolve().parent
     ]
     if isinstance(sys.stdout, io.TextIOWrapper):
-        # A pipe's would come in blocks of 8 KiB: what a handler has printed is in the log when it is looked for.
+        # Output to a pipe is block-buffered by default. Use line buffering, so that prints reach the log promptly.
         sys.stdout.reconfigure(line_buffering=True)
-    # The agent asks for it before it kills a process that is stuck: so its log says in which line.
+    # The agent sends SIGUSR1 before it kills a stuck worker, so that the log shows the stack trace.
     faulthandler.register(signal.SIGUSR1, sys.stdout, all_threads=False)
-    # What handlers fork or start would hold the answers open, and the agent wait for them after this process has died.
+    # Keep the response pipe from child processes. They would hold it open and hide this process's death from the agent.
     os.register_at_fork(after_in_child=partial(os.dup2, 0, int(sys.argv[2])))
     os.set_inheritable(int(sys.argv[2]), False)
     threading.Thread(target=_end_with_the_agent, args=(int(sys.argv[1]),), daemon=True).start()

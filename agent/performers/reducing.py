@@ -1,8 +1,8 @@
-"""Reduces what gRPC performers observed, by the rule that the definition on-chain names.
+"""Reduces a gRPC performer's observations with the built-in reducer that the on-chain definition names.
 
-A performer of another language has no reducers, and its observations come without a type. So the agent runs those of
-this project's rules whose meaning does not depend on the type, or whose name says it: whoever holds the same definition
-gets the same value, with whichever performer.
+A gRPC performer provides no reducers, and its observations are untyped bytes. The agent therefore supports only the
+built-in reducers that are type-independent or imply a type. All operators with the same definition compute the same
+result, whichever performer they use.
 """
 
 from collections.abc import Sequence
@@ -43,52 +43,52 @@ _OF_INTEGERS: tuple[Reducer[Any], ...] = (
 _OF_ANY_BYTES: tuple[Reducer[Any], ...] = (identical, majority)
 RULES: dict[str, tuple[Reducer[Any], ValueType[Any]]] = {
     **{rule.name: (rule, INT) for rule in _OF_INTEGERS},
-    # One value has one encoding, so that comparing bytes compares values.
+    # The encoding is canonical, so comparing bytes is equivalent to comparing values.
     **{rule.name: (rule, BYTES) for rule in _OF_ANY_BYTES},
     weighted_vote.name: (weighted_vote, TEXT),
 }
-"""Reducers by their names in a phase's metadata, with the type of the values that they take and give."""
+"""The supported reducers by their name in a phase's metadata, each with the type of its inputs and result."""
 
 
 class DefinedReducers:
-    """A `Performer` without the author's Python code: it has the reducers that definitions name, and no handlers."""
+    """A `Performer` base that has no workflow code and provides only the built-in reducers."""
 
     __slots__ = ()
 
     async def perform(self, work: Work, timeout_s: float) -> bytes:
-        """Never: raises HandlerError(UNKNOWN_WORKFLOW)."""
+        """Raise HandlerError(UNKNOWN_WORKFLOW), because there is no handler to run."""
         raise HandlerError(Reason.UNKNOWN_WORKFLOW, f"Phase {work.phase_name!r} needs its author's code.")
 
     async def watch(self, work: Work, timeout_s: float) -> list[bytes] | None:
-        """Nothing: the condition is judged by what the chain holds and by the first dependency's result."""
+        """Return None, so that the condition is evaluated from chain state and the first dependency's result."""
         return None
 
     def look_every_s(self, definition: bytes, phase_index: PhaseIndex) -> int | None:
-        """None: there is nobody to ask."""
+        """Return None, because only Python workflows specify a polling interval."""
         return None
 
     async def condition(self, work: Work, timeout_s: float) -> Condition:
-        """Never: raises HandlerError(PERFORMER_UNSUITED)."""
+        """Raise HandlerError(PERFORMER_UNSUITED), because only Python workflows can compute a condition."""
         raise HandlerError(
             Reason.PERFORMER_UNSUITED,
-            f"The code of phase {work.phase_name!r} gives its condition, and gRPC performers can't be asked for one: "
-            "list the workflow under `workflows`.",
+            f"Phase {work.phase_name!r} computes its condition in code, which gRPC performers do not support: list "
+            "the workflow under `workflows`.",
         )
 
     async def first_accepted(
         self, work: Work, place: int, events: Sequence[SeenEvent], timeout_s: float
     ) -> int | None:
-        """Never asked: such conditions are refused."""
+        """Raise HandlerError(PERFORMER_UNSUITED), because only Python workflows can filter events."""
         await self.condition(work, timeout_s)
         return None
 
     async def reduce(self, reduction: Reduction, timeout_s: float) -> bytes:
-        """Reduces by the rule that the definition names. Raises HandlerError(REDUCER_UNKNOWN | REDUCER_FAILED)."""
+        """Apply the built-in reducer that the definition names. Raises HandlerError(REDUCER_UNKNOWN | REDUCER_FAILED)."""
         return reduce_as_defined(reduction.phase, reduction.observations)
 
 
 def reduce_as_defined(phase: PhaseDefinition, observations: Sequence[tuple[bytes, StakeWeight]]) -> bytes:
-    """The agreed value, encoded. An observation that is none of the rule's type is left out.
+    """Apply the phase's built-in reducer and return the encoded result. Observations of the wrong type are skipped.
 
     Raises HandlerError(REDUCER_UNKNOWN | REDUCER_FAILED).
     """
@@ -110,6 +110,6 @@ def _reducer_of(phase: PhaseDefinition) -> str:
         (name,) = abi.decode(["string"], phase.metadata)
     except ValueError as error:
         raise HandlerError(
-            Reason.REDUCER_UNKNOWN, f"The metadata of phase {phase.name!r} names none."[:200]
+            Reason.REDUCER_UNKNOWN, f"The metadata of phase {phase.name!r} does not name a reducer."[:200]
         ) from error
     return str(name)

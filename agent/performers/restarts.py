@@ -1,7 +1,7 @@
-"""Keeps a performer running that the agent itself has started: a command or a container.
+"""Supervises a performer that the agent launched as a command or a container.
 
-It is started, watched by its health check, ended when that has failed too often in a row, and started again after a
-pause that grows with every failure. Nothing here gives up.
+The performer is restarted when it exits or fails too many consecutive health checks. Restarts use exponential backoff
+and continue indefinitely.
 """
 
 import asyncio
@@ -19,33 +19,34 @@ from hourglass.errors import HandlerError, HourglassError
 from hourglass.workflow.identifiers import Address
 
 FIRST_LOOK_S = 0.1
-"""The pause between two looks while it starts."""
+"""Initial interval between health checks while the performer is starting."""
 
 log = structlog.get_logger(__name__)
 
 
 class StartedPerformer(Protocol):
-    """A performer that has been started."""
+    """A running performer process or container."""
 
     @property
     def address(self) -> str:
-        """host:port where it is to listen."""
+        """The host:port on which the performer should listen."""
         ...
 
     async def ended(self) -> str:
-        """Wait until it has ended; how."""
+        """Wait for the performer to exit, and return a description of how it exited."""
         ...
 
 
 Launch = Callable[[], AbstractAsyncContextManager[StartedPerformer]]
-"""Starts it, and on leaving ends it and removes what is left. Raises HourglassError if it cannot be started."""
+"""Returns a context manager that starts a performer and cleans it up on exit. Raises HourglassError if the start fails.
+"""
 
 
 @asynccontextmanager
 async def supervised(
     launch: Launch, performer: GrpcPerformer, config: PerformerConfig
 ) -> AsyncIterator[None]:
-    """Keep one running, and the performer connected to it, until the context is left. Then it is ended."""
+    """Keep a performer running and the client connected to it for the duration of the context, then stop it."""
     async with asyncio.TaskGroup() as tasks:
         keeper = tasks.create_task(_keep(launch, performer, config))
         try:
@@ -56,7 +57,9 @@ async def supervised(
 
 @asynccontextmanager
 async def launcher_of(config: PerformerConfig, operator: Address) -> AsyncIterator[Launch]:
-    """What starts the configured one. Raises ConfigError if there is nothing to start it with."""
+    """Yield the launcher for the configured command or container. Raises ConfigError if Docker is needed but
+    unavailable.
+    """
     if config.container is None:
         yield lambda: launch_command(config)
         return
@@ -76,7 +79,7 @@ async def _keep(launch: Launch, performer: GrpcPerformer, config: PerformerConfi
                 log.info("the performer is started", address=started.address)
                 why = await _until_over(started, performer, config)
         except (HourglassError, OSError) as error:
-            # The latter where this user may have no process or file more.
+            # OSError occurs when the user's process or file limit is reached.
             why = str(error)
         await performer.disconnect()
         delay_s = restarts.delay_after(loop.time() - started_at)
@@ -85,7 +88,7 @@ async def _keep(launch: Launch, performer: GrpcPerformer, config: PerformerConfi
 
 
 async def _until_over(started: StartedPerformer, performer: GrpcPerformer, config: PerformerConfig) -> str:
-    """Wait until it has ended, or has to be; why."""
+    """Wait until the performer exits or becomes unhealthy, and return the reason."""
     ended = asyncio.create_task(started.ended())
     unhealthy = asyncio.create_task(_until_unhealthy(performer, config))
     try:
@@ -98,19 +101,19 @@ async def _until_over(started: StartedPerformer, performer: GrpcPerformer, confi
 
 
 async def _until_unhealthy(performer: GrpcPerformer, config: PerformerConfig) -> str:
-    """Wait until it has not come up in time, or failed so many checks in a row; which."""
+    """Wait until the performer misses its start timeout or fails too many consecutive health checks. Return the reason."""
     loop = asyncio.get_running_loop()
     until, pause_s = loop.time() + config.start_timeout_s, FIRST_LOOK_S
     while (problem := await _problem(performer)) is not None and not performer.has_served:
         if loop.time() >= until:
-            return f"It did not serve within {config.start_timeout_s:.0f} s: {problem}"
+            return f"The performer did not serve within {config.start_timeout_s:.0f} s: {problem}"
         await asyncio.sleep(pause_s)
         pause_s = min(2 * pause_s, 1.0)
     failures = 0
     while failures < config.unhealthy_after:
         await asyncio.sleep(config.health_interval_s)
         problem = await _problem(performer)
-        # With all its threads at work it may have none left to say that it is well. Work has deadlines, so this ends.
+        # A busy performer may have no thread free for health checks. Calls have deadlines, so this exemption ends.
         failures = 0 if problem is None or performer.is_at_work else failures + 1
     return f"{failures} health checks failed in a row: {problem}"
 
@@ -126,17 +129,17 @@ FIRST_DELAY_S = 2.0
 FACTOR = 2.0
 LONGEST_DELAY_S = 30.0
 SETTLED_AFTER_S = 60.0
-"""One that lived as long had started well: its end is a first one again."""
+"""Uptime after which a performer is considered stable, and the restart backoff is reset."""
 
 
 @dataclass(slots=True)
 class Restarts:
-    """Counts failures in a row. There is no last try: an operator without a performer has nothing better to do."""
+    """Computes the exponential backoff between restarts. There is no retry limit, since the agent needs its performer."""
 
     in_a_row: int = 0
 
     def delay_after(self, lived_s: float) -> float:
-        """Seconds to wait, after it ended having lived so long."""
+        """Return the seconds to wait before restarting a performer that ran for `lived_s` seconds."""
         if lived_s >= SETTLED_AFTER_S:
             self.in_a_row = 0
         delay_s = min(FIRST_DELAY_S * FACTOR ** min(self.in_a_row, 16), LONGEST_DELAY_S)
