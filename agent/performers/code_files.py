@@ -44,7 +44,9 @@ class CodeFiles:
 
     def notes(self) -> dict[str, str]:
         """Return the metadata that this agent advertises on the bus: the workflow definitions that it serves."""
-        served = (definition for one in self._performers for definition in one.definitions.values())
+        served = (
+            definition for performer in self._performers for definition in performer.definitions.values()
+        )
         return serving_notes(served, self.takes_anything)
 
     @asynccontextmanager
@@ -62,18 +64,18 @@ class CodeFiles:
         while True:
             await asyncio.sleep(LOOK_TO_RELOAD_S if self.reload else LOOK_S)
             changed: list[str] = []
-            for place, performer in enumerate(performers):
+            for index, performer in enumerate(performers):
                 if self.reload:
-                    await self._reload_if_changed(place, performer)
+                    await self._reload_if_changed(index, performer)
                 changed += changed_among(performer.files, await asyncio.to_thread(digests, performer.files))
             if not self.reload and not set(changed) <= set(self.changed):
                 log.warning(OUTDATED, files=changed)
             self.changed = tuple(changed)
 
-    async def _reload_if_changed(self, place: int, performer: PythonPerformer) -> None:
+    async def _reload_if_changed(self, index: int, performer: PythonPerformer) -> None:
         """Reload changed files once they are stable for one poll, because an editor may still be writing them."""
         now = await asyncio.to_thread(digests, performer.files_tried)
-        before, self._seen[place] = self._seen.get(place), now
+        before, self._seen[index] = self._seen.get(index), now
         files = changed_among(performer.files_tried, now)
         if not files or now != before:
             return
@@ -85,7 +87,9 @@ class CodeFiles:
         except ConfigError as error:
             log.warning(NOT_RELOADED, files=files, detail=error.detail, code=_name(performer.files_tried))
         else:
-            redefined = [spec for spec, one in performer.definitions.items() if known.get(spec) != one]
+            redefined = [
+                spec for spec, definition in performer.definitions.items() if known.get(spec) != definition
+            ]
             log.info(RELOADED, files=files, redefined=redefined, code=_name(performer.files))
 
 

@@ -40,8 +40,8 @@ async def launch_command(config: PerformerConfig) -> AsyncIterator[Command]:
         raise ConfigError(
             Reason.INVALID_CONFIG, "A performer `command` needs the `address` where it listens."
         )
-    printed, prints = os.pipe()
-    output = asyncio.create_task(log_lines("performer", printed))
+    output_read_fd, output_write_fd = os.pipe()
+    output = asyncio.create_task(log_lines("performer", output_read_fd))
     try:
         process = await asyncio.create_subprocess_exec(
             sys.executable,
@@ -49,12 +49,12 @@ async def launch_command(config: PerformerConfig) -> AsyncIterator[Command]:
             str(GUARD),
             *config.command,
             stdin=asyncio.subprocess.PIPE,
-            stdout=prints,
+            stdout=output_write_fd,
             stderr=asyncio.subprocess.STDOUT,
             env=environment_with(config.environment),
         )
     finally:
-        os.close(prints)
+        os.close(output_write_fd)
     try:
         yield Command(config.address, process)
     finally:

@@ -124,12 +124,12 @@ class Engine:
         }
 
     async def _address_of(self, container: DockerContainer) -> str:
-        shown = (await container.show())["NetworkSettings"]
+        network_settings = (await container.show())["NetworkSettings"]
         if self.config.network is not None:
             # Take the container's only network. The settings may give its ID, while Docker lists it by name.
-            (joined,) = shown["Networks"].values()
+            (joined,) = network_settings["Networks"].values()
             return f"{joined['IPAddress']}:{self.config.port}"
-        bindings = shown["Ports"].get(f"{self.config.port}/tcp")
+        bindings = network_settings["Ports"].get(f"{self.config.port}/tcp")
         if not bindings:
             raise HandlerError(Reason.PERFORMER_CRASHED, "The performer's container exited immediately.")
         return f"{LOOPBACK}:{bindings[0]['HostPort']}"
@@ -181,8 +181,8 @@ def connect() -> aiodocker.Docker:
         return aiodocker.Docker()
     except (AssertionError, ValueError) as error:
         # aiodocker raises an AssertionError without a message if it finds no Docker socket.
-        said = str(error) or "no Docker socket was found and DOCKER_HOST is not set"
-        raise ConfigError(Reason.INVALID_CONFIG, f"No Docker engine: {said}.") from error
+        message = str(error) or "no Docker socket was found and DOCKER_HOST is not set"
+        raise ConfigError(Reason.INVALID_CONFIG, f"No Docker engine: {message}.") from error
 
 
 @contextmanager
@@ -220,8 +220,8 @@ async def _log_output(container: DockerContainer) -> None:
     """Log the container's output line by line."""
     rest = ""
     with suppress(aiodocker.DockerError, aiohttp.ClientError):
-        async for piece in container.log(stdout=True, stderr=True, follow=True):
-            *lines, rest = (rest + piece).split("\n")
+        async for chunk in container.log(stdout=True, stderr=True, follow=True):
+            *lines, rest = (rest + chunk).split("\n")
             if len(rest) > LONGEST_LINE:
                 # Keep the tail in the buffer, because it may be the start of a secret that must be redacted.
                 part, rest = split_outside_secrets(rest, len(rest) - LOOKAHEAD)

@@ -17,9 +17,9 @@ NOT_STARTED = 127
 """The exit code that shells use for a command that cannot be run."""
 
 
-def _signal(group: int, which: signal.Signals) -> None:
+def _signal(group: int, signal_number: signal.Signals) -> None:
     with contextlib.suppress(ProcessLookupError, PermissionError):
-        os.killpg(group, which)
+        os.killpg(group, signal_number)
 
 
 def _end_when_let_go(child: "subprocess.Popen[bytes]") -> None:

@@ -125,13 +125,14 @@ class GrpcPerformer(DefinedReducers):
                 Reason.NOT_AHEAD,
                 "A gRPC performer needs the phase's deadline, which is unknown during speculative execution.",
             )
-        ends = asyncio.get_running_loop().time() + timeout_s
+        deadline = asyncio.get_running_loop().time() + timeout_s
         request = request_of(work)
-        response = await self._ask(request, ends)
+        response = await self._ask(request, deadline)
         if response.task_id != request.task_id:
-            theirs = shown(bytes(response.task_id).decode("ascii", errors="replace"))
+            response_task_id = shown(bytes(response.task_id).decode("ascii", errors="replace"))
             raise HandlerError(
-                Reason.PERFORMER_WRONG_ANSWER, f"The performer's response is for {theirs or 'no task'!r}."
+                Reason.PERFORMER_WRONG_ANSWER,
+                f"The performer's response is for {response_task_id or 'no task'!r}.",
             )
         result = bytes(response.result)
         if work.kind is ContractKind.PHASE and PLANS[work.phase_type].ticks:
@@ -175,15 +176,17 @@ class GrpcPerformer(DefinedReducers):
 
     # ── One question ──────────────────────────────────────────────────────────────────────────────────
 
-    async def _ask(self, request: TaskRequest, ends: float) -> TaskResponse:
-        loop, repeats = asyncio.get_running_loop(), 0
+    async def _ask(self, request: TaskRequest, deadline: float) -> TaskResponse:
+        loop, retries = asyncio.get_running_loop(), 0
         while True:
-            channel = await self._serving(ends)
-            left_s = ends - loop.time()
+            channel = await self._serving(deadline)
+            remaining_s = deadline - loop.time()
             self._at_work += 1
             try:
-                answer: TaskResponse = await _call(channel, EXECUTE_TASK, request, TaskResponse, left_s)
-                return answer
+                response: TaskResponse = await _call(
+                    channel, EXECUTE_TASK, request, TaskResponse, remaining_s
+                )
+                return response
             except grpc.aio.AioRpcError as error:
                 failure = failure_of(error)
             except _ChannelClosedError:
@@ -192,32 +195,32 @@ class GrpcPerformer(DefinedReducers):
                 self._at_work -= 1
             if failure.reason is Reason.PERFORMER_CRASHED:
                 self._forget()
-                pause_s = FIRST_PAUSE_S * 2**repeats
-                if self.config.idempotent and repeats < MAX_REPEATS and loop.time() + pause_s < ends:
+                backoff_s = FIRST_PAUSE_S * 2**retries
+                if self.config.idempotent and retries < MAX_REPEATS and loop.time() + backoff_s < deadline:
                     log.warning("the performer is asked once more", detail=failure.detail)
-                    await asyncio.sleep(pause_s)
-                    repeats += 1
+                    await asyncio.sleep(backoff_s)
+                    retries += 1
                     continue
             raise failure
 
-    async def _serving(self, ends: float) -> grpc.aio.Channel:
+    async def _serving(self, deadline: float) -> grpc.aio.Channel:
         """Wait until the performer is serving, and return the channel. Raises HandlerError(PERFORMER_UNREACHABLE) on
         timeout.
         """
         loop = asyncio.get_running_loop()
-        ends = min(ends, loop.time() + self.config.patience_s)
-        pause_s = FIRST_PAUSE_S
+        deadline = min(deadline, loop.time() + self.config.patience_s)
+        backoff_s = FIRST_PAUSE_S
         try:
-            async with asyncio.timeout_at(ends), self._checking:
+            async with asyncio.timeout_at(deadline), self._checking:
                 while True:
                     if self._channel is not None and self._is_fresh(self._channel):
                         return self._channel
                     if await self.probe() is None and self._channel is not None:
                         return self._channel
-                    if loop.time() + pause_s >= ends:
+                    if loop.time() + backoff_s >= deadline:
                         break
-                    await asyncio.sleep(pause_s)
-                    pause_s = min(2 * pause_s, LONGEST_PAUSE_S)
+                    await asyncio.sleep(backoff_s)
+                    backoff_s = min(2 * backoff_s, LONGEST_PAUSE_S)
         except TimeoutError:
             pass
         where = self._address or "The container"
@@ -233,7 +236,9 @@ class GrpcPerformer(DefinedReducers):
 
     async def _health(self, channel: grpc.aio.Channel) -> str | None:
         try:
-            answer = await _call(channel, HEALTH, HealthCheckRequest(), HealthCheckResponse, HEALTH_TIMEOUT_S)
+            response = await _call(
+                channel, HEALTH, HealthCheckRequest(), HealthCheckResponse, HEALTH_TIMEOUT_S
+            )
         except grpc.aio.AioRpcError as error:
             if error.code() is grpc.StatusCode.UNIMPLEMENTED:
                 # The server is reachable and speaks gRPC. Upstream performers always report SERVING, so little is lost.
@@ -244,9 +249,9 @@ class GrpcPerformer(DefinedReducers):
             return problem_of(error)
         except _ChannelClosedError:
             return NOT_UP
-        if answer.status != HealthCheckResponse.SERVING:
+        if response.status != HealthCheckResponse.SERVING:
             states = {number: name for name, number in HealthCheckResponse.ServingStatus.items()}
-            return f"The performer's health check returned {states.get(answer.status, answer.status)}."
+            return f"The performer's health check returned {states.get(response.status, response.status)}."
         return None
 
     async def _start(self, channel: grpc.aio.Channel) -> str | None:
@@ -277,13 +282,13 @@ def request_of(work: Work) -> TaskRequest:
             raise HandlerError(Reason.TASK_POSES_AS_PHASE)
         return TaskRequest(task_id=task_id(work.execution_id), payload=work.payload)
     phase = PhasePayload(**payload_fields(work))
-    which = task_id_of_phase(work.execution_id, work.phase_index, work.attempt, work.tick)
-    return TaskRequest(task_id=task_id(which), payload=phase.encode())
+    phase_task_id = task_id_of_phase(work.execution_id, work.phase_index, work.attempt, work.tick)
+    return TaskRequest(task_id=task_id(phase_task_id), payload=phase.encode())
 
 
 def payload_fields(source: Work | PhasePayload) -> dict[str, Any]:
     """Extract the fields of `PhasePayload` from a payload or a performer call, which share these field names."""
-    return {one.name: getattr(source, one.name) for one in fields(PhasePayload)}
+    return {payload_field.name: getattr(source, payload_field.name) for payload_field in fields(PhasePayload)}
 
 
 def _channel_to(address: str, ca_file: Path | None) -> grpc.aio.Channel:
@@ -303,27 +308,27 @@ class _ChannelClosedError(Exception):
 
 
 async def _call(
-    channel: grpc.aio.Channel, method: str, request: Message, answer: Any, timeout_s: float
+    channel: grpc.aio.Channel, method: str, request: Message, response_type: Any, timeout_s: float
 ) -> Any:
     """Make a unary gRPC call and return the response.
 
     Raises AioRpcError, _ChannelClosedError, or HandlerError(PERFORMER_WRONG_ANSWER) if the response cannot be decoded.
     """
     try:
-        ask: Any = channel.unary_unary(
+        rpc: Any = channel.unary_unary(
             method,
             request_serializer=lambda message: message.SerializeToString(),
-            response_deserializer=answer.FromString,
+            response_deserializer=response_type.FromString,
         )
-        answered = await ask(request, timeout=max(timeout_s, 0.001))
+        response = await rpc(request, timeout=max(timeout_s, 0.001))
     except (asyncio.CancelledError, grpc.aio.UsageError):
         task = asyncio.current_task()
         if task is not None and task.cancelling():
             raise  # the task itself is cancelled, not only this call
         raise _ChannelClosedError from None
-    if answered is None:  # gRPC logs a decoding error and returns None instead of raising
+    if response is None:  # gRPC logs a decoding error and returns None instead of raising
         raise HandlerError(
             Reason.PERFORMER_WRONG_ANSWER,
-            f"The performer's response is not a valid {answer.DESCRIPTOR.name}.",
+            f"The performer's response is not a valid {response_type.DESCRIPTOR.name}.",
         )
-    return answered
+    return response

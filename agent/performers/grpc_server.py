@@ -85,10 +85,10 @@ async def serving(
 
 
 async def _execute_task(
-    performer: Performer, longest_s: float, request: TaskRequest, context: Context
+    performer: Performer, max_timeout_s: float, request: TaskRequest, context: Context
 ) -> TaskResponse:
-    left_s = cast("float | None", context.time_remaining())
-    timeout_s = longest_s if left_s is None else min(longest_s, left_s)
+    remaining_s = cast("float | None", context.time_remaining())
+    timeout_s = max_timeout_s if remaining_s is None else min(max_timeout_s, remaining_s)
     try:
         work = work_of(request)
         result = require_no_secret(await performer.perform(work, timeout_s), work.public_inputs)
@@ -111,12 +111,12 @@ def work_of(request: TaskRequest) -> Work:
 
     A TaskMailbox task request carries no operator or deadline, so the zero address and 0 are used.
     """
-    which, payload = bytes(request.task_id), bytes(request.payload)
+    raw_task_id, payload = bytes(request.task_id), bytes(request.payload)
     try:
-        digest = bytes.fromhex(which.decode("ascii").removeprefix("0x"))
+        digest = bytes.fromhex(raw_task_id.decode("ascii").removeprefix("0x"))
     except ValueError as error:
         raise ValueError("the task id is not hexadecimal") from error
-    if task_id(digest) != which.lower() or len(digest) != WORD_BYTES:
+    if task_id(digest) != raw_task_id.lower() or len(digest) != WORD_BYTES:
         raise ValueError("the task id must be 0x followed by 32 bytes in hexadecimal")
     if is_phase(payload):
         return Work(**payload_fields(PhasePayload.decode(payload)))

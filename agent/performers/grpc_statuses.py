@@ -34,12 +34,12 @@ def problem_of(error: grpc.aio.AioRpcError) -> str:
 
 def failure_of(error: grpc.aio.AioRpcError) -> HandlerError:
     """Convert a gRPC error to a HandlerError. Raise the result without its cause, which can include the whole request."""
-    code, said = error.code(), error.details() or ""
-    detail = f"{code.name}, {shown(said)}"
+    code, message = error.code(), error.details() or ""
+    detail = f"{code.name}, {shown(message)}"
     for key, value in error.trailing_metadata() or ():
         reason = reason_by_code(str(value)) if key == REASON_KEY else None
         if reason in SAID_BY_PERFORMERS and reason is not None:
-            return HandlerError(reason, shown(said))
+            return HandlerError(reason, shown(message))
     match code:
         case grpc.StatusCode.UNAVAILABLE:
             return HandlerError(
@@ -53,7 +53,7 @@ def failure_of(error: grpc.aio.AioRpcError) -> HandlerError:
             | grpc.StatusCode.PERMISSION_DENIED
         ):
             return HandlerError(Reason.PERFORMER_UNSUITED, detail)
-        case grpc.StatusCode.RESOURCE_EXHAUSTED if "larger than max" in said:
+        case grpc.StatusCode.RESOURCE_EXHAUSTED if "larger than max" in message:
             return HandlerError(Reason.RESULT_TOO_LARGE, detail)
         case _:
             return HandlerError(Reason.HANDLER_FAILED, detail)

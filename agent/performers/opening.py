@@ -30,32 +30,34 @@ async def open_performer(
     missing.
     """
     async with AsyncExitStack() as stack:
-        foreign = None
+        grpc_performer = None
         if config.performer is not None:
-            foreign = await stack.enter_async_context(_open_foreign(config.performer, operator))
+            grpc_performer = await stack.enter_async_context(_open_foreign(config.performer, operator))
         pythons = await stack.enter_async_context(
             open_workflows(config.workflows, config.handler_environment)
         )
-        answering = [one for one in pythons if one.answers_tasks]
-        if foreign is not None and answering:
+        with_task_handler = [python for python in pythons if python.answers_tasks]
+        if grpc_performer is not None and with_task_handler:
             raise ConfigError(
                 Reason.INVALID_CONFIG,
                 "TaskMailbox tasks go to the `performer`, but one of the `workflows` also has a task handler: "
                 "remove one.",
             )
-        if len(answering) > 1:
+        if len(with_task_handler) > 1:
             raise ConfigError(
                 Reason.INVALID_CONFIG, "Only one task handler is allowed, but several `workflows` have one."
             )
         # Build a routing chain. The last performer in the chain receives the TaskMailbox tasks.
-        row: Performer = foreign if foreign is not None else (answering or pythons)[0]
+        performer: Performer = (
+            grpc_performer if grpc_performer is not None else (with_task_handler or pythons)[0]
+        )
         for python in pythons:
-            if python is not row:
-                row = RoutingPerformer(python, row)
+            if python is not performer:
+                performer = RoutingPerformer(python, performer)
         if files is not None:
-            files.takes_anything = foreign is not None
+            files.takes_anything = grpc_performer is not None
             await stack.enter_async_context(files.following(pythons))
-        yield row
+        yield performer
 
 
 @asynccontextmanager
@@ -68,8 +70,8 @@ async def open_workflows(
     run each other's code.
     """
     async with AsyncExitStack() as stack:
-        starting = [PythonPerformer.start(own, environment) for own in _by_folder(specs)]
-        yield tuple([await stack.enter_async_context(one) for one in starting])
+        starting = [PythonPerformer.start(folder_specs, environment) for folder_specs in _by_folder(specs)]
+        yield tuple([await stack.enter_async_context(context) for context in starting])
 
 
 def _by_folder(specs: Sequence[str]) -> tuple[list[str], ...]:
@@ -125,10 +127,10 @@ class RoutingPerformer:
         return await self._performer_for(work).condition(work, timeout_s)
 
     async def first_accepted(
-        self, work: Work, place: int, events: Sequence[SeenEvent], timeout_s: float
+        self, work: Work, filter_index: int, events: Sequence[SeenEvent], timeout_s: float
     ) -> int | None:
         """Run the event filter on the performer responsible for the phase."""
-        return await self._performer_for(work).first_accepted(work, place, events, timeout_s)
+        return await self._performer_for(work).first_accepted(work, filter_index, events, timeout_s)
 
     async def reduce(self, reduction: Reduction, timeout_s: float) -> bytes:
         """Run the reducer on the performer responsible for the phase."""

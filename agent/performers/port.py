@@ -101,7 +101,7 @@ class Performer(Protocol):
         ...
 
     async def first_accepted(
-        self, work: Work, place: int, events: Sequence[SeenEvent], timeout_s: float
+        self, work: Work, filter_index: int, events: Sequence[SeenEvent], timeout_s: float
     ) -> int | None:
         """Return the index of the first event accepted by the condition's `where` filter with the given index, or None."""
         ...

@@ -117,15 +117,15 @@ class PythonPerformer:
 
     async def condition(self, work: Work, timeout_s: float) -> Condition:
         """Run the workflow code that computes the phase's condition."""
-        encoded, places = await self._ask_about(work, timeout_s, kind="condition")
-        return decode_filtered(encoded, places, [index for index, _ in work.results])
+        encoded, indices = await self._ask_about(work, timeout_s, kind="condition")
+        return decode_filtered(encoded, indices, [index for index, _ in work.results])
 
     async def first_accepted(
-        self, work: Work, place: int, events: Sequence[SeenEvent], timeout_s: float
+        self, work: Work, index: int, events: Sequence[SeenEvent], timeout_s: float
     ) -> int | None:
         """Return the index of the first event that the condition's `where` filter accepts, or None."""
-        packed = [pack_event(one) for one in events]
-        accepted: bytes = await self._ask_about(work, timeout_s, kind="accept", place=place, events=packed)
+        packed = [pack_event(event) for event in events]
+        accepted: bytes = await self._ask_about(work, timeout_s, kind="accept", place=index, events=packed)
         return int.from_bytes(accepted, "big") if accepted else None
 
     async def reduce(self, reduction: Reduction, timeout_s: float) -> bytes:
@@ -144,15 +144,15 @@ class PythonPerformer:
                     Reason.UNKNOWN_WORKFLOW, "None of the agent's workflows has a task handler."
                 )
             return self._task_place
-        place = self._places.get(definition)
-        if place is None:
+        index = self._places.get(definition)
+        if index is None:
             changed = (
                 " The workflow's file has changed since the agent started."
                 if definition in self._places
                 else ""
             )
             raise HandlerError(Reason.UNKNOWN_WORKFLOW, f"Definition 0x{definition.hex()}.{changed}")
-        return place
+        return index
 
     async def _ask_about(self, work: Work, timeout_s: float, **request: Any) -> Any:
         definition = work.definition_hash if work.kind is ContractKind.PHASE else None
@@ -162,31 +162,31 @@ class PythonPerformer:
         self, definition: bytes | None, timeout_s: float, reader: ChainReader | None = None, **request: Any
     ) -> Any:
         loop = asyncio.get_running_loop()
-        ends = loop.time() + timeout_s
+        deadline = loop.time() + timeout_s
         worker = self._worker
         if worker is None or not worker.alive:
             worker = await self._started_again(timeout_s)
         # Look up the index only now: a restarted worker reloads the files, which can change the definitions.
-        place = self._place(definition)
-        which = next(self._ids)
-        future = worker.ask({"id": which, "workflow": place, **request})
+        index = self._place(definition)
+        request_id = next(self._ids)
+        future = worker.ask({"id": request_id, "workflow": index, **request})
         try:
-            with worker.reading(which, reader):
-                answer = await self._time_limits.wait(future, ends - loop.time())
+            with worker.reading(request_id, reader):
+                response = await self._time_limits.wait(future, deadline - loop.time())
         except TimeoutError as error:
-            await self._cancel(worker, which)
+            await self._cancel(worker, request_id)
             raise HandlerError(
                 Reason.HANDLER_TIMED_OUT, f"The call timed out after {timeout_s:.0f} s."
             ) from error
         except asyncio.CancelledError:
-            worker.waiting.pop(which, None)
+            worker.waiting.pop(request_id, None)
             if worker.alive:
-                worker.send({"id": next(self._ids), "kind": "cancel", "cancelled": which})
+                worker.send({"id": next(self._ids), "kind": "cancel", "cancelled": request_id})
             raise
-        if "value" in answer:
-            return answer["value"]
+        if "value" in response:
+            return response["value"]
         raise HandlerError(
-            reason_by_code(answer["reason"]) or Reason.HANDLER_FAILED, _shortened(answer["detail"])
+            reason_by_code(response["reason"]) or Reason.HANDLER_FAILED, _shortened(response["detail"])
         )
 
     async def _started_again(self, timeout_s: float) -> PythonProcess:
@@ -205,10 +205,10 @@ class PythonPerformer:
             )
         return worker
 
-    async def _cancel(self, worker: PythonProcess, which: int) -> None:
+    async def _cancel(self, worker: PythonProcess, request_id: int) -> None:
         """Cancel one handler call. Kill the worker if it does not confirm the cancellation in time."""
-        worker.waiting.pop(which, None)
-        confirmed = worker.ask({"id": next(self._ids), "kind": "cancel", "cancelled": which})
+        worker.waiting.pop(request_id, None)
+        confirmed = worker.ask({"id": next(self._ids), "kind": "cancel", "cancelled": request_id})
         try:
             async with asyncio.timeout(CANCEL_TIMEOUT_S):
                 await confirmed
@@ -277,36 +277,38 @@ class PythonPerformer:
 
     async def _learn(self, worker: PythonProcess) -> None:
         """Read the worker's first message, which describes the loaded workflows. Raises ConfigError if loading failed."""
-        silence = "the worker process exited while loading"
+        failure_text = "the worker process exited while loading"
         try:
             async with asyncio.timeout(START_TIMEOUT_S):
                 hello = await worker.receive()
         except TimeoutError:
-            hello, silence = None, f"not loaded within {START_TIMEOUT_S:.0f} s"
+            hello, failure_text = None, f"not loaded within {START_TIMEOUT_S:.0f} s"
         if hello is None or "loaded" not in hello:
             # Report a crash rather than a code error, because a retry may succeed, for example on a host that just
             # booted.
-            hello = hello or {"failed": silence, "reason": Reason.PERFORMER_CRASHED.code}
+            hello = hello or {"failed": failure_text, "reason": Reason.PERFORMER_CRASHED.code}
             self.files_tried = self.files_tried | hello.get("sources", {})
             reason = reason_by_code(hello["reason"]) or Reason.CODE_DOES_NOT_LOAD
             failed = hello["failed"]
             where = "" if failed.startswith(tuple(self.files_tried)) else f"{', '.join(self.specs)}: "
             raise ConfigError(reason, f"{where}{failed}.")
-        answering = [place for place, one in enumerate(hello["loaded"]) if one["takes_tasks"]]
-        if len(answering) > 1:
-            both = " and ".join(self.specs[place] for place in answering)
+        task_handlers = [index for index, workflow in enumerate(hello["loaded"]) if workflow["takes_tasks"]]
+        if len(task_handlers) > 1:
+            both = " and ".join(self.specs[index] for index in task_handlers)
             raise ConfigError(
                 Reason.UNKNOWN_NAME, f"Only one task handler is allowed, but {both} each have one."
             )
-        self._task_place = answering[0] if answering else None
+        self._task_place = task_handlers[0] if task_handlers else None
         loaded = dict(zip(self.specs, hello["loaded"], strict=True))
-        self.definitions = {spec: one["definition"] for spec, one in loaded.items() if one["definition"]}
-        places = {definition: self.specs.index(spec) for spec, definition in self.definitions.items()}
-        self._places = dict.fromkeys(self._places) | places
+        self.definitions = {
+            spec: workflow["definition"] for spec, workflow in loaded.items() if workflow["definition"]
+        }
+        indices = {definition: self.specs.index(spec) for spec, definition in self.definitions.items()}
+        self._places = dict.fromkeys(self._places) | indices
         self._look_every_s = {
-            (one["definition"], phase): seconds
-            for one in loaded.values()
-            for phase, seconds in one["look_every"]
+            (workflow["definition"], phase): seconds
+            for workflow in loaded.values()
+            for phase, seconds in workflow["look_every"]
         }
         self.files = self.files_tried = hello["sources"]
 

@@ -93,10 +93,10 @@ class PythonProcess:
         with suppress(TimeoutError):
             async with asyncio.timeout(LAST_WORDS_S):
                 await self.process.wait()
-        why = self.killed_for or how_it_ended(self.process.returncode)
+        exit_reason = self.killed_for or how_it_ended(self.process.returncode)
         for future in self.waiting.values():
             if not future.done():
-                future.set_exception(HandlerError(Reason.PERFORMER_CRASHED, why))
+                future.set_exception(HandlerError(Reason.PERFORMER_CRASHED, exit_reason))
         self.waiting.clear()
         await self.end()
 
@@ -112,21 +112,21 @@ class PythonProcess:
             for task in self._reads.pop(request, ()):
                 task.cancel()
 
-    def _begin_read(self, question: Message) -> None:
-        if (source := self._sources.get(question["id"])) is not None:
-            task = asyncio.create_task(self._read(source, question))
-            tasks = self._reads.setdefault(question["id"], set())
+    def _begin_read(self, read_request: Message) -> None:
+        if (source := self._sources.get(read_request["id"])) is not None:
+            task = asyncio.create_task(self._read(source, read_request))
+            tasks = self._reads.setdefault(read_request["id"], set())
             tasks.add(task)
             task.add_done_callback(tasks.discard)
 
-    async def _read(self, source: ChainSource, question: Message) -> None:
+    async def _read(self, source: ChainSource, read_request: Message) -> None:
         try:
-            found = await answered(source, question["asked"])
+            found = await answered(source, read_request["asked"])
         except Exception as error:
             # Always respond, or the handler would wait for this read until it times out.
             log.exception("a handler's read of the chain failed")
             found = {"reason": Reason.HANDLER_FAILED.code, "detail": f"{type(error).__name__} in the agent."}
-        self.send({"kind": "read", "read": question["read"], "answer": found})
+        self.send({"kind": "read", "read": read_request["read"], "answer": found})
 
     async def say_where_it_is(self) -> None:
         """Signal the worker to print its current stack trace to its output."""
@@ -154,35 +154,35 @@ async def start_process(
     specs: Sequence[str], environment: Mapping[str, str], tasks: asyncio.TaskGroup
 ) -> PythonProcess:
     """Start a worker process. Its first message describes the loaded workflows. Raises OSError."""
-    theirs_in, ours_out = os.pipe()
-    ours_in, theirs_out = os.pipe()
-    printed, prints = os.pipe()
+    worker_read_fd, agent_write_fd = os.pipe()
+    agent_read_fd, worker_write_fd = os.pipe()
+    output_read_fd, output_write_fd = os.pipe()
     try:
         process = await asyncio.create_subprocess_exec(
             sys.executable,
             str(WORKER),
-            str(theirs_in),
-            str(theirs_out),
+            str(worker_read_fd),
+            str(worker_write_fd),
             *specs,
             stdin=asyncio.subprocess.DEVNULL,
-            stdout=prints,
+            stdout=output_write_fd,
             stderr=asyncio.subprocess.STDOUT,
-            pass_fds=(theirs_in, theirs_out),
+            pass_fds=(worker_read_fd, worker_write_fd),
             # Shield the worker from the terminal's Ctrl-C, so that the agent can let handlers finish.
             start_new_session=True,
             env=environment_with(environment),
         )
     except BaseException:
-        os.close(ours_in)
-        os.close(ours_out)
-        os.close(printed)
+        os.close(agent_read_fd)
+        os.close(agent_write_fd)
+        os.close(output_read_fd)
         raise
     finally:
-        os.close(theirs_in)
-        os.close(theirs_out)
-        os.close(prints)
-    output = tasks.create_task(log_lines("handler", printed))
-    return PythonProcess(process, await _writer(ours_out), *await reader_of(ours_in), output)
+        os.close(worker_read_fd)
+        os.close(worker_write_fd)
+        os.close(output_write_fd)
+    output = tasks.create_task(log_lines("handler", output_read_fd))
+    return PythonProcess(process, await _writer(agent_write_fd), *await reader_of(agent_read_fd), output)
 
 
 async def _writer(descriptor: int) -> asyncio.StreamWriter:

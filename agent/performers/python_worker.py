@@ -93,7 +93,9 @@ class Threads(ThreadPoolExecutor):
     def all_lost(self) -> bool:
         """True if every thread is still running a call for a task that has already ended."""
         lost = [
-            one for one, task in [*self._for.items()] if task is not None and task.done() and one.running()
+            future
+            for future, task in [*self._for.items()]
+            if task is not None and task.done() and future.running()
         ]
         return len(lost) >= self._max_workers
 
@@ -134,8 +136,8 @@ def _words(error: BaseException, code: Any) -> str:
     """Format an exception with the last line of the author's file in its traceback. The text is published in refusals."""
     file = getattr(getattr(code, "__code__", None), "co_filename", "")
     lines = [frame.lineno for frame in traceback.extract_tb(error.__traceback__) if frame.filename == file]
-    place = f" ({Path(file).name}, line {lines[-1]})" if lines else ""
-    return (exception_text(error) + variable_hint(error))[:MAX_WORDS] + place
+    location = f" ({Path(file).name}, line {lines[-1]})" if lines else ""
+    return (exception_text(error) + variable_hint(error))[:MAX_WORDS] + location
 
 
 async def perform(workflow: Workflow, request: Message, chain: ChainSource | None = None) -> bytes:
@@ -145,8 +147,8 @@ async def perform(workflow: Workflow, request: Message, chain: ChainSource | Non
     with _told(phase.handler):
         try:
             value = await phase.handler(context)
-        except EarlyStop as wish:
-            stop, value = True, wish.value
+        except EarlyStop as early_stop:
+            stop, value = True, early_stop.value
     if not PLANS[phase.phase_type].observes:
         _require_reads(context)
     encoded: bytes = phase.value_type.encode(value)
@@ -191,12 +193,12 @@ async def watch(workflow: Workflow, request: Message, chain: ChainSource | None 
     with _told(phase.watch):
         seen = await phase.watch(_context(workflow, request, chain))
     listed = seen if isinstance(seen, list) else [seen]
-    if all(isinstance(one, bytes) for one in listed):
+    if all(isinstance(item, bytes) for item in listed):
         return [bytes(one) for one in listed]
     if type(seen) is int:
         return [INT.encode(seen)]
-    odd = next(type_name(item) for item in listed if not isinstance(item, bytes))
-    given = f"a list of {odd}" if isinstance(seen, list) else odd
+    invalid_type = next(type_name(item) for item in listed if not isinstance(item, bytes))
+    given = f"a list of {invalid_type}" if isinstance(seen, list) else invalid_type
     raise HandlerError(
         Reason.HANDLER_WRONG_TYPE,
         f'`watch` returned {given}: it must return int, bytes, or a list of signatures, or b"" while there is no '
@@ -303,7 +305,7 @@ def _check_size(value: bytes | list[bytes] | None) -> None:
         )
 
 
-async def serve(requests: int, answers: int, specs: list[str]) -> None:
+async def serve(requests: int, responses: int, specs: list[str]) -> None:
     """Load the workflows, report them to the agent, and handle requests concurrently until the pipe closes."""
     loop, threads = asyncio.get_running_loop(), Threads()
     reads: dict[int, asyncio.Future[Message]] = {}
@@ -316,29 +318,29 @@ async def serve(requests: int, answers: int, specs: list[str]) -> None:
         # An error message can contain a file name or other text that is not valid Unicode.
         data: bytes = msgpack.packb(message, use_bin_type=True, unicode_errors="backslashreplace")
         while data:
-            data = data[os.write(answers, data) :]
+            data = data[os.write(responses, data) :]
 
     async def work(request: Message) -> None:
-        answered = await answer(workflows, request, RemoteChainSource(partial(ask, request["id"])))
+        response = await answer(workflows, request, RemoteChainSource(partial(ask, request["id"])))
         _end_without_threads(threads)
-        send(answered)
+        send(response)
 
-    async def ask(which: int, question: list[Any]) -> Message:
+    async def ask(request_id: int, read_request: list[Any]) -> Message:
         """Forward a handler's chain read to the agent and wait for the result."""
         number = next(numbers)
         reads[number] = loop.create_future()
         try:
-            send({"id": which, "read": number, "asked": question})
+            send({"id": request_id, "read": number, "asked": read_request})
             return await reads[number]
         finally:
             del reads[number]
 
-    async def confirm(which: int) -> None:
+    async def confirm(request_id: int) -> None:
         """Confirm a cancellation. Runs one loop iteration later, when it is known whether the handler left a thread
         hanging.
         """
         _end_without_threads(threads)
-        send({"id": which, "value": None})
+        send({"id": request_id, "value": None})
 
     sources = note_sources(specs)
     try:
@@ -378,9 +380,9 @@ def _cancel(task: asyncio.Task[None]) -> None:
 
 
 def _forget(
-    tasks: dict[int, asyncio.Task[None]], which: int, threads: Threads, _: asyncio.Task[None]
+    tasks: dict[int, asyncio.Task[None]], request_id: int, threads: Threads, _: asyncio.Task[None]
 ) -> None:
-    tasks.pop(which, None)
+    tasks.pop(request_id, None)
     _end_without_threads(threads)
 
 

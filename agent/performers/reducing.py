@@ -42,9 +42,9 @@ _OF_INTEGERS: tuple[Reducer[Any], ...] = (
 )
 _OF_ANY_BYTES: tuple[Reducer[Any], ...] = (identical, majority)
 RULES: dict[str, tuple[Reducer[Any], ValueType[Any]]] = {
-    **{rule.name: (rule, INT) for rule in _OF_INTEGERS},
+    **{reducer.name: (reducer, INT) for reducer in _OF_INTEGERS},
     # The encoding is canonical, so comparing bytes is equivalent to comparing values.
-    **{rule.name: (rule, BYTES) for rule in _OF_ANY_BYTES},
+    **{reducer.name: (reducer, BYTES) for reducer in _OF_ANY_BYTES},
     weighted_vote.name: (weighted_vote, TEXT),
 }
 """The supported reducers by their name in a phase's metadata, each with the type of its inputs and result."""
@@ -76,7 +76,7 @@ class DefinedReducers:
         )
 
     async def first_accepted(
-        self, work: Work, place: int, events: Sequence[SeenEvent], timeout_s: float
+        self, work: Work, filter_index: int, events: Sequence[SeenEvent], timeout_s: float
     ) -> int | None:
         """Raise HandlerError(PERFORMER_UNSUITED), because only Python workflows can filter events."""
         await self.condition(work, timeout_s)
@@ -95,10 +95,10 @@ def reduce_as_defined(phase: PhaseDefinition, observations: Sequence[tuple[bytes
     name = _reducer_of(phase)
     if name not in RULES:
         raise HandlerError(Reason.REDUCER_UNKNOWN, f"Phase {phase.name!r} names {name!r}."[:200])
-    rule, value_type = RULES[name]
-    seen = decode_observations(observations, phase.phase_type, value_type)
+    reducer, value_type = RULES[name]
+    decoded = decode_observations(observations, phase.phase_type, value_type)
     try:
-        return value_type.encode(rule.reduce(seen))
+        return value_type.encode(reducer.reduce(decoded))
     except ValueError as error:
         raise HandlerError(Reason.REDUCER_FAILED, f"{name}: {error}"[:200]) from error
 

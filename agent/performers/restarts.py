@@ -48,11 +48,11 @@ async def supervised(
 ) -> AsyncIterator[None]:
     """Keep a performer running and the client connected to it for the duration of the context, then stop it."""
     async with asyncio.TaskGroup() as tasks:
-        keeper = tasks.create_task(_keep(launch, performer, config))
+        supervisor = tasks.create_task(_keep(launch, performer, config))
         try:
             yield
         finally:
-            keeper.cancel()
+            supervisor.cancel()
 
 
 @asynccontextmanager
@@ -103,12 +103,12 @@ async def _until_over(started: StartedPerformer, performer: GrpcPerformer, confi
 async def _until_unhealthy(performer: GrpcPerformer, config: PerformerConfig) -> str:
     """Wait until the performer misses its start timeout or fails too many consecutive health checks. Return the reason."""
     loop = asyncio.get_running_loop()
-    until, pause_s = loop.time() + config.start_timeout_s, FIRST_LOOK_S
+    until, backoff_s = loop.time() + config.start_timeout_s, FIRST_LOOK_S
     while (problem := await _problem(performer)) is not None and not performer.has_served:
         if loop.time() >= until:
             return f"The performer did not serve within {config.start_timeout_s:.0f} s: {problem}"
-        await asyncio.sleep(pause_s)
-        pause_s = min(2 * pause_s, 1.0)
+        await asyncio.sleep(backoff_s)
+        backoff_s = min(2 * backoff_s, 1.0)
     failures = 0
     while failures < config.unhealthy_after:
         await asyncio.sleep(config.health_interval_s)
