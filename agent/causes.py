@@ -75,8 +75,8 @@ class CauseChecks:
         execution, workflow = await self._execution(origin.execution_id)
         creator = workflow.creator
         started_by_creator = execution.initiator == creator
-        named = event_in(execution.payload)
-        event = None if named is None else await self._find(named, origin)
+        claimed_event = event_in(execution.payload)
+        event = None if claimed_event is None else await self._find(claimed_event, origin)
         if isinstance(event, Objection):
             return event
         if event is not None and is_result(event.topics) and not started_by_creator:
@@ -87,9 +87,9 @@ class CauseChecks:
         has_stream = event is not None and any(phase.is_stream for phase in workflow.definition.phases)
         if (origin.is_stream or has_stream) and not await self.authorization.sponsors(creator, execution):
             return self._unauthorized("The stream", execution)
-        if named is None or event is None:
+        if claimed_event is None or event is None:
             return _Cause(None if started_by_creator or not origin.is_stream else origin.head)
-        return _Cause(origin.head, whole_payload(event) if named.is_by_hash else None)
+        return _Cause(origin.head, whole_payload(event) if claimed_event.is_by_hash else None)
 
     async def _execution(self, execution_id: ExecutionId) -> tuple[ExecutionView, RegisteredWorkflow]:
         """Return the execution and its workflow."""
@@ -108,11 +108,11 @@ class CauseChecks:
             return Objection(
                 Reason.EVENT_UNSEEN, f"The execution refers to {where}{emitter_text}, which was not found."
             )
-        (whole, block), (head, _time) = found, origin.head
+        (full_event, block), (head, _time) = found, origin.head
         if head < block + self.confirmations:
             detail = f"The event is in block {block} and needs {self.confirmations} confirmations; the head is {head}."
             return Objection(Reason.EVENT_UNSEEN, detail)
-        return await self._events.check(origin.execution_id, event, block, head) or whole
+        return await self._events.check(origin.execution_id, event, block, head) or full_event
 
     def _unauthorized(self, subject: str, execution: ExecutionView) -> Objection:
         detail = f"{subject} was started by {execution.initiator}."

@@ -373,9 +373,9 @@ def check_proposer(proposal: Proposal | SeriesProposal, view: PhaseView) -> Obje
 def _check_observations(proposal: Proposal, table: AnyTable) -> Objection | None:
     seen: set[Address] = set()
     for observation in proposal.observations:
-        objection = _check_observation(observation, proposal, table, seen)
-        if objection is not None:
-            return objection
+        rejection = _check_observation(observation, proposal, table, seen)
+        if rejection is not None:
+            return rejection
         seen.add(observation.operator)
     return None
 

@@ -94,8 +94,8 @@ async def judge(
     check = partial(_contract_accepts, chain, confirmed)
     approvals = await verified_approvals(watched or (), facts.approval_digest, approvers(condition), check)
     inputs = _Look(condition, facts, approvals, value, found)
-    words = describe(condition)
-    waits = f"The phase waits until {words[:1].lower()}{words[1:]}"
+    description = describe(condition)
+    waiting_text = f"The phase waits until {description[:1].lower()}{description[1:]}"
     try:
         if inputs.holds():
             met = await _met(inputs, code.evidence, chain, confirmed)
@@ -103,8 +103,8 @@ async def judge(
                 return replace(met, held_since=await first_held(condition, found, view, chain))
             return met
     except TriggerDataError as error:
-        return Objection(Reason.CONDITION_UNMET, f"{waits}: {error}.")
-    return Objection(Reason.CONDITION_UNMET, f"{waits}. {_seen_number(condition, value)}".rstrip())
+        return Objection(Reason.CONDITION_UNMET, f"{waiting_text}: {error}.")
+    return Objection(Reason.CONDITION_UNMET, f"{waiting_text}. {_seen_number(condition, value)}".rstrip())
 
 
 def _seen_number(condition: Condition, value: bytes | None) -> str:

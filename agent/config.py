@@ -202,9 +202,9 @@ class SignerConfig(StrictModel):
         return self
 
 
-def _check_keys(operator_sets: tuple[OperatorSetConfig, ...], for_all: BlsKeyConfig | None) -> None:
+def _check_keys(operator_sets: tuple[OperatorSetConfig, ...], default_key: BlsKeyConfig | None) -> None:
     for operator_set in operator_sets:
-        if operator_set.bls_key is None and operator_set.ecdsa_key is None and for_all is None:
+        if operator_set.bls_key is None and operator_set.ecdsa_key is None and default_key is None:
             raise ValueError(
                 f"operator set {operator_set.number} has no key: set its bls_key or ecdsa_key, or a bls_key for all sets"
             )

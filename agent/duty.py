@@ -135,7 +135,7 @@ class OperatorIO(PipelineIO, Protocol):
         """Publish a response to the aggregators."""
         ...
 
-    def report(self, slot: ObservationSlot, objection: Objection) -> None:
+    def report(self, slot: ObservationSlot, rejection: Objection) -> None:
         """Record a rejection in the operator's log and metrics."""
         ...
 
@@ -415,12 +415,12 @@ class Duty:
         return Objection(Reason.SECOND_PROPOSAL, detail)
 
     def _accept(self, proposal: Proposal | SeriesProposal) -> Objection | None:
-        objection = self._check_first(proposal)
+        rejection = self._check_first(proposal)
         self._accepted.setdefault(proposal.slot.round, proposal)
         while len(self._accepted) > MAX_ROUNDS_ANSWERED:
             # Eviction is safe: the signer still rejects a second digest for the evicted round.
             del self._accepted[min(self._accepted)]
-        return objection
+        return rejection
 
     # ── Certified ticks ───────────────────────────────────────────────────────────────────────────────
 
@@ -492,8 +492,8 @@ class Duty:
         if response is not None:
             await self.io.publish(response)
 
-    def _refusal(self, objection: Objection, message: AggregatorMessage) -> Refusal:
-        return objection.refusal(self.slot, message.operator_set, self.me.operator)
+    def _refusal(self, rejection: Objection, message: AggregatorMessage) -> Refusal:
+        return rejection.refusal(self.slot, message.operator_set, self.me.operator)
 
 
 def _pinned(view: PhaseView) -> tuple[object, ...]:

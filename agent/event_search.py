@@ -50,13 +50,13 @@ class Searched:
     """
 
     async def given(
-        self, slot: ObservationSlot, start: BlockNumber, ask: Callable[[], Awaitable[Condition]]
+        self, slot: ObservationSlot, start: BlockNumber, load: Callable[[], Awaitable[Condition]]
     ) -> Condition:
         """Load the condition of the attempt that started in block `start`. Raises HandlerError."""
         key = slot, start
         try:
             # Reload on every poll, because the workflow's code may have changed.
-            self._given[key] = await ask()
+            self._given[key] = await load()
         except HandlerError as error:
             if error.reason is not Reason.STATE_UNAVAILABLE or key not in self._given:
                 raise
@@ -94,8 +94,8 @@ class EventSearch:
             if (log := await self._first(search, last, filtered)) is not None:
                 found[event] = log
         for awaited in awaited_deliveries(condition):
-            given = await self._given_by(awaited.phase_index)
-            block = None if given is None else await self._delivered(awaited, *given, last)
+            producer = await self._given_by(awaited.phase_index)
+            block = None if producer is None else await self._delivered(awaited, *producer, last)
             if block is not None:
                 found[awaited.event] = ChainLog(block, awaited.event.emitter, awaited.event.topics, b"")
         return found
@@ -116,8 +116,8 @@ class EventSearch:
             )
         if self.deliveries is None:
             return None
-        told = awaited.event.topics[0], slot.execution_id, producer_index.to_bytes(WORD_BYTES, "big")
-        log = await self._first((slot, since, self.deliveries, told, None), last)
+        topics = awaited.event.topics[0], slot.execution_id, producer_index.to_bytes(WORD_BYTES, "big")
+        log = await self._first((slot, since, self.deliveries, topics, None), last)
         return None if log is None else log.block
 
     async def _given_by(self, index: PhaseIndex) -> tuple[PhaseIndex, BlockNumber] | None:
@@ -148,11 +148,11 @@ class EventSearch:
         async for start, logs in in_ranges(read, self.searched.first(search), last):
             # Save progress after each range, because the endpoint may fail before the scan ends.
             self.searched.nothing_before(search, min(start, settled))
-            place: int | None = 0
+            match_index: int | None = 0
             if logs and filtered is not None:
                 events = [seen(log) for log in logs]
-                place = await self.handlers.first_accepted(self.code, filtered, events)
-            if logs and place is not None:
-                return logs[place]
+                match_index = await self.handlers.first_accepted(self.code, filtered, events)
+            if logs and match_index is not None:
+                return logs[match_index]
         self.searched.nothing_before(search, settled)
         return None

@@ -80,7 +80,7 @@ async def run(
     """
     asyncio.get_running_loop().set_default_executor(ThreadPoolExecutor(THREADS))
     chain, bus, signer = connections.chain, connections.bus, connections.signer
-    me = Identity(
+    identity = Identity(
         signer.operator,
         chain.chain_id,
         chain.state_machine,
@@ -92,32 +92,35 @@ async def run(
         is_committed=config.committed_to_judge,
     )
     group = asyncio.TaskGroup()
-    async with tracing(config.tracing, "agent", str(me.operator)) as tracer:
-        node = AgentNode(me, connections, group, tracer=tracer, stopping=stopping or asyncio.Event())
+    async with tracing(config.tracing, "agent", str(identity.operator)) as tracer:
+        node = AgentNode(identity, connections, group, tracer=tracer, stopping=stopping or asyncio.Event())
         journal = ReadinessCheck("journal", node.ask_journal, Reason.JOURNAL_UNAVAILABLE)
-        access = agent_access(me.operator, sets_of(config))
-        surroundings = NodeDependencies(chain, bus, access)
-        counts = ReadinessCheck("operator sets", node.ask_sets, Reason.TABLE_UNAVAILABLE)
-        signs = ReadinessCheck("phases", node.io.missed.ask, Reason.BUSY)
-        alone = ReadinessCheck("bus key", node.other_agents.ask, Reason.BUSY)
-        readiness = Readiness(node.obstacle, (*surroundings.checks, journal, alone, counts, signs))
-        exposition = Exposition(
-            COMMON, config, surroundings, readiness, partial(node.io.metrics.families, node)
+        access = agent_access(identity.operator, sets_of(config))
+        dependencies = NodeDependencies(chain, bus, access)
+        membership_check = ReadinessCheck("operator sets", node.ask_sets, Reason.TABLE_UNAVAILABLE)
+        missed_phases_check = ReadinessCheck("phases", node.io.missed.ask, Reason.BUSY)
+        duplicate_check = ReadinessCheck("bus key", node.other_agents.ask, Reason.BUSY)
+        readiness = Readiness(
+            node.obstacle,
+            (*dependencies.checks, journal, duplicate_check, membership_check, missed_phases_check),
         )
-        told_as = {"job": "hourglass-agents", "instance": str(me.operator)}
+        exposition = Exposition(
+            COMMON, config, dependencies, readiness, partial(node.io.metrics.families, node)
+        )
+        alert_labels = {"job": "hourglass-agents", "instance": str(identity.operator)}
         async with (
             serving(node, exposition, config.api) as port,
-            telling_alerts(config.alerts, exposition, told_as, node.membership.cause_of),
+            telling_alerts(config.alerts, exposition, alert_labels, node.membership.cause_of),
         ):
             await until_streams(bus, STREAMS)
-            met_another = await node.other_agents.until_alone(partial(node.listeners, config))
+            found_duplicate = await node.other_agents.until_alone(partial(node.listeners, config))
             # Check journal freshness only now: while this agent waited, another process may have signed with another
             # journal.
             head_age_s = MAX_HEAD_AGE_S if config.chain.quorum > 1 else 0
-            await vouch(chain, signer, 0 if met_another else config.journal_trusted_s, head_age_s)
+            await vouch(chain, signer, 0 if found_duplicate else config.journal_trusted_s, head_age_s)
             async with node.noting_time(READ_EVERY_POLLS * config.chain.poll_interval_s), group:
                 await node.take_requests(config, ready, port)
-                log.info("agent stops", operator=str(me.operator), under_way=node.under_way)
+                log.info("agent stops", operator=str(identity.operator), under_way=node.under_way)
 
 
 class AgentStatus(TypedDict):

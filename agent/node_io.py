@@ -224,6 +224,6 @@ class NodeIO:
         self.metrics.answered(response)
         self.missed.answered(response)
 
-    def report(self, slot: ObservationSlot, objection: Objection) -> None:
+    def report(self, slot: ObservationSlot, rejection: Objection) -> None:
         """Count and log a rejection."""
-        self.refusals.note(objection.reason, objection.detail, slot=slot, advice=objection.advice)
+        self.refusals.note(rejection.reason, rejection.detail, slot=slot, advice=rejection.advice)

@@ -29,8 +29,8 @@ class RefusalLog:
     ) -> None:
         """Count and log a rejection. `slot` is the requested slot, and `subject` is the bus subject involved."""
         self.counts[reason] += 1
-        about = None if slot is None else (slot.execution_id, slot.phase_index)
-        times = self.repeated.times((reason, about))
+        phase_key = None if slot is None else (slot.execution_id, slot.phase_index)
+        times = self.repeated.times((reason, phase_key))
         if not times:
             return
         # Reasons that are nobody's fault, such as a condition that does not hold yet, are logged at info level.

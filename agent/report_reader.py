@@ -48,8 +48,8 @@ class ReportReader:
         report, fields = found
         required = fields[CONSUMER][CONFIRMATIONS]
         if required or self.confirmations:
-            if objection := await self._check_final(request, view, required):
-                return objection
+            if rejection := await self._check_final(request, view, required):
+                return rejection
             # The first read may have come from a fork that was reorged out before the finality check.
             if await self._report(request) != found:
                 return Objection(Reason.RESULT_NOT_FINAL, "The report changed while it was being read.")

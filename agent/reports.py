@@ -36,7 +36,7 @@ class ReportIO(PipelineIO, Protocol):
         """Publish a response to the aggregators."""
         ...
 
-    def report(self, slot: ObservationSlot, objection: Objection) -> None:
+    def report(self, slot: ObservationSlot, rejection: Objection) -> None:
         """Record a rejection in the operator's log and metrics."""
         ...
 
@@ -62,10 +62,10 @@ class ReportSigner:
 
     async def _answer(self, request: ReportRequest) -> None:
         try:
-            objection = check_address(request.slot, self.me)
-            if objection is not None:
+            rejection = check_address(request.slot, self.me)
+            if rejection is not None:
                 # The request is for another chain or contract, so no aggregator is waiting for a refusal.
-                self.io.report(request.slot, objection)
+                self.io.report(request.slot, rejection)
                 return
             signed = await self._signed(request)
             if isinstance(signed, Objection):

@@ -106,16 +106,16 @@ def _check_order(proposal: SeriesProposal, snapshot: Evidence) -> Objection | No
 def _check_claims(proposal: SeriesProposal, snapshot: Evidence) -> Objection | None:
     slot, now = proposal.slot.observation_slot, snapshot.tick_time + TOLERANCE_S
     for certified_tick in proposal.certified:
-        objection = _check_claim(certified_tick, slot, snapshot)
+        rejection = _check_claim(certified_tick, slot, snapshot)
         # With a very low threshold, one operator could certify the last tick early and end the series. Standalone
         # certificates skip this check, because they are sent only once and this agent's endpoint may lag by a block.
-        if objection is None and now < snapshot.schedule.due(certified_tick.tick):
-            objection = Objection(
+        if rejection is None and now < snapshot.schedule.due(certified_tick.tick):
+            rejection = Objection(
                 Reason.TICK_NOT_DUE,
                 f"Tick {certified_tick.tick} is not due at time {int(snapshot.tick_time)}.",
             )
-        if objection is not None:
-            return objection
+        if rejection is not None:
+            return rejection
     return None
 
 

@@ -66,15 +66,15 @@ class StartingEvents:
                 f"Schedule {execution.initiator} awaits the result as logged, without its workflow and phase."
             )
             return self._keep(key, Objection(Reason.EVENT_UNSEEN, detail))
-        objection = await _check_not_late(self.chain, execution, event_block, head)
-        if objection is None:
+        rejection = await _check_not_late(self.chain, execution, event_block, head)
+        if rejection is None:
             return self._keep(key, None)
         # Not cached: a reorg may still move the start, or the schedule's resumption.
-        return objection
+        return rejection
 
-    def _keep(self, key: tuple[ExecutionId, Block], objection: Objection | None) -> Objection | None:
-        self._judged[key] = objection
-        return objection
+    def _keep(self, key: tuple[ExecutionId, Block], rejection: Objection | None) -> Objection | None:
+        self._judged[key] = rejection
+        return rejection
 
 
 async def _block(chain: Chain, number: BlockNumber) -> Block:

@@ -102,7 +102,7 @@ class AgentSpans:
         last = (work.steps[-1].name, work.steps[-1].reason) if work.steps else ()
         reason_code = response.reason_code if isinstance(response, Refusal) else None
         outcome = (work.span.name, *last, type(response), reason_code)
-        told = self._told.setdefault(work.slot, set())
-        is_news = outcome not in told
-        told.add(outcome)
-        return is_news
+        exported = self._told.setdefault(work.slot, set())
+        is_new = outcome not in exported
+        exported.add(outcome)
+        return is_new

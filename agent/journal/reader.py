@@ -42,13 +42,13 @@ def look_at_journal(path: Path) -> JournalSeen | None:
     try:
         mark = path.with_name(path.name + MARK_SUFFIX)
         mark_text = mark.read_text("ascii") if mark.exists() else ""
-        marked = int(mark_text or "0")
+        marked_commits = int(mark_text or "0")
         if not path.exists():
-            if not marked:
+            if not marked_commits:
                 return None
-            detail = f"{path} is missing, but its high-water mark records {marked} commits."
+            detail = f"{path} is missing, but its high-water mark records {marked_commits} commits."
             raise SignerError(Reason.JOURNAL_UNAVAILABLE, detail)
-        seen = _read(path)
+        state = _read(path)
     except sqlite3.Error as error:
         match getattr(error, "sqlite_errorcode", None):
             case sqlite3.SQLITE_BUSY:
@@ -58,17 +58,17 @@ def look_at_journal(path: Path) -> JournalSeen | None:
         raise SignerError(Reason.JOURNAL_UNAVAILABLE, f"{path}: {error}.") from error
     except (OSError, ValueError) as error:
         raise SignerError(Reason.JOURNAL_UNAVAILABLE, f"{path}: {error}.") from error
-    if seen.commits < marked:
+    if state.commits < marked_commits:
         detail = (
-            f"{path} has {seen.commits} commits, but its high-water mark records {marked}: the journal was replaced "
+            f"{path} has {state.commits} commits, but its high-water mark records {marked_commits}: the journal was replaced "
             "by an older copy."
         )
         raise SignerError(Reason.JOURNAL_UNAVAILABLE, detail)
     # Discard the heartbeat of a possibly outdated journal, as an agent would.
     return (
-        replace(seen, alive=None, is_doubtful=True)
+        replace(state, alive=None, is_doubtful=True)
         if is_doubtful(mark_text, undo_of(path).exists())
-        else seen
+        else state
     )
 
 

@@ -145,7 +145,7 @@ class Journal:
         mark: int | None = None
         connection: sqlite3.Connection | None = None
         opened: Journal | None = None
-        turn = threading.RLock()
+        lock = threading.RLock()
         if not path.parent.is_dir():
             detail = f"{path}: the folder {path.parent} does not exist."
             raise SignerError(Reason.JOURNAL_UNAVAILABLE, detail)
@@ -155,7 +155,7 @@ class Journal:
                 # Create both files with owner-only access: the journal reveals results before they are public on-chain.
                 mark = os.open(mark_path, os.O_RDWR | os.O_CREAT, 0o600)
                 os.close(os.open(path, os.O_RDWR | os.O_CREAT, 0o600))
-                can_undo = undo_of(path).exists()
+                has_rollback_file = undo_of(path).exists()
                 connection = sqlite3.connect(
                     path, timeout=LOCK_TIMEOUT_S, isolation_level=None, check_same_thread=False
                 )
@@ -163,7 +163,7 @@ class Journal:
                 generation = _prepare(connection)
                 mark_text = os.pread(mark, 32, 0).decode("ascii")
                 marked = int(mark_text or "0")
-                if generation and is_doubtful(mark_text, can_undo):
+                if generation and is_doubtful(mark_text, has_rollback_file):
                     # The journal may be outdated, so discard its heartbeat. The freshness check then raises the
                     # watermark.
                     connection.execute("UPDATE times SET alive = NULL")
@@ -181,16 +181,16 @@ class Journal:
                 generation += 1
                 # A crash right after a commit leaves the mark behind. Update it before any signature is resent.
                 _raise_mark(mark, generation)
-                has_forgotten = connection.execute("SELECT 1 FROM past LIMIT 1").fetchone() is not None
-            opened = cls(path, connection, mark, generation, alive, watermark, turn, generation)
-            opened._may_have_forgotten = has_forgotten
+                has_pruned = connection.execute("SELECT 1 FROM past LIMIT 1").fetchone() is not None
+            opened = cls(path, connection, mark, generation, alive, watermark, lock, generation)
+            opened._may_have_forgotten = has_pruned
             with _unavailable_if(path, sqlite3.Error):
                 opened._slots.add(connection.execute(PHASES))
             yield opened
         finally:
             # Take the lock, because a cancelled caller's thread may still be using the journal. Closing the connection
             # under that thread would crash SQLite, and the mark's file descriptor could be reused for another file.
-            with turn:
+            with lock:
                 if opened is not None:
                     with suppress(OSError):
                         _raise_mark(opened._mark, opened._generation, CLOSED)
@@ -311,13 +311,13 @@ class Journal:
         self._raise_mark()
         # An open transaction can still fail, so it must not mark other threads' entries as recorded.
         waiting = tuple(self._waiting) if self._shared is None else (own_write,)
-        stands: dict[Slot, JournalEntry] = {}
+        stored: dict[Slot, JournalEntry] = {}
         new: list[JournalEntry] = []
         for queued in waiting:
             slot = queued.wanted.attestation.slot
-            if slot not in stands:
+            if slot not in stored:
                 found = self._entry(slot)
-                stands[slot] = found or queued.wanted
+                stored[slot] = found or queued.wanted
                 if found is None:
                     new.append(queued.wanted)
         if new:
@@ -326,9 +326,9 @@ class Journal:
                 (f"INSERT INTO {ATTESTED}", self._attested(new)), without_old_ticks("attestations", keys)
             )
         for queued in waiting:
-            queued.recorded = stands[queued.wanted.attestation.slot]
+            queued.recorded = stored[queued.wanted.attestation.slot]
             self._waiting.remove(queued)
-        return stands[own_write.wanted.attestation.slot]
+        return stored[own_write.wanted.attestation.slot]
 
     def record_observation(self, observation: Observation) -> Observation:
         """Record the observation unless the slot already has one, and return the slot's stored observation."""
@@ -491,13 +491,13 @@ def undo_of(path: Path) -> Path:
     return Path(f"{path.resolve()}-journal")
 
 
-def is_doubtful(marked: str, can_undo: bool) -> bool:
+def is_doubtful(marked: str, has_rollback_file: bool) -> bool:
     """Return True if the journal may lack signatures of any age.
 
     Without a mark, the journal could be any old copy. A journal that was not closed cleanly and was moved without its
     rollback file may contain a partial write.
     """
-    return not int(marked or "0") or (marked.endswith(OPEN) and not can_undo)
+    return not int(marked or "0") or (marked.endswith(OPEN) and not has_rollback_file)
 
 
 def _lock(connection: sqlite3.Connection) -> None:

@@ -194,7 +194,7 @@ async def watch(workflow: Workflow, request: Message, chain: ChainSource | None 
         seen = await phase.watch(_context(workflow, request, chain))
     listed = seen if isinstance(seen, list) else [seen]
     if all(isinstance(item, bytes) for item in listed):
-        return [bytes(one) for one in listed]
+        return [bytes(item) for item in listed]
     if type(seen) is int:
         return [INT.encode(seen)]
     invalid_type = next(type_name(item) for item in listed if not isinstance(item, bytes))

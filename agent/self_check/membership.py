@@ -65,13 +65,13 @@ class SetMembership:
     def judge(self, identity: Identity) -> None:
         """Check the cached operator tables against this operator's address and keys, and log new problems."""
         for operator_set, latest_table in self.tables.items():
-            objection = (
+            rejection = (
                 latest_table if isinstance(latest_table, Objection) else _objection_to(latest_table, identity)
             )
-            if objection is not None and self.sets.get(operator_set) != objection:
-                reason, advice = objection.reason, objection.advice or objection.reason.advice
-                log.warning(reason.summary, reason=reason.code, detail=objection.detail, advice=advice)
-            self.sets[operator_set] = objection
+            if rejection is not None and self.sets.get(operator_set) != rejection:
+                reason, advice = rejection.reason, rejection.advice or rejection.reason.advice
+                log.warning(reason.summary, reason=reason.code, detail=rejection.detail, advice=advice)
+            self.sets[operator_set] = rejection
 
     async def ask(self) -> None:
         """Raise HourglassError if the operator's signature counts in none of its operator sets."""
@@ -91,14 +91,14 @@ class SetMembership:
         rejections: Mapping[str, Objection | None] = {
             str(operator_set): rejection for operator_set, rejection in self.sets.items()
         }
-        objection = rejections.get(value) if label == "operator_set" else None
-        return None if objection is None else HourglassError(objection.reason, objection.detail)
+        rejection = rejections.get(value) if label == "operator_set" else None
+        return None if rejection is None else HourglassError(rejection.reason, rejection.detail)
 
 
 def _objection_to(table: AnyTable, identity: Identity) -> Objection | None:
-    objection = check_membership(table, identity)
-    if objection is not None:
-        return objection
+    rejection = check_membership(table, identity)
+    if rejection is not None:
+        return rejection
     if identity.public_keys and (table.operator_set, table.curve) not in identity.public_keys:
         return Objection(Reason.KEY_MISSING, f"Set {table.operator_set} signs with {table.curve.name} keys.")
     index = table.index_of(identity.operator)

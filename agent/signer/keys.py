@@ -52,11 +52,15 @@ async def open_keys(config: AgentConfig | SignerConfig, backend: Backend) -> Asy
         yield OperatorKeys(
             await account(config.operator_key),
             {
-                which: await bls_signer(key)
-                for which, one in set_configs
-                if (key := one.bls_key or config.bls_key)
+                operator_set: await bls_signer(key)
+                for operator_set, set_config in set_configs
+                if (key := set_config.bls_key or config.bls_key)
             },
-            {which: await account(one.ecdsa_key) for which, one in set_configs if one.ecdsa_key is not None},
+            {
+                operator_set: await account(set_config.ecdsa_key)
+                for operator_set, set_config in set_configs
+                if set_config.ecdsa_key is not None
+            },
         )
 
 

@@ -232,10 +232,10 @@ def frame_length(head: bytes) -> int:
 def recalled(observation: Observation | None, attestations: tuple[Attestation, ...]) -> SignedBefore:
     """Build a journal lookup response from the latest rounds that fit within the size limits."""
     latest: list[Attestation] = []
-    room = MAX_RECALLED_BYTES
+    remaining_bytes = MAX_RECALLED_BYTES
     for attestation in reversed(attestations[-MAX_RECALLED:]):
-        room -= len(encode(attestation))
-        if room < 0:
+        remaining_bytes -= len(encode(attestation))
+        if remaining_bytes < 0:
             break
         latest.append(attestation)
     return SignedBefore(observation, tuple(reversed(latest)))

@@ -156,18 +156,18 @@ async def verify(
 ) -> Verified[Evidence] | Verified[ReportEvidence] | Objection:
     """Verify a message against the chain. Return a capability to sign in its slot, or the reason for rejecting it."""
     slot = message.slot.observation_slot if isinstance(message.slot, Slot) else message.slot
-    if objection := check_address(slot, identity) or _check_kind(message):
-        return objection
+    if rejection := check_address(slot, identity) or _check_kind(message):
+        return rejection
     snapshot = await io.look(slot, message)
     if isinstance(snapshot, Objection):
         return snapshot
-    if objection := _check_rules(message, snapshot, identity, known):
-        return objection
+    if rejection := _check_rules(message, snapshot, identity, known):
+        return rejection
     payload = await io.check_cause(_origin(slot, message, snapshot))
     if isinstance(payload, Objection):
         return payload
-    if objection := await _check_tick_signatures(message, snapshot, io, known):
-        return objection
+    if rejection := await _check_tick_signatures(message, snapshot, io, known):
+        return rejection
     if isinstance(snapshot, ReportEvidence):
         return Verified(snapshot, io.signing, _unsigned_report(slot, snapshot))
     return _grant(message, snapshot if payload is None else replace(snapshot, payload=payload), io.signing)
