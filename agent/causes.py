@@ -38,7 +38,7 @@ class _Cause:
 
 @dataclass(slots=True)
 class CauseChecks:
-    """Verifies execution causes. Results are cached per block, because a reorg or the creator can invalidate a cause."""
+    """Verifies execution causes. Results are cached per block: a reorg or the creator can invalidate a cause."""
 
     chain: Chain
     authorization: Authorization

@@ -100,7 +100,7 @@ class ChainReads:
         await self._check(last)
         return found
 
-    # ── How ───────────────────────────────────────────────────────────────────────────────────────────
+    # ── Internals ─────────────────────────────────────────────────────────────────────────────────────
 
     async def _read(self, read: Callable[[Block], Awaitable[T]]) -> T:
         self.reads += 1

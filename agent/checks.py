@@ -283,10 +283,9 @@ def check_tick(tick: Tick, snapshot: Evidence) -> Objection | None:
 def check_membership(table: AnyTable, identity: Identity) -> Objection | None:
     """Check that the operator is in the operator table, and is registered with the key that it signs with."""
     if table.index_of(identity.operator) is None:
-        where = f"in set {table.operator_set} at {table.reference_timestamp}"
         return Objection(
             Reason.NOT_A_MEMBER,
-            f"is not in operator set {table.operator_set} at reference timestamp {table.reference_timestamp}",
+            f"{identity.operator} is not in set {table.operator_set} at {table.reference_timestamp}.",
         )
     registered = key_in(table, identity.operator)
     if identity.public_keys.get((table.operator_set, table.curve), registered) == registered:
@@ -337,7 +336,7 @@ def check_proposal(proposal: Proposal, snapshot: Evidence, identity: Identity) -
 
 
 def check_round(slot: Slot, snapshot: Evidence) -> Objection | None:
-    """Reject a round that is too far in the future, measured by chain time or local time, whichever is further along."""
+    """Reject a round that is too far in the future, by chain time or local time, whichever is further along."""
     view = snapshot.view
     if snapshot.is_ahead:
         # Each aggregator has exactly one speculative round.

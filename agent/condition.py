@@ -70,7 +70,7 @@ class _Look:
 async def judge(
     code: CodeRun, chain: Chain, handlers: Handlers, identity: Identity, searched: Searched
 ) -> Met | Objection:
-    """Evaluate the phase's trigger condition, and return a rejection unless it holds. Raises HandlerError, ChainError."""
+    """Evaluate the trigger condition, and return a rejection unless it holds. Raises HandlerError, ChainError."""
     view, phase = code.evidence.view, code.evidence.phase
     start = attempt_start(chain, view, identity.confirmations)
     from_start = replace(code, point=start)

@@ -113,7 +113,7 @@ class AgentConfig(StrictModel):
 
     @property
     def handler_environment(self) -> dict[str, str]:
-        """The handlers' environment: `environment`, plus the chain ID that `contract_address` uses to find contracts."""
+        """The handlers' environment: `environment`, plus the chain ID that `contract_address` needs."""
         return {CHAIN: str(self.chain.chain_id)} | self.environment
 
     @field_validator("workflows")
@@ -206,5 +206,6 @@ def _check_keys(operator_sets: tuple[OperatorSetConfig, ...], default_key: BlsKe
     for operator_set in operator_sets:
         if operator_set.bls_key is None and operator_set.ecdsa_key is None and default_key is None:
             raise ValueError(
-                f"operator set {operator_set.number} has no key: set its bls_key or ecdsa_key, or a bls_key for all sets"
+                f"operator set {operator_set.number} has no key: "
+                "set its bls_key or ecdsa_key, or a bls_key for all sets"
             )

@@ -364,7 +364,7 @@ class Duty:
     # ── Proposals ─────────────────────────────────────────────────────────────────────────────────────
 
     async def _answer_proposal(self, proposal: Proposal | SeriesProposal) -> Outcome:
-        """Sign the first valid proposal of each round. The signer's slashing protection would reject a second result."""
+        """Sign the first valid proposal of each round. Slashing protection would reject a second result."""
         signed = self._attestations.get(proposal.slot.round)
         if signed is not None:
             # Report a second proposal only after verifying it, so that a forgery cannot implicate the aggregator.
@@ -452,7 +452,7 @@ class Duty:
     def _known_ticks(self, scope: TickScope) -> Mapping[Tick, CertifiedTick]:
         return self._ticks if self._scope == scope else {}
 
-    # ── Steps of all messages ─────────────────────────────────────────────────────────────────────────
+    # ── Shared steps ──────────────────────────────────────────────────────────────────────────────────
 
     async def _verify(self, message: AggregatorMessage) -> Verified[Evidence] | Objection | None:
         """Run the pipeline. Return None if it is already running for an equal message."""
@@ -477,7 +477,7 @@ class Duty:
         return signed
 
     async def _say(self, response: Outcome, message: AggregatorMessage) -> None:
-        """Publish a response. A rejection is logged, and also published as a refusal if an aggregator may be waiting."""
+        """Publish a response. A rejection is logged, and published as a refusal if an aggregator may be waiting."""
         if isinstance(response, Objection):
             self.io.report(self.slot, response)
             if response.reason in NOT_WORTH_SAYING:

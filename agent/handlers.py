@@ -106,7 +106,7 @@ class Handlers:
         return observed(tick_value.value, tick_value.stop, snapshot.schedule.due(slot.tick), code.count)
 
     async def watch(self, code: CodeRun) -> list[bytes] | None:
-        """Run the phase's `watch` function and return its value or MULTI_SIG approvals, or None if it has no `watch`."""
+        """Run the phase's `watch` function and return its value or MULTI_SIG approvals, or None without one."""
         return await self.performer.watch(code.work(self._watch_s), self._watch_s)
 
     def look_every_s(self, request: PhaseRequest, snapshot: Evidence) -> int | None:

@@ -270,7 +270,7 @@ class AgentNode:
         self._start(duty, partial(duty.answer, message))
 
     def duty(self, slot: ObservationSlot) -> Duty:
-        """Return the slot's duty, creating it if needed. A new duty evicts no other duty until its slot is confirmed."""
+        """Return the slot's duty, creating it if needed. A new duty evicts nothing until its slot is confirmed."""
         duty = self.duties.get(slot) or self._unconfirmed.get(slot)
         if duty is None:
             duty = self._unconfirmed[slot] = Duty(self.me, self.io, slot, self._keep)
@@ -318,7 +318,7 @@ class AgentNode:
             self._has_room.set()
 
     def _look_later(self, request: PhaseRequest, after_s: float) -> None:
-        """Schedule a condition poll or a tick. Uses a timer instead of a task, so that shutdown does not wait for it."""
+        """Schedule a condition poll or a tick. Uses a timer, not a task, so that shutdown does not wait for it."""
 
         def look() -> None:
             self._looks.pop(request.slot, None)
@@ -333,13 +333,13 @@ class AgentNode:
             self._looks[request.slot] = asyncio.get_running_loop().call_later(after_s, look)
 
     def _begin_tick(self, request: PhaseRequest) -> None:
-        """Start a scheduled tick unless the series has ended or the agent is busy. Aggregators also request each tick."""
+        """Start a scheduled tick unless the series has ended or the agent is busy. Aggregators also request ticks."""
         series = self.duties.get(request.slot.at_tick(Tick(0)))
         if self.under_way < MAX_UNDER_WAY and not (series is not None and series.has_stopped):
             duty = self.duty(request.slot)
             self._start(duty, partial(duty.begin_tick, request))
 
-    # ── Views ─────────────────────────────────────────────────────────────────────────────────────────
+    # ── Status and readiness ──────────────────────────────────────────────────────────────────────────
 
     async def status(self) -> AgentStatus:
         """Return the node's status as JSON-serializable data."""

@@ -110,7 +110,7 @@ class NodeIO:
 
     @step("recall")
     async def recall(self, slot: ObservationSlot) -> SignedBefore | Objection:
-        """Return what the journal holds for the slot. Skips the disk read if the in-memory filter rules the slot out."""
+        """Return what the journal holds for the slot. Skips the disk read if the Bloom filter rules the slot out."""
         signer = self.connections.signer
         try:
             if not signer.may_recall(slot):

@@ -80,7 +80,7 @@ async def read_point_of(
 
 
 async def _triggered(slot: ObservationSlot, chain: Chain) -> ReadBlock:
-    """Return the block in which a trigger source activated the phase, or the attempt's first block if already active."""
+    """Return the block in which a trigger source activated the phase, or else the attempt's first block."""
     view = await chain.phase(slot.execution_id, slot.phase_index)
     if view is None:
         raise ChainError(Reason.UNKNOWN_EXECUTION)

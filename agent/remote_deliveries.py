@@ -19,7 +19,7 @@ class OtherChains(Protocol):
     async def is_delivered(
         self, chain_id: ChainId, workflow_id: WorkflowId, execution_id: ExecutionId, phase_index: PhaseIndex
     ) -> bool:
-        """Return True if the phase's result was delivered to the consumer on that chain. Raises ChainError if unknown."""
+        """Return True if the phase's result was delivered to the consumer on that chain. Raises ChainError."""
         ...
 
 

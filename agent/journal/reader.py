@@ -60,8 +60,8 @@ def look_at_journal(path: Path) -> JournalSeen | None:
         raise SignerError(Reason.JOURNAL_UNAVAILABLE, f"{path}: {error}.") from error
     if state.commits < marked_commits:
         detail = (
-            f"{path} has {state.commits} commits, but its high-water mark records {marked_commits}: the journal was replaced "
-            "by an older copy."
+            f"{path} has {state.commits} commits, but its high-water mark records {marked_commits}: "
+            "the journal was replaced by an older copy."
         )
         raise SignerError(Reason.JOURNAL_UNAVAILABLE, detail)
     # Discard the heartbeat of a possibly outdated journal, as an agent would.

@@ -344,7 +344,7 @@ class Journal:
             return observation
 
     def record_time(self, alive: ChainTime, watermark: ChainTime) -> None:
-        """Durably advance the heartbeat time and the watermark, and prune expired entries. Neither time ever decreases."""
+        """Durably advance the heartbeat time and the watermark, and prune expired entries. Neither time decreases."""
         with self._turn, _unavailable_if(self.path, sqlite3.Error, OSError):
             pruning_watermark, changes = forgotten(self._connection, alive)
             self._may_have_forgotten |= pruning_watermark > 0
@@ -369,14 +369,14 @@ class Journal:
                 ("INSERT OR IGNORE INTO past VALUES (?, ?, ?)", past),
             )
 
-    # ── How ───────────────────────────────────────────────────────────────────────────────────────────
+    # ── Internals ─────────────────────────────────────────────────────────────────────────────────────
 
     def _first_row(self, query: str, values: tuple[object, ...] = ()) -> Any:
         with self._turn, _unavailable_if(self.path, sqlite3.Error):
             return self._connection.execute(query, values).fetchone()
 
     def _attested(self, entries: Iterable[JournalEntry]) -> Iterator[tuple[object, ...]]:
-        """Yield rows to insert, adding each slot to the filter first, so that the filter never gives a false negative."""
+        """Yield rows to insert, adding each slot to the filter first, which prevents false negatives."""
         for entry in entries:
             self._slots.add([(entry.attestation.slot.execution_id, entry.attestation.slot.phase_index)])
             yield _attested_row(entry.digest, entry.attestation)
@@ -634,7 +634,7 @@ def strict_if_known(schema: str, release: tuple[int, ...] = sqlite3.sqlite_versi
 
 
 def hint_for(error: Exception) -> str:
-    """Return a hint if the error comes from an old SQLite reading STRICT tables, which otherwise looks like corruption."""
+    """Return a hint if the error comes from an old SQLite reading STRICT tables, which looks like corruption."""
     if 'near "STRICT"' not in str(error):
         return ""
     return (

@@ -95,7 +95,7 @@ async def stay_alive(
 
 
 async def _time_of(chain: Chain) -> ChainTime:
-    """Return the head block's timestamp. Reject a time far in the future, because the journal's times never decrease."""
+    """Return the head block's timestamp. Reject a time far in the future: the journal's times never decrease."""
     now = (await chain.head()).timestamp
     ahead_s = now - time.time()
     if ahead_s > AHEAD_S:

@@ -174,7 +174,7 @@ class GrpcPerformer(DefinedReducers):
             self._served_at = asyncio.get_running_loop().time()
         return problem
 
-    # ── One question ──────────────────────────────────────────────────────────────────────────────────
+    # ── gRPC calls ────────────────────────────────────────────────────────────────────────────────────
 
     async def _ask(self, request: TaskRequest, deadline: float) -> TaskResponse:
         loop, retries = asyncio.get_running_loop(), 0

@@ -33,7 +33,7 @@ def problem_of(error: grpc.aio.AioRpcError) -> str:
 
 
 def failure_of(error: grpc.aio.AioRpcError) -> HandlerError:
-    """Convert a gRPC error to a HandlerError. Raise the result without its cause, which can include the whole request."""
+    """Convert a gRPC error to a HandlerError. Raise the result without its cause, which can quote the request."""
     code, message = error.code(), error.details() or ""
     detail = f"{code.name}, {shown(message)}"
     for key, value in error.trailing_metadata() or ():

@@ -103,7 +103,7 @@ class Performer(Protocol):
     async def first_accepted(
         self, work: Work, filter_index: int, events: Sequence[SeenEvent], timeout_s: float
     ) -> int | None:
-        """Return the index of the first event accepted by the condition's `where` filter with the given index, or None."""
+        """Return the index of the first event accepted by the `where` filter at `filter_index`, or None."""
         ...
 
     async def reduce(self, reduction: Reduction, timeout_s: float) -> bytes:

@@ -276,7 +276,7 @@ class PythonPerformer:
             self._starting = None
 
     async def _learn(self, worker: PythonProcess) -> None:
-        """Read the worker's first message, which describes the loaded workflows. Raises ConfigError if loading failed."""
+        """Read the worker's first message, which lists the loaded workflows. Raises ConfigError if loading failed."""
         failure_text = "the worker process exited while loading"
         try:
             async with asyncio.timeout(START_TIMEOUT_S):

@@ -113,7 +113,7 @@ def describe(workflow: Workflow) -> Message:
 
 @contextmanager
 def _told(code: Any) -> Iterator[None]:
-    """Convert any exception from workflow code to a HandlerError, so that other handlers in the process are unaffected."""
+    """Convert any exception from workflow code to a HandlerError, so that other handlers are unaffected."""
     try:
         yield
     except BaseException as error:  # includes non-Exception errors, such as panics in Rust extensions
@@ -133,7 +133,7 @@ def _print_traceback() -> None:
 
 
 def _words(error: BaseException, code: Any) -> str:
-    """Format an exception with the last line of the author's file in its traceback. The text is published in refusals."""
+    """Format an exception with the last line of the author's file in its traceback, for use in a refusal."""
     file = getattr(getattr(code, "__code__", None), "co_filename", "")
     lines = [frame.lineno for frame in traceback.extract_tb(error.__traceback__) if frame.filename == file]
     location = f" ({Path(file).name}, line {lines[-1]})" if lines else ""
@@ -141,7 +141,7 @@ def _words(error: BaseException, code: Any) -> str:
 
 
 async def perform(workflow: Workflow, request: Message, chain: ChainSource | None = None) -> bytes:
-    """Run a phase's handler and return its encoded value. For a CONTINUOUS phase, return the observation of one tick."""
+    """Run a phase's handler and return its encoded value. For a CONTINUOUS phase, return one tick's observation."""
     phase = workflow.phases[request["phase"]]
     stop, context = False, _context(workflow, request, chain)
     with _told(phase.handler):

@@ -83,7 +83,7 @@ class DefinedReducers:
         return None
 
     async def reduce(self, reduction: Reduction, timeout_s: float) -> bytes:
-        """Apply the built-in reducer that the definition names. Raises HandlerError(REDUCER_UNKNOWN | REDUCER_FAILED)."""
+        """Apply the definition's built-in reducer. Raises HandlerError(REDUCER_UNKNOWN | REDUCER_FAILED)."""
         return reduce_as_defined(reduction.phase, reduction.observations)
 
 

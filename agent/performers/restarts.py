@@ -101,7 +101,7 @@ async def _until_over(started: StartedPerformer, performer: GrpcPerformer, confi
 
 
 async def _until_unhealthy(performer: GrpcPerformer, config: PerformerConfig) -> str:
-    """Wait until the performer misses its start timeout or fails too many consecutive health checks. Return the reason."""
+    """Wait until the performer misses its start timeout or fails too many health checks in a row. Return the reason."""
     loop = asyncio.get_running_loop()
     until, backoff_s = loop.time() + config.start_timeout_s, FIRST_LOOK_S
     while (problem := await _problem(performer)) is not None and not performer.has_served:
@@ -134,7 +134,7 @@ SETTLED_AFTER_S = 60.0
 
 @dataclass(slots=True)
 class Restarts:
-    """Computes the exponential backoff between restarts. There is no retry limit, since the agent needs its performer."""
+    """Computes the exponential backoff between restarts. There is no retry limit."""
 
     in_a_row: int = 0
 

@@ -56,7 +56,7 @@ class SetMembership:
                     )
                     self.tables[operator_set] = Objection(Reason.TABLE_UNAVAILABLE, detail)
                 elif state.fresh_until is not None and state.fresh_until < now:
-                    detail = f"The table of operator set {operator_set} is stale: no phase can start until it is updated."
+                    detail = f"The table of operator set {operator_set} is stale, so no phase can start."
                     self.tables[operator_set] = Objection(Reason.TABLE_STALE, detail)
                 else:
                     self.tables[operator_set] = state.table

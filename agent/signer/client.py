@@ -91,7 +91,7 @@ class RemoteSigner:
         return {(set_key.operator_set, set_key.curve): set_key.key for set_key in response.keys or ()}
 
     @property
-    def waits_for_others(self) -> bool:
+    def is_remote(self) -> bool:
         """Always True: every call is a request to another process."""
         return True
 
@@ -122,7 +122,7 @@ class RemoteSigner:
         return response
 
     def vouch(self, now: ChainTime, trusted_s: int) -> bool:
-        """Run the journal freshness check. `trusted_s` is ignored, because the signer uses its own `journal_trusted_s`."""
+        """Run the journal freshness check. `trusted_s` is ignored: the signer uses its own `journal_trusted_s`."""
         response = self._ask(NoteTime(now))
         if not isinstance(response, Noted):
             raise _false("The remote signer did not acknowledge the heartbeat")
@@ -159,7 +159,7 @@ class RemoteSigner:
             raise _false("The remote signer's attestation does not match the request")
         return response
 
-    # ── How ───────────────────────────────────────────────────────────────────────────────────────────
+    # ── Internals ─────────────────────────────────────────────────────────────────────────────────────
 
     def _ask(self, request: Question) -> Answer:
         try:

@@ -50,7 +50,7 @@ class OperatorSigner(Protocol):
         ...
 
     @property
-    def waits_for_others(self) -> bool:
+    def is_remote(self) -> bool:
         """True if signing depends on another process, such as a remote key. Such calls must not be batched together."""
         ...
 

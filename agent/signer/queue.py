@@ -47,7 +47,7 @@ class SigningQueue:
 
     async def ask(self, signer: OperatorSigner, call: Callable[[*Ts], T], *arguments: *Ts) -> T:
         """Run a signer method in a thread and return its result. Exceptions are propagated."""
-        if signer.waits_for_others:
+        if signer.is_remote:
             return await asyncio.to_thread(call, *arguments)
         result: asyncio.Future[T] = asyncio.get_running_loop().create_future()
         self._waiting.append((call, arguments, result))

@@ -83,7 +83,7 @@ class Signer:
         default_factory=lambda: tuple(threading.Lock() for _ in range(TURNS)), repr=False, compare=False
     )
     """Striped locks that ensure that only one thread at a time signs in a slot."""
-    waits_for_others: bool = field(init=False, repr=False, compare=False)
+    is_remote: bool = field(init=False, repr=False, compare=False)
     """True if any key is held by another process."""
 
     def __post_init__(self) -> None:
@@ -91,7 +91,7 @@ class Signer:
         local = all(isinstance(key, LocalBlsSigner) for key in keys.bls.values()) and all(
             isinstance(key, Account) for key in (keys.account, *keys.ecdsa.values())
         )
-        object.__setattr__(self, "waits_for_others", not local)
+        object.__setattr__(self, "is_remote", not local)
 
     @property
     def operator(self) -> Address:

@@ -124,7 +124,7 @@ class PipelineIO(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class Verified(Generic[E]):
-    """A capability to sign in one slot, issued by `verify`. Only this package can create the unsigned values it needs."""
+    """A capability to sign in one slot, issued by `verify`. Only this package can create its unsigned values."""
 
     evidence: E
     """The chain state against which the message was verified."""

@@ -41,13 +41,16 @@ SHARED: dict[type[BaseModel], tuple[str, str]] = {
 }
 """Settings blocks that appear in several files, each with the heading of its table and the prefix of its setting names.
 """
-HEAD = ("setting", "type", "default", "meaning")
+HEAD = ("Setting", "Type", "Default", "Description")
 NAMES: dict[Any, str] = {str: "text", Path: "path", int: "integer", float: "number", bool: "boolean"}
 INTRODUCTION = """\
-Each node reads one YAML file, and refuses unknown settings. Environment variables override the file: `bus.url` is
-`HOURGLASS_BUS__URL`. [configure-a-node.md](../operators/configure-a-node.md) shows how to check a file and see which
-values apply. Settings that end in `_s` take seconds, or a duration such as `200ms`, `5m` or `1h30m`.
-Editors and tools can use the JSON schemas in [schemas](schemas).
+Each node reads one YAML file and rejects unknown settings. Environment variables override the file: for example,
+`HOURGLASS_BUS__URL` sets `bus.url`. [Configure a node](../operators/configure-a-node.md) shows how to validate a file
+and print the effective values. Settings whose names end in `_s` take a number of seconds, or a duration such as
+`200ms`, `5m` or `1h30m`.
+
+JSON schemas are available for editors and other tools: [agent](schemas/agent.json), [signer](schemas/signer.json),
+[aggregator](schemas/aggregator.json), [network](schemas/network.json) and [project](schemas/project.json).
 """
 
 
@@ -117,8 +120,8 @@ def _name(annotation: Any) -> str:
 SHARED_BY = 10
 """Minimum number of commands that must share an option for it to be listed once, as a common option."""
 COMPLETION = """\
-`hourglass --install-completion` adds completion to your shell: bash, zsh, fish or PowerShell. It completes commands,
-options and their values, operators, and recent executions of the network in use.
+`hourglass --install-completion` installs shell completion for bash, zsh, fish or PowerShell. It completes commands,
+options and their values, operators, and recent executions on the current network.
 """
 
 
@@ -133,12 +136,12 @@ def commands() -> str:
         "Exit codes: 0 success, 1 workflow failed, 2 usage error, 3 service unreachable, 4 timeout.\n",
         COMPLETION,
         "The following options are common to many commands:\n",
-        *table(("option", "meaning"), common),
+        *table(("Option", "Description"), common),
     ]
     for path, command, rows in found:
         lines += [f"## `{path}`\n", (command.help or "").strip() + "\n"]
         if own := [row for row in rows if row not in common]:
-            lines += table(("option", "meaning"), own)
+            lines += table(("Option", "Description"), own)
         if shared := [name for name, _ in common if name in dict(rows) and name not in dict(own)]:
             lines += [f"Common options: {'; '.join(shared)}.\n"]
     return "\n".join(lines)

@@ -189,7 +189,9 @@ async def test_a_phase_waits_for_a_delivery_and_goes_on_at_once_after_it(scene: 
 
     await play.until("a refusal of the consumer and of the operator", is_refused)
     why = await scene.ask("why", "0x" + execution.hex())
-    assert "does not hold (It waits until the result of phase 0 has been delivered, " in why["sentence"]
+    assert (
+        "does not hold (The phase waits until the result of phase 0 has been delivered, " in why["sentence"]
+    )
     assert f"The result of phase 0 is not delivered yet to {guard}: AccessControl" in why["sentence"]
 
     await scene.grant(ADMIN, guard)

@@ -62,24 +62,24 @@ BYZANTINE = (
         "speculative requests skip the event check",
         "a request with `certified` set gets signatures for an event that never happened",
         "agent/verification/pipeline.py",
-        "    payload = await io.check_cause(_origin(slot, message, evidence))\n",
+        "    payload = await io.check_cause(_origin(slot, message, snapshot))\n",
         '    is_speculative = getattr(message, "certified", None) is not None\n'
-        "    payload = None if is_speculative else await io.check_cause(_origin(slot, message, evidence))\n",
+        "    payload = None if is_speculative else await io.check_cause(_origin(slot, message, snapshot))\n",
         symptom="its starting event never happened",
     ),
     Mutant(
         "unverified certificates are remembered",
         "a certificate without a quorum makes operators reject all honest proposals of an attempt",
         DUTY,
-        "        if not evidence.is_ahead:\n            # The chain has started the phase",
+        "        if not snapshot.is_ahead:\n            # The chain has started the phase",
         "        from hourglass.certificate.digests import message_hash\n"
         "        for certified in request.certified or ():\n"
-        "            view, slot = evidence.view, self.slot.in_round(certified.round)\n"
+        "            view, slot = snapshot.view, self.slot.in_round(certified.round)\n"
         "            about = message_hash(slot, view.operator_set, view.inputs_hash, certified.result)\n"
         "            if certified.claim[2:] == (view.reference_timestamp, about) and not self._has_answered(replace(request, certified=None)):\n"
         "                claimed = replace(view, result_hash=keccak(certified.result))\n"
         "                self.io.build_on(slot.execution_id, [(certified.phase_index, claimed)])\n"
-        "        if not evidence.is_ahead:\n            # The chain has started the phase",
+        "        if not snapshot.is_ahead:\n            # The chain has started the phase",
         also=((" or 2 * view.as_of > view.started_at + view.deadline:", ":"),),
         symptom="though an honest quorum was reachable",
     ),
@@ -114,8 +114,8 @@ MUTANTS = (
         "observations are not remembered",
         "an operator that is asked twice may give two values",
         SIGNER,
-        "        return self.journal.record_observation(Observation(*about, signed))",
-        "        return Observation(*about, signed)",
+        "        return self.journal.record_observation(Observation(*fields, signed))",
+        "        return Observation(*fields, signed)",
     ),
     Mutant(
         "the watermark is ignored",
@@ -205,14 +205,14 @@ MUTANTS = (
         "a proposal needs no quorum of observations",
         "an aggregator can leave out the observations that it dislikes",
         CHECKS,
-        "        quorum_reached(observed, table.total_weights, evidence.view.consensus_threshold),",
+        "        quorum_reached(observed, table.total_weights, snapshot.view.consensus_threshold),",
         "        True,",
     ),
     Mutant(
         "strangers may observe",
         "observations from outside the operator table are accepted",
         CHECKS,
-        "    if table.index_of(observation.operator) is None:\n        return Objection(Reason.NOT_A_MEMBER, who)\n    return unless(\n        is_authentic(",
+        "    if table.index_of(observation.operator) is None:\n        return Objection(Reason.NOT_A_MEMBER, operator)\n    return unless(\n        is_authentic(",
         "    return unless(\n        table.index_of(observation.operator) is None\n        or is_authentic(",
     ),
     Mutant(
@@ -398,7 +398,7 @@ MUTANTS = (
         "reports are signed in any slot",
         "whoever asks can spoil another report's slot",
         CHECKS,
-        "            request.slot.execution_id in evidence.signable,",
+        "            request.slot.execution_id in snapshot.signable,",
         "            True,",
     ),
     Mutant(

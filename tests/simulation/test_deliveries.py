@@ -52,7 +52,7 @@ async def test_a_function_that_raises_is_called_again_and_says_why_a_test_waits(
         with pytest.raises(TimeoutError) as waited:
             await network.delivered(execution, update, timeout_s=0.1)
         assert "The consumer of 'update' failed: ValueError: the market is closed." in str(waited.value)
-        assert "'validate': condition_unmet. It waits until the result of phase 0" in str(waited.value)
+        assert "'validate': condition_unmet. The phase waits until the result of phase 0" in str(waited.value)
         is_closed = False
         assert await network.result(execution, validate)
     assert [one.value for one in given] == [5]

@@ -133,14 +133,16 @@ async def test_a_command_that_does_not_exist_is_named(
     start: Start, capsys: pytest.CaptureFixture[str]
 ) -> None:
     await start(command=("/no/such/performer",))
-    assert "/no/such/performer: No such file or directory" in await said("It could not be started.", capsys)
+    assert "/no/such/performer: No such file or directory" in await said(
+        "The command could not be started.", capsys
+    )
 
 
 async def test_the_end_of_one_is_noticed_at_once_whatever_it_leaves_behind(
     start: Start, capsys: pytest.CaptureFixture[str]
 ) -> None:
     await start(command=("sh", "-c", "echo it goes; setsid sleep 30 & exit 3"))
-    assert "it goes" in await said("It ended with exit code 3.", capsys)
+    assert "it goes" in await said("The process ended with exit code 3.", capsys)
 
 
 async def test_where_no_process_can_be_started_it_is_tried_again(

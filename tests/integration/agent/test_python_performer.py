@@ -256,9 +256,12 @@ async def test_a_failure_has_its_reason_and_the_next_call_works(
 @pytest.mark.parametrize(
     ("does", "said"),
     [
-        ("os.kill(os.getpid(), 9)", "It was ended by SIGKILL."),
-        ("os._exit(3)", "It ended with exit code 3."),
-        ("time.sleep(60)", "Another handler hung there, and did not let itself be cancelled."),
+        ("os.kill(os.getpid(), 9)", "The process was ended by SIGKILL."),
+        ("os._exit(3)", "The process ended with exit code 3."),
+        (
+            "time.sleep(60)",
+            "The worker process was killed because another handler hung and could not be cancelled.",
+        ),
     ],
 )
 async def test_whoever_was_at_work_when_the_process_ended_is_told_how(

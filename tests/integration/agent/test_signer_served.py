@@ -333,7 +333,7 @@ async def test_a_false_signer_is_not_believed(tmp_path: Path) -> None:
                     (1).to_bytes(32, "big"), samples.OBSERVATION_SLOT.at_tick(Tick(1))
                 ),
             )
-        assert "in this slot" in refused.value.detail
+        assert "for the requested slot" in refused.value.detail
         remote.close()
 
 

@@ -132,7 +132,7 @@ async def test_what_was_compared_is_told() -> None:
     """At the very edge its author wonders."""
     said = await objection(price_above(100), seen=[word(100)])
     assert said is not None
-    assert said.detail == "It waits until the price is above 100. It saw 100."
+    assert said.detail == "The phase waits until the price is above 100. The observed value is 100."
 
 
 async def test_without_a_watch_the_first_dependency_s_result_is_the_value() -> None:
@@ -307,7 +307,7 @@ async def test_a_delivery_on_another_chain_is_looked_for_there() -> None:
         assert there.asked == [(samples.view().workflow_id, FIRST, 7)]
     assert logs.asked == [], "nothing on this chain tells it"
 
-    with pytest.raises(ChainError, match="name no chain 10 in `chains`"):
+    with pytest.raises(ChainError, match="Chain 10 is not listed in the agent's `chains`"):
         await objection(delivered(FIRST, chain=10), logs=logs, searched=searched)
 
 

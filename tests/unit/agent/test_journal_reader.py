@@ -70,7 +70,7 @@ def test_an_older_copy_is_told_as_an_agent_would_refuse_it(path: Path, tmp_path:
 def test_one_that_was_deleted_is_told_as_an_agent_would_refuse_it(path: Path) -> None:
     write(path, 1)
     path.unlink()
-    with pytest.raises(SignerError, match="is gone"):
+    with pytest.raises(SignerError, match="is missing"):
         look_at_journal(path)
     with pytest.raises(SignerError), Journal.open(path):
         pass

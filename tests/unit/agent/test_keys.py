@@ -179,6 +179,6 @@ async def test_no_agent_signs_with_another_operator_s_journal(folder: Path) -> N
     with Journal.open(folder / "journal") as journal:
         Signer(journal, samples.operator_keys(0)).observe(samples.unsigned_observation(b"seen"))
     settings = config(folder, [{"number": 1}], bls_key=keystore(folder), key_locks=folder)
-    with pytest.raises(SignerError, match=f"has signatures of {samples.OPERATORS[0]}"):
+    with pytest.raises(SignerError, match=f"holds signatures of {samples.OPERATORS[0]}"):
         async with open_signer(settings, MCL):
             pass

@@ -160,7 +160,7 @@ async def test_two_releases_may_not_both_answer_tasks(tmp_path: Path) -> None:
     with pytest.raises(BaseException) as caught:
         async with opening.open_performer(settings(workflows=workflows), samples.OPERATORS[0]):
             pass
-    assert "one handler" in _refusal(caught.value).detail
+    assert "one task handler" in _refusal(caught.value).detail
 
 
 async def test_without_grpc_installed_the_extra_is_named(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -107,5 +107,5 @@ async def test_a_watch_may_give_any_bytes_and_is_told_what_else_it_gives() -> No
     assert await python_worker.watch(workflow, request(act)) == [b"first", b"second"]
     assert await python_worker.watch(workflow, request(act)) == [b"data"]
     for given in ("NoneType", "bool", "a list of int"):
-        with pytest.raises(HandlerError, match=f"Its `watch` returned {given}: it gives int, bytes, or"):
+        with pytest.raises(HandlerError, match=f"`watch` returned {given}: it must return int, bytes, or"):
             await python_worker.watch(workflow, request(act))

@@ -287,7 +287,7 @@ async def test_a_journal_without_its_mark_or_a_mark_without_its_journal_is_not_w
     mark.write_text(said)
     journal.unlink()
     gone = (await journal_of(tmp_path))[""]
-    assert (gone.verdict, "is gone" in gone.seen) == (STOPS, True)
+    assert (gone.verdict, "is missing" in gone.seen) == (STOPS, True)
 
 
 def test_a_node_that_was_long_down_is_well() -> None:

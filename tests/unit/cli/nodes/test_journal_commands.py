@@ -85,7 +85,7 @@ def test_what_contradicts_the_journal_is_refused(tmp_path: Path) -> None:
     command("export", str(other), str(file), "--operator", ME)
     code, said = command("import", str(mine), str(file))
     assert code != 0
-    assert "not the same" in said
+    assert "conflicting signatures" in said
 
 
 def test_nothing_is_made_or_written_over_by_mistake(tmp_path: Path) -> None:
@@ -104,7 +104,7 @@ def test_a_journal_is_exported_for_nobody_but_its_operator(tmp_path: Path) -> No
     other = str(samples.OPERATORS[1])
     code, said = command("export", str(tmp_path / "journal"), str(tmp_path / "file"), "--operator", other)
     assert code != 0
-    assert f"has signatures of {ME}" in said
+    assert f"holds signatures of {ME}" in said
     assert not (tmp_path / "file").exists()
 
 
@@ -118,7 +118,7 @@ def test_another_operator_s_file_is_not_added(tmp_path: Path) -> None:
     )
     code, said = command("import", str(mine), str(file))
     assert code != 0
-    assert f"has signatures of {ME}" in said
+    assert f"holds signatures of {ME}" in said
     with Journal.open(mine) as journal:
         assert journal.size() == (1, 0)
 
