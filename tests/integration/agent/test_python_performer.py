@@ -380,7 +380,7 @@ async def whose(ctx: Context) -> str:
     said = await performer.perform(work(performer, "observe"), TIMEOUT_S)
     assert said.decode().startswith("the author's agent; the author's messages")
     assert agent.__doc__ is not None, "ours is ours"
-    assert "One operator's process" in agent.__doc__
+    assert "The operator's node" in agent.__doc__
     assert messages.__doc__ is not None
     assert definition
 
