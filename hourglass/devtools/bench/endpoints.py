@@ -39,7 +39,7 @@ slow = Workflow("bench-slow")
 
 @slow.immediate(operator_set=1, threshold="66.67%", timeout=600)
 async def repeat(ctx: Context) -> bytes:
-    await asyncio.sleep(2)  # or the one that polls would find the phase over
+    await asyncio.sleep(2)  # keep the phase open until the polling aggregator sees it
     return ctx.payload
 """
 BLOCK_S = 12
