@@ -1,1 +1,1 @@
-"""Benchmarks and the deterministic simulator. Nothing imports this package; the CLI loads its commands by name."""
+"""Benchmarks and the deterministic simulator. The CLI loads their commands by name; no production module imports them."""

@@ -1,1 +1,1 @@
-"""`hourglass bench`: one file for each thing that is measured."""
+"""The benchmarks behind `hourglass bench`, one module per measurement."""

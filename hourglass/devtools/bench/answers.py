@@ -1,7 +1,8 @@
-"""Measures an aggregator from a phase's event to the calldata of its certificate, when operators answer at once.
+"""Measures an aggregator's latency from a `PhaseStarted` event to the calldata that submits the certificate.
 
-Each operator's answer is signed and packed ahead, and handed to a real session as the bus would hand it over. So there
-are no networks, no handlers and no signing in these figures: they are what the aggregator itself adds.
+Every operator's attestation is signed and encoded in advance, then passed to a real session as the message bus would
+deliver it. The figures therefore exclude the network, handlers and signing, and show only the aggregator's own
+overhead.
 """
 
 import asyncio
@@ -55,7 +56,7 @@ PERCENTILES = 100
 
 @dataclass(slots=True)
 class _Edges:
-    """What the session acts through: a bus on which everybody has answered, and a chain that takes all."""
+    """A mock of the session's I/O: a bus that replies immediately, and a sender that only encodes calldata."""
 
     answers: Sequence[tuple[str, bytes]]
     hear: Callable[[str, bytes], None]
@@ -63,21 +64,21 @@ class _Edges:
     ready: asyncio.Event = field(default_factory=asyncio.Event)
 
     async def publish(self, _subject: str, _data: bytes, _traceparent: str | None = None) -> None:
-        """A request: all answers come, once."""
+        """Deliver all prepared attestations in response to the first request."""
         answers, self.answers = self.answers, ()
         for subject, data in answers:
             self.hear(subject, data)
 
     async def send(self, call: Call) -> Receipt:
-        """Calldata is ready."""
+        """Encode the calldata, signal that it is ready, and block until cancelled."""
         calldata(self.machine, call)
         self.ready.set()
         return await asyncio.Future()
 
 
 async def measure(sizes: Sequence[int], runs: int) -> list[dict[str, Any]]:
-    """A row for each size of operator set."""
-    gc.set_threshold(*RARELY)  # as nodes do
+    """Return one row of latencies per operator set size."""
+    gc.set_threshold(*RARELY)  # the same GC thresholds as production nodes
     rows = []
     for size in sizes:
         members = prepare(default_backend(), size)
@@ -100,10 +101,11 @@ def _p99(values: Sequence[float]) -> float:
 
 
 async def _run(members: Members) -> tuple[float, float]:
-    """Milliseconds, and those of CPU."""
+    """Run one phase. Return the wall-clock time and the CPU time, in milliseconds."""
     terms = _opening(members)
     answers = [(str(subject_of(one)), encode(one)) for one in _answers(members, terms)]
-    hash_to_g1.cache_clear()  # signing may have found the digest's point already; an aggregator has not signed
+    # signing may have cached the digest's curve point; a real aggregator starts cold
+    hash_to_g1.cache_clear()
 
     def hear(subject: str, data: bytes) -> None:
         message = decode(data)
@@ -154,7 +156,7 @@ def _opening(members: Members) -> AttemptTerms:
 
 
 def _answers(members: Members, terms: AttemptTerms) -> list[Attestation]:
-    """Everybody's."""
+    """Return a signed attestation from every operator."""
     table, backend, slot = members.table, default_backend(), terms.slot.in_round(Round(0))
     about = phase_message_hash(slot, table.operator_set, terms.inputs_hash, PAYLOAD)
     digest = table.digest(about)

@@ -1,6 +1,6 @@
-"""`hourglass bench`: measure this machine, in ratios within one run.
+"""The `hourglass bench` commands. Results depend on the machine, so compare ratios within a single run.
 
-Each measurement is imported when it begins: together they load nearly everything.
+Each command imports its benchmark lazily, because together the benchmarks import almost the whole package.
 """
 
 import asyncio
@@ -22,12 +22,10 @@ app = typer.Typer()
 
 @app.command()
 def certify(
-    operators: Annotated[
-        str, typer.Option(help="Sizes of operator sets, comma-separated.")
-    ] = "4,16,64,256,1024",
+    operators: Annotated[str, typer.Option(help="Comma-separated operator set sizes.")] = "4,16,64,256,1024",
     output: Output = Format.table,
 ) -> None:
-    """Build and check a certificate from N signatures: one optimistic aggregate against one by one."""
+    """Compare optimistic aggregate verification of N signatures with verifying each signature individually."""
     from hourglass.devtools.bench.certify import measure
 
     with working("Signing and certifying"):
@@ -37,30 +35,31 @@ def certify(
 
 @app.command()
 def peers(
-    operators: Annotated[str, typer.Option(help="Sizes of operator sets, comma-separated.")] = "5,64,256",
-    runs: Annotated[int, typer.Option(min=1, help="How often each way is measured.")] = 5,
+    operators: Annotated[str, typer.Option(help="Comma-separated operator set sizes.")] = "5,64,256",
+    runs: Annotated[int, typer.Option(min=1, help="Number of runs per method.")] = 5,
     output: Output = Format.table,
 ) -> None:
-    """Make certificates of the same answers in stock Hourglass' way and in ours, in turn, beside a local chain.
+    """Compare certificate aggregation with the algorithm of upstream Hourglass, on a local chain.
 
-    Stock's aggregator asks the chain twice about each answer, and verifies each signature.
+    Both methods process the same attestations. The upstream aggregator makes two contract calls per attestation and
+    verifies each signature individually.
     """
     peers = _measurement("peers")
     _report(
         output,
         peers.COMPARED.format(runs=runs),
-        "Certifying in both ways",
+        "Building certificates with both methods",
         peers.measure(_numbers(operators), runs),
     )
 
 
 @app.command()
 def phase(
-    operators: Annotated[int, typer.Option(min=1, max=5, help="The number of operators.")] = 5,
-    runs: Annotated[int, typer.Option(min=1, help="How many executions to measure.")] = 20,
+    operators: Annotated[int, typer.Option(min=1, max=5, help="Number of operators.")] = 5,
+    runs: Annotated[int, typer.Option(min=1, help="Number of executions to measure.")] = 20,
     output: Output = Format.table,
 ) -> None:
-    """Run phases on a local network: seconds from PhaseStarted to calldata and to mined, step by step."""
+    """Measure the latency of each step of a phase on a local network, from PhaseStarted to the mined result."""
     from hourglass.devtools.bench.phase import measure
 
     _report(output, "From PhaseStarted", "Running phases on a local network", measure(operators, runs))
@@ -68,40 +67,40 @@ def phase(
 
 @app.command()
 def answers(
-    operators: Annotated[str, typer.Option(help="Sizes of operator sets, comma-separated.")] = "5,64,1024",
-    runs: Annotated[int, typer.Option(min=1, help="How many phases to measure, for each of them.")] = 20,
+    operators: Annotated[str, typer.Option(help="Comma-separated operator set sizes.")] = "5,64,1024",
+    runs: Annotated[int, typer.Option(min=1, help="Number of phases to measure per operator set size.")] = 20,
     output: Output = Format.table,
 ) -> None:
-    """Hand every operator's answer to an aggregator at once: how soon after the phase's event is calldata ready?"""
+    """Measure an aggregator's latency from PhaseStarted to calldata when all operators respond immediately."""
     measure = _measurement("answers").measure
     _report(output, "From PhaseStarted to calldata", "Answering", measure(_numbers(operators), runs))
 
 
 @app.command()
 def throughput(
-    operators: Annotated[int, typer.Option(min=1, max=5, help="The number of operators.")] = 5,
-    aggregators: Annotated[int, typer.Option(min=1, help="The number of aggregators.")] = 1,
-    executions: Annotated[int, typer.Option(min=1, help="How many to work in each turn.")] = 150,
-    at_once: Annotated[int, typer.Option(min=1, help="How many of them run at the same time.")] = 50,
-    turns: Annotated[int, typer.Option(min=1, help="How often each version is measured.")] = 1,
+    operators: Annotated[int, typer.Option(min=1, max=5, help="Number of operators.")] = 5,
+    aggregators: Annotated[int, typer.Option(min=1, help="Number of aggregators.")] = 1,
+    executions: Annotated[int, typer.Option(min=1, help="Number of executions per measurement round.")] = 150,
+    at_once: Annotated[int, typer.Option(min=1, help="Number of concurrent executions.")] = 50,
+    turns: Annotated[int, typer.Option(min=1, help="Number of measurement rounds per version.")] = 1,
     against: Annotated[
         Path | None,
         typer.Option(
-            help="A checkout of another version with its own .venv, to take turns with.", file_okay=False
+            help="Checkout of another version to compare with. It must have its own .venv.", file_okay=False
         ),
     ] = None,
     stacks: Annotated[
         Path | None,
-        typer.Option(help="Keep the samples of each node's stacks in this folder.", file_okay=False),
+        typer.Option(help="Directory in which to save each node's stack samples.", file_okay=False),
     ] = None,
     output: Output = Format.table,
 ) -> None:
-    """Work many executions of three IMMEDIATE phases at once: phases per second, and each process's CPU for a phase."""
+    """Measure phases per second and CPU time per phase, using concurrent executions of three IMMEDIATE phases."""
     measure = _measurement("throughput").measure
     _report(
         output,
         "Throughput",
-        "Working executions on a local network",
+        "Running executions on a local network",
         measure(operators, aggregators, executions, at_once, turns, against, stacks),
     )
 
@@ -109,25 +108,25 @@ def throughput(
 @app.command()
 def blocks(
     block_time: Annotated[int, duration_option(min=2, whole=True, help="Seconds between blocks.")] = 4,
-    phases: Annotated[int, typer.Option(min=2, max=16, help="Phases in a row.")] = 5,
-    runs: Annotated[int, typer.Option(min=1, help="How many executions of each workflow to measure.")] = 3,
+    phases: Annotated[int, typer.Option(min=2, max=16, help="Number of sequential phases.")] = 5,
+    runs: Annotated[int, typer.Option(min=1, help="Number of executions to measure per workflow.")] = 3,
     output: Output = Format.table,
 ) -> None:
-    """Work phases in a row on slow blocks: how many blocks and how much gas, if they need results alone, and if not?"""
+    """Measure the blocks and gas that sequential phases take, with and without speculative execution."""
     measure = _measurement("blocks").measure
     title = f"{phases} IMMEDIATE phases in a row, a block every {block_time} s"
-    _report(output, title, "Working phases on slow blocks", measure(block_time, phases, runs))
+    _report(output, title, "Running phases on a chain with slow blocks", measure(block_time, phases, runs))
 
 
 @app.command()
 def delivery(
     blocks: Annotated[
-        str, typer.Option(help="Seconds between blocks, comma-separated; 0: a block for each transaction.")
+        str, typer.Option(help="Comma-separated block times in seconds; 0 mines one block per transaction.")
     ] = "0,2",
-    runs: Annotated[int, typer.Option(min=1, help="How many executions to measure, for each of them.")] = 10,
+    runs: Annotated[int, typer.Option(min=1, help="Number of executions to measure per block time.")] = 10,
     output: Output = Format.table,
 ) -> None:
-    """Deliver results to a consumer contract on a local network: how soon after the certificate does it act?"""
+    """Measure the delay from a certified result to its delivery to a consumer contract, on a local network."""
     measure = _measurement("delivery").measure
     block_times = [int(parse_seconds(text, whole=True)) for text in blocks.split(",")]
     _report(output, "Deliveries", "Delivering results on a local network", measure(block_times, runs))
@@ -135,26 +134,29 @@ def delivery(
 
 @app.command()
 def stream(
-    streams: Annotated[str, typer.Option(help="How many streams run at once, comma-separated.")] = "1,10,50",
+    streams: Annotated[str, typer.Option(help="Comma-separated numbers of concurrent streams.")] = "1,10,50",
     seconds: Annotated[
-        int, duration_option(min=5, whole=True, help="How long to measure, for each of them.")
+        int,
+        duration_option(min=5, whole=True, help="Duration of the measurement for each number of streams."),
     ] = 60,
     block_time: Annotated[
-        int, duration_option(whole=True, help="Seconds between blocks; 0: a block for each transaction.")
+        int, duration_option(whole=True, help="Seconds between blocks; 0 mines one block per transaction.")
     ] = 12,
     ticks: Annotated[
         int,
         typer.Option(
-            min=1_000, max=600_000, help="How many ticks nodes' memory is measured after: some 150 a second."
+            min=1_000,
+            max=600_000,
+            help="Number of ticks to simulate for the memory measurement (about 150 per second).",
         ),
     ] = 10_000,
     output: Output = Format.table,
 ) -> None:
-    """Stream values each second on a local network: how soon does a client have the proof, and what does it take?
+    """Measure the latency and cost of streams that produce one value per second, on a local network.
 
-    From the second that a value is of until a client has checked its proof; nodes' CPU time for one value, beside that
-    for the same value as a COORDINATION phase; the gas of `StreamFeed.update`; and the memory of nodes' Python objects
-    in one long stream, on virtual time.
+    Reports the latency from a value's timestamp until a client has verified its proof; node CPU time per value,
+    compared with a COORDINATION phase for the same value; the gas used by `StreamFeed.update`; and the memory of the
+    nodes' Python objects during one long stream, simulated on virtual time.
     """
     bench = _measurement("stream")
     rows = _measured("Streaming on a local network", bench.measure(_numbers(streams), seconds, block_time))
@@ -165,34 +167,39 @@ def stream(
 
 @app.command()
 def console(
-    executions: Annotated[int, typer.Option(min=100, help="How many the aggregator knows.")] = 10_000,
-    visits: Annotated[int, typer.Option(min=1, help="How often each page is asked for.")] = 30,
+    executions: Annotated[
+        int, typer.Option(min=100, help="Number of executions in the aggregator's history.")
+    ] = 10_000,
+    visits: Annotated[int, typer.Option(min=1, help="Number of requests per page.")] = 30,
     output: Output = Format.table,
 ) -> None:
-    """Ask an aggregator that knows many executions for each page of its web console."""
+    """Measure the web console's response times on an aggregator with a large execution history."""
     from hourglass.devtools.bench.console import measure
 
-    _report(output, f"Pages with {executions:,} executions", "Asking for pages", measure(executions, visits))
+    _report(output, f"Pages with {executions:,} executions", "Requesting pages", measure(executions, visits))
 
 
 @app.command()
 def memory(
     executions: Annotated[
-        int, typer.Option(min=1_000, help="How many the aggregator has followed in the end.")
+        int, typer.Option(min=1_000, help="Total number of executions that the aggregator tracks.")
     ] = 100_000,
     worked: Annotated[
-        int, typer.Option(min=1, help="How many both nodes work themselves before each measurement.")
+        int,
+        typer.Option(
+            min=1, help="Number of executions that both nodes fully process before each measurement."
+        ),
     ] = 1_000,
     output: Output = Format.table,
 ) -> None:
-    """Let an aggregator follow many executions of three phases: how much memory do it and an agent take?
+    """Measure the memory of an aggregator and an agent after many three-phase executions.
 
-    Measured after 1,000 executions, after each ten times as many, and at the end. Each node's memory is that of its
-    Python objects; the whole process includes the interpreter, libraries and a chain in memory.
+    Memory is sampled after 1,000 executions, at each further power of ten, and at the end. A node's figure counts its
+    Python objects; the process figure also includes the interpreter, libraries and the in-memory chain.
     """
     measure = _measurement("memory").measure
     steps = [count for power in range(3, 9) if (count := 10**power) < executions]
-    with working("Following executions"):
+    with working("Simulating executions"):
         rows = measure([*steps, executions], worked)
     show(output, "Memory", rows)
 
@@ -202,17 +209,18 @@ def gas(
     contracts: Annotated[
         Path | None,
         typer.Option(
-            help="A folder with other contracts to measure, such as an older release's: WorkflowStateMachine.json, "
-            "WorkflowRegistry.json, TriggerConditions.json and FeeVault.json, as in hourglass/chain/abi.",
+            help="Directory of compiled contracts to measure instead, such as an older release's. It must "
+            "contain WorkflowStateMachine.json, WorkflowRegistry.json, TriggerConditions.json and "
+            "FeeVault.json, in the format of hourglass/chain/abi.",
             exists=True,
             file_okay=False,
         ),
     ] = None,
     output: Output = Format.table,
 ) -> None:
-    """Send the main transactions on a local chain, and show the gas and the new storage slots that each takes.
+    """Measure the gas and new storage slots that the main transactions use, on a local chain.
 
-    Every result starts another phase. All operators have signed it unless the row says otherwise.
+    Every submitted result starts another phase. All operators sign each result unless the row says otherwise.
     """
     measure = _measurement("gas").measure
     _report(output, "Gas", "Sending transactions on a local chain", measure(contracts))
@@ -220,14 +228,14 @@ def gas(
 
 @app.command()
 def overhead(
-    operators: Annotated[int, typer.Option(min=1, max=5, help="The number of operators.")] = 5,
-    runs: Annotated[int, typer.Option(min=1, help="How many executions to measure, of each network.")] = 100,
+    operators: Annotated[int, typer.Option(min=1, max=5, help="Number of operators.")] = 5,
+    runs: Annotated[int, typer.Option(min=1, help="Number of executions to measure per network.")] = 100,
     output: Output = Format.table,
 ) -> None:
-    """Run the same phases on two local networks, of which one is scraped and sends traces: what does that cost?"""
+    """Measure the overhead of metrics and tracing by running the same phases with and without them."""
     from hourglass.devtools.bench.overhead import measure
 
-    _report(output, "To be watched", "Working phases on two networks in turn", measure(operators, runs))
+    _report(output, "To be watched", "Running phases alternately on two networks", measure(operators, runs))
 
 
 @app.command()
@@ -235,12 +243,12 @@ def endpoints(
     seconds: Annotated[
         int, duration_option(min=12, whole=True, help="How long to count an idle aggregator's requests.")
     ] = 240,
-    runs: Annotated[int, typer.Option(min=1, help="How many executions to measure.")] = 30,
+    runs: Annotated[int, typer.Option(min=1, help="Number of executions to measure.")] = 30,
     output: Output = Format.table,
 ) -> None:
-    """Compare an aggregator that polls for new blocks with one whose endpoint announces them, on one local chain."""
+    """Compare an aggregator that polls for new blocks with an aggregator that subscribes over WebSocket."""
     measure = _measurement("endpoints").measure
-    _report(output, "New blocks", "Following a chain twice", measure(seconds, runs))
+    _report(output, "New blocks", "Comparing polling with a subscription", measure(seconds, runs))
 
 
 @app.command()
@@ -248,9 +256,9 @@ def rpc(
     hours: Annotated[int, typer.Option(min=1, max=24, help="Simulated hours per row.")] = 1,
     output: Output = Format.table,
 ) -> None:
-    """Count the RPC requests of idle nodes, and measure how soon an aggregator has a new block's events.
+    """Count the RPC requests of idle nodes, and measure how quickly an aggregator receives a new block's events.
 
-    Real nodes run on virtual time. A local chain answers their contract calls; blocks are simulated.
+    Production nodes run on virtual time. A local chain serves their contract calls; blocks are simulated.
     """
     bench = _measurement("rpc")
     rows = _measured("Running idle nodes on virtual time", bench.measure(hours))
@@ -259,25 +267,26 @@ def rpc(
 
 @app.command()
 def start(
-    blocks: Annotated[int, typer.Option(min=10_000, help="How long the chain is, in blocks.")] = 16_000_000,
+    blocks: Annotated[int, typer.Option(min=10_000, help="Length of the chain, in blocks.")] = 16_000_000,
     output: Output = Format.table,
 ) -> None:
-    """Start an aggregator on an old chain: when does it work a new phase, and when if it read all events first?
+    """Measure an aggregator's startup time on a long chain, compared with reading all past events first.
 
-    Time is virtual: each request to the endpoint takes 50 ms.
+    Startup ends when the aggregator sends its first request for a new phase. Time is virtual: each RPC request takes 50
+    ms.
     """
     measure = _measurement("start").measure
-    with working("Starting on an old chain"):
+    with working("Starting an aggregator on a long chain"):
         rows = measure(blocks)
     show(output, f"From start to the first phase, after {blocks:,} blocks", rows)
 
 
 @app.command()
 def commands(
-    runs: Annotated[int, typer.Option(min=1, help="How often each command is measured.")] = 9,
+    runs: Annotated[int, typer.Option(min=1, help="Number of runs per command.")] = 9,
     output: Output = Format.table,
 ) -> None:
-    """Run commands that only read, on a local network: how much CPU time does each take?"""
+    """Measure the CPU time of read-only CLI commands against a local network."""
     measure = _measurement("commands").measure
     _report(output, "Commands", "Running commands", measure(runs))
 
@@ -297,7 +306,7 @@ def _report(
 
 
 def _measured(doing: str, measuring: Coroutine[Any, Any, list[dict[str, Any]]]) -> list[dict[str, Any]]:
-    """The rows. Any signal to stop ends the networks first."""
+    """Run a benchmark and return its rows. On a termination signal, shut down its networks before exiting."""
     rows: list[dict[str, Any]] = []
 
     async def work() -> None:

@@ -1,7 +1,7 @@
-"""Measures how many blocks, and how much gas, a workflow of several phases takes where blocks are slow.
+"""Measures how many blocks and how much gas a multi-phase workflow takes on a chain with slow blocks.
 
-Two workflows take turns on one local network. They differ in one line: the code of one reads the deadline, so that each
-phase waits until the chain has started it.
+Two workflows run alternately on one local network. They differ in a single line: the second workflow's handlers read
+the deadline, which prevents speculative execution, so each phase waits until it has started on chain.
 """
 
 import asyncio
@@ -33,11 +33,11 @@ async def phase_{number}(ctx: Context) -> int:
     {reads}return ctx.result(phase_{before}) + 1
 """
 SETTLED = 4
-"""Blocks after which aggregators know the chain's pace, and the first execution, which stores what later ones find."""
+"""Number of blocks to wait so that aggregators can estimate the block time before the measurement begins."""
 
 
 async def measure(block_s: int, phases: int, runs: int) -> list[dict[str, Any]]:
-    """A row per workflow."""
+    """Return one row per workflow. The first execution of each is a warm-up and is not counted."""
     code = {name: _code(name, phases) for name in ROWS}
     taken: dict[str, list[tuple[int, int]]] = {name: [] for name in ROWS}
     async with network_serving(code, block_s=block_s) as (_, payer):
@@ -65,7 +65,7 @@ def _code(name: str, phases: int) -> str:
 
 
 async def _taken(chain: EvmChain, execution: ExecutionId) -> tuple[int, int]:
-    """Blocks, and the gas of all transactions with its results, once it has completed."""
+    """Wait for the execution to end. Return the blocks it took and the total gas of its result submissions."""
     await until_over(chain, execution, 0.5)
     head = await chain.head()
     events = await chain.events_about(execution, BlockNumber(0), head.number)

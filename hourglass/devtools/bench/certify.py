@@ -1,8 +1,8 @@
-"""Measures certificates: one optimistic aggregate against verifying the same signatures one by one.
+"""Compares optimistic verification of one aggregate signature with verifying each signature individually.
 
-CPU time, best of some repetitions, everything in one run on one machine: read the ratios. Every repetition gets
-signatures of a new digest, as every certificate does, so nothing is faster for having been seen before; only the
-operators' keys are the same, as they are to an aggregator.
+Figures are CPU time, the best of several repetitions. They depend on the machine, so compare the ratios. Each
+repetition signs a new digest, as every real certificate does, so no result is served from a cache. Only the operators'
+keys are reused, as they are in an aggregator.
 """
 
 import secrets
@@ -37,7 +37,7 @@ from hourglass.workflow.identifiers import (
 
 REPETITIONS = 5
 ONE_BY_ONE_SAMPLE = 64
-"""One-by-one is linear, so at most this many are measured and the rest is extrapolated."""
+"""Maximum number of signatures to verify individually. The cost is linear, so larger sets are extrapolated."""
 REFERENCE_SAMPLE = 2
 BAD_SIGNERS = 10
 
@@ -46,7 +46,7 @@ Case = TypeVar("Case")
 
 @dataclass(frozen=True, slots=True)
 class Members:
-    """A table and its members' secrets, in the table's order."""
+    """An operator table and its operators' secret keys, in table order."""
 
     table: OperatorTable
     secret_keys: tuple[SecretKey, ...]
@@ -54,7 +54,7 @@ class Members:
 
 @dataclass(frozen=True, slots=True)
 class Signed:
-    """A table of which everybody has signed one digest; signatures as they arrive, in bytes."""
+    """A digest and every operator's signature over it, serialized as the aggregator receives them."""
 
     table: OperatorTable
     message_hash: MessageHash
@@ -63,13 +63,13 @@ class Signed:
 
 
 def measure(sizes: Sequence[int]) -> list[dict[str, Any]]:
-    """One row per size. Milliseconds of CPU."""
+    """Return one row per operator set size, with CPU times in milliseconds."""
     backend = default_backend()
     return [_row(backend, size) for size in sizes]
 
 
 def prepare(backend: Backend, size: int) -> Members:
-    """Keys and a table; not measured."""
+    """Generate keys and an operator table. This setup is not timed."""
     secret_keys = tuple(SecretKey.from_entropy(secrets.token_bytes(ENTROPY_BYTES)) for _ in range(size))
     operators = tuple(
         Operator(Address(index.to_bytes(ADDRESS_BYTES, "big")), key.g1, key.g2, (StakeWeight(100),))
@@ -77,25 +77,26 @@ def prepare(backend: Backend, size: int) -> Members:
     )
     avs = Address(secrets.token_bytes(ADDRESS_BYTES))
     table = OperatorTable(OperatorSetId(avs, 1), ReferenceTimestamp(1), 0, operators, backend)
-    # Once per table, not per certificate: keys are summed and checked when the table is read.
+    # Keys are aggregated and validated once when the table is loaded, not for each certificate.
     _ = table.aggregate_g2
     return Members(table, secret_keys)
 
 
 def sign_all(members: Members, backend: Backend) -> Signed:
-    """Everybody signs a digest that nobody has seen; not measured."""
+    """Sign a new random digest with every operator's key. This setup is not timed."""
     message_hash = MessageHash(secrets.token_bytes(32))
     digest = certificate_digest(members.table.reference_timestamp, message_hash)
     signatures = {
         operator.address: sign(secret, digest, backend).to_bytes()
         for operator, secret in zip(members.table.operators, members.secret_keys, strict=True)
     }
-    hash_to_g1.cache_clear()  # signing may have found the digest's point already; an aggregator has not signed
+    # signing may have cached the digest's curve point; a real aggregator starts cold
+    hash_to_g1.cache_clear()
     return Signed(members.table, message_hash, digest, signatures)
 
 
 def optimistic(signed: Signed, backend: Backend) -> Certificate:
-    """What an aggregator does: parse and check each point, sum, build the certificate, one pairing check."""
+    """Build a certificate as an aggregator does: parse each signature, aggregate, and run one pairing check."""
     points = {who: G1Point.from_bytes(data) for who, data in signed.signatures.items()}
     certificate = certify(signed.table, signed.message_hash, points, backend)
     if not verify(certificate.apk, signed.digest, certificate.signature, backend):
@@ -155,14 +156,14 @@ def _spoil(signed: Signed, backend: Backend) -> _Spoiled:
 def _blame_ms(members: Members, backend: Backend) -> float:
     def name_them(spoiled: _Spoiled) -> None:
         if find_invalid(backend, spoiled.digest, spoiled.entries, secrets.token_bytes) != spoiled.bad:
-            raise ValueError("the wrong signers were named")
+            raise ValueError("find_invalid did not identify the corrupted signatures")
 
     cases = [_spoil(sign_all(members, backend), backend) for _ in range(REPETITIONS)]
     return _best_ms(cases, name_them)
 
 
 def _best_ms(cases: Sequence[Case], run: Callable[[Case], object]) -> float:
-    """The quickest of the cases, each run once."""
+    """Run each case once and return the lowest CPU time, in milliseconds."""
     best = float("inf")
     for case in cases:
         begun = time.process_time()

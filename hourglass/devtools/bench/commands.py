@@ -1,4 +1,4 @@
-"""Measures the CPU time of commands on a local network with one execution, beside that of an empty Python program."""
+"""Measures the CPU time of CLI commands against a local network, compared with an empty Python program."""
 
 import asyncio
 import os
@@ -18,7 +18,7 @@ HOURGLASS = ("-m", "hourglass.cli")
 
 
 async def measure(runs: int) -> list[dict[str, Any]]:
-    """A row per command. All take turns, so that they share whatever else this machine does."""
+    """Return one row per command. Runs are interleaved, so background load affects all commands equally."""
     async with network_serving({"echo": WORKFLOW}, operators=1) as (network, payer):
         execution = await start_execution(payer, "bench-echo", b"1")
         return await asyncio.to_thread(_in_turn, f"0x{execution.hex()}", network.network_file, runs)

@@ -1,8 +1,8 @@
-"""Measures the web console's pages on an aggregator that knows many executions: a whole network in this process.
+"""Measures the web console's response times on an aggregator with a large history, using an in-process network.
 
-A few executions are real, with all that the aggregator remembers of their answers; the others are told to its
-history as the chain would have told them. Client and server share one core, so that a page takes no less than is said.
-The last pages show the largest execution that the contract allows, worked by a thousand operators.
+A few executions really run, so the aggregator holds their operator responses. The rest are synthetic events added to
+its history. Client and server share one core, so the times include the client's work. The last pages show the largest
+execution that the contract allows, with 1,024 operators.
 """
 
 import asyncio
@@ -27,9 +27,9 @@ from hourglass.workflow.history import History
 from hourglass.workflow.identifiers import WORD_BYTES, ExecutionId
 
 REAL = 30
-"""Executions of three phases, which is about what an aggregator remembers."""
+"""Number of three-phase executions that really run: roughly as many as an aggregator keeps responses for."""
 WARM_UP = 3
-"""First visits: templates are compiled, blocks' times read."""
+"""Number of warm-up requests per page, during which templates are compiled and block timestamps are fetched."""
 SETTLED_BY_S = 30.0
 POLL_S = 0.01
 TURN_S = 0.001
@@ -40,31 +40,32 @@ steps = Workflow("bench-console")
 
 @steps.immediate(operator_set=1, threshold="66.67%", timeout=600)
 async def first(ctx: Context) -> bytes:
-    """What was asked."""
+    """Return the payload."""
     return ctx.payload
 
 
 @steps.immediate(operator_set=1, threshold="66.67%", timeout=600)
 async def second(ctx: Context) -> int:
-    """How long it was."""
+    """Return the payload's length."""
     return len(ctx.payload)
 
 
 @steps.immediate(after=[first, second], operator_set=1, threshold="66.67%", timeout=600)
 async def third(ctx: Context) -> str:
-    """Both."""
+    """Combine the results of both earlier phases."""
     return f"{ctx.result(first).decode()}, {ctx.result(second)}"
 
 
 async def measure(executions: int, visits: int) -> list[dict[str, Any]]:
-    """A row per page: how long it took, from the request to its last byte."""
+    """Return one row per page, with the time from the request to the last byte of the response."""
     set_up_logs(logging.CRITICAL)
     async with memory_network(steps) as network:
         latest = [await _run(network, b"%d" % number) for number in range(REAL)][-1]
         node = network.aggregator_nodes[0]
         assert isinstance(node.phases.source, PhaseSource)
         history = node.phases.source.history
-        # The chain knows of an end before the aggregator does, which would find thousands of open phases to work.
+        # Wait until the aggregator has seen every execution end. Otherwise the copies would add thousands of open
+        # phases.
         async with asyncio.timeout(SETTLED_BY_S):
             while history.running or latest not in history.executions:
                 await asyncio.sleep(POLL_S)
@@ -85,7 +86,7 @@ async def measure(executions: int, visits: int) -> list[dict[str, Any]]:
 
 
 def pages_of_largest(execution: ExecutionId) -> dict[str, str]:
-    """Everything whose size depends on the operators and phases that an aggregator remembers."""
+    """Return the pages whose size grows with the number of operators and phases that an aggregator holds."""
     return {
         "the largest execution": f"console/executions/0x{execution.hex()}",
         "its data": f"executions/0x{execution.hex()}",
@@ -102,7 +103,7 @@ async def _run(network: MemoryNetwork, payload: bytes) -> ExecutionId:
 
 
 def _fill(history: History, like: ExecutionId, count: int) -> None:
-    """Add executions until there are so many, each with the events of this one."""
+    """Pad the history to `count` executions by copying the events of a template execution."""
     events = tuple(history.events[like])
     for number in range(count - len(history.executions)):
         execution = ExecutionId(number.to_bytes(WORD_BYTES, "big"))
@@ -112,7 +113,7 @@ def _fill(history: History, like: ExecutionId, count: int) -> None:
 
 @contextmanager
 def measured_stops() -> Iterator[list[float]]:
-    """How long each turn of the event loop kept its other tasks waiting, in seconds of CPU time."""
+    """Record how long each event loop iteration blocks other tasks, in seconds of CPU time."""
     stops = [0.0]
 
     async def measure() -> None:
@@ -122,7 +123,7 @@ def measured_stops() -> Iterator[list[float]]:
             stops.append(time.thread_time() - began)
 
     task = asyncio.create_task(measure())
-    # Garbage of the whole process is nobody's stop. Nodes have it collected seldom, too.
+    # A process-wide garbage collection would be blamed on the page being served. Production nodes rarely collect.
     gc.disable()
     try:
         yield stops

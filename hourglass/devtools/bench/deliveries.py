@@ -1,4 +1,4 @@
-"""Measures what it takes to name a consumer contract, and to call it with results of 32 bytes."""
+"""Measures the gas used to set a consumer contract and to deliver 32-byte results to it."""
 
 from dataclasses import dataclass
 from typing import Any
@@ -19,26 +19,26 @@ from hourglass.workflow.identifiers import Address, PhaseIndex, WorkflowId
 FIRST = PhaseIndex(0)
 PRICE = 5_008
 CONSUMER_GAS = 2_000_000
-"""More than any of them takes, on chains where storage is dear, too."""
+"""Gas limit for consumer calls: enough for every measured consumer, even on chains with expensive storage."""
 BARE = bytes.fromhex(
-    "602780600b6000396000f3"  # creates what follows
+    "602780600b6000396000f3"  # constructor that deploys the runtime code below
     "60003560e01c6301ffc9a714601057005b60043560e01c63ffffffff18151560005260206000f3"
 )
-"""A consumer that says that it takes results (ERC-165), and does nothing with them."""
+"""Bytecode of a no-op consumer that declares support for the consumer interface through ERC-165."""
 BARE_NAME = "a bare consumer"
 CREDIT_WEI = 10**18
 
 
 @dataclass(frozen=True, slots=True)
 class DeliveryMeter:
-    """Measures `Deliveries` with each of the ready-made consumers, and with one that does nothing."""
+    """Measures the gas of `Deliveries` with each bundled consumer contract and with a no-op consumer."""
 
     meter: Meter
     chain: DevelopmentChain
     deliveries: Address
 
     async def measure(self) -> None:
-        """Two deliveries to each: the first of 256 executions takes a slot, which the others share."""
+        """Measure two deliveries per consumer: the first of every 256 executions allocates a shared storage slot."""
         bare = await create_bare_consumer(self.chain)
         following = await self.meter.registered("following")
         machine = str(self.meter.chain.state_machine)
@@ -55,7 +55,7 @@ class DeliveryMeter:
             )
 
     async def measure_refund(self, vault: FeeVault, fee_wei: int) -> None:
-        """What the workflow's creator pays back. The first time is not measured: it creates the credit's slot."""
+        """Measure a delivery that the workflow's creator reimburses, after a warm-up that allocates the credit's slot."""
         admin, submitter = self.meter.admin, self.meter.submitter
         await admin.send(vault.deposit(CREDIT_WEI, admin.account.address))
         await admin.send(vault.allow(self.deliveries, CREDIT_WEI))
@@ -78,7 +78,7 @@ class DeliveryMeter:
         return naming(self.deliveries, workflow, FIRST, Consumer(consumer, CONSUMER_GAS))
 
     async def _delivery(self, workflow: WorkflowId, fee_wei: int = 0) -> DeliverResult:
-        """The delivery of another execution, which the workflow's creator starts: consumers trust nobody else."""
+        """Certify a new execution and return its delivery call. The creator starts it, as the consumers require."""
         event = (await self.meter.admin.send(ExecuteWorkflow(workflow, b"", fee_wei))).events[0].event
         assert isinstance(event, WorkflowExecutionStarted)
         certified = await self.meter.submission(event.execution_id, PRICE)
@@ -97,7 +97,7 @@ class DeliveryMeter:
 
 
 async def create_bare_consumer(chain: DevelopmentChain) -> Address:
-    """One that does nothing."""
+    """Deploy a no-op consumer contract and return its address."""
     return await _create(chain, BARE)
 
 

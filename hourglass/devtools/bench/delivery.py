@@ -1,4 +1,4 @@
-"""Measures the way of a result from its certificate's block to its consumer's, on a local network."""
+"""Measures the delay from the block that certifies a result to the block that delivers it, on a local network."""
 
 import asyncio
 import statistics
@@ -19,13 +19,13 @@ from hourglass.workflow.identifiers import ExecutionId, PhaseIndex
 
 WARM_UP = 2
 LOOK_S = 0.01
-"""How exactly a block's arrival is seen."""
+"""Interval between polls for a new block, which limits the precision of the measurement."""
 TIMEOUT_S = 120.0
 ONLY = PhaseIndex(0)
 
 
 async def measure(block_times_s: list[int], runs: int) -> list[dict[str, Any]]:
-    """Two rows for each time between blocks, in seconds and in blocks; 0: each transaction has a block at once."""
+    """Return two rows per block time: the delay in seconds and in blocks. Block time 0 means automining."""
     async with network_serving({"echo": WORKFLOW}) as (network, payer):
         deliveries = await require_deliveries(payer.chain, payer.network.chain)
         workflow = await newest(payer.chain, payer.address, "bench-echo")
@@ -44,7 +44,7 @@ async def measure(block_times_s: list[int], runs: int) -> list[dict[str, Any]]:
 
 
 async def _way(deliveries: EvmDeliveries, execution: ExecutionId) -> tuple[float, int]:
-    """Seconds and blocks from the certificate's to the effect's. Raises TimeoutError."""
+    """Return the seconds and blocks from certification to delivery. Raises TimeoutError."""
     clock, certified = asyncio.get_running_loop().time, None
     async with asyncio.timeout(TIMEOUT_S):
         told = AllEvents(deliveries.chain, (deliveries,))

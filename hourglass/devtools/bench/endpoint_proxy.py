@@ -1,4 +1,4 @@
-"""A proxy for a chain's endpoint, over HTTP and WebSocket, that counts requests."""
+"""An HTTP and WebSocket proxy that counts the requests sent to an RPC endpoint."""
 
 import asyncio
 import json
@@ -15,17 +15,17 @@ LOOPBACK = "127.0.0.1"
 
 @dataclass(slots=True)
 class EndpointProxy:
-    """Forwards everything in both directions."""
+    """Forwards JSON-RPC traffic between a client and an Ethereum node, counting requests by method."""
 
     node: str
     """The node's HTTP URL. WebSocket uses the same port."""
     session: aiohttp.ClientSession
     wanted: Mapping[str, str]
-    """Required headers."""
+    """Headers that every request must carry. Other requests get HTTP 401."""
     url: str = ""
     """This proxy's HTTP URL."""
     asked: Counter[str] = field(default_factory=Counter)
-    """The number of requests by method. Each in a batch counts."""
+    """Request counts by JSON-RPC method. Each request in a batch is counted separately."""
 
     @property
     def websocket_url(self) -> str:

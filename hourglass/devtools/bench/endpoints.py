@@ -1,7 +1,7 @@
-"""Measures what it brings an aggregator when its endpoint announces new blocks: two of them side by side on one chain,
-one that polls over HTTP and one that has subscribed over WebSocket.
+"""Compares an aggregator that polls for blocks over HTTP with an aggregator that subscribes over WebSocket.
 
-Each has a proxy that counts what it asks. Both see the same blocks, so that whatever else this machine does is shared.
+Each aggregator connects through a proxy that counts its requests. Both follow the same chain at the same time, so
+background load affects them equally.
 """
 
 import asyncio
@@ -43,17 +43,17 @@ async def repeat(ctx: Context) -> bytes:
     return ctx.payload
 """
 BLOCK_S = 12
-"""The time between Ethereum's blocks."""
+"""Ethereum's block time."""
 POLL_S = 1.0
-"""The default interval."""
+"""The default polling interval."""
 HOUR_S = 3_600
 PHASE_S = 60.0
-"""The limit for an aggregator to ask for a phase, and for its end."""
+"""Timeout for an aggregator's first request for a phase, and for the phase to end."""
 
 
 @dataclass(slots=True)
 class _Bus:
-    """When each aggregator first asked for the phase with a payload, by the event loop's clock."""
+    """Records the event loop time of each aggregator's first phase request for each payload."""
 
     asked_at: dict[tuple[bytes, Address], float] = field(default_factory=dict)
 
@@ -66,7 +66,7 @@ class _Bus:
                 await delivery.ack()
 
     async def until_asked(self, payload: bytes, aggregator: Address) -> float:
-        """Raises TimeoutError."""
+        """Wait for the aggregator's first request with this payload and return its time. Raises TimeoutError."""
         async with asyncio.timeout(PHASE_S):
             while (payload, aggregator) not in self.asked_at:
                 await asyncio.sleep(0.01)
@@ -74,7 +74,7 @@ class _Bus:
 
 
 async def measure(seconds: int, runs: int) -> list[dict[str, Any]]:
-    """A row for the requests of an idle aggregator, and one for how soon it asks for a phase."""
+    """Return one row for an idle aggregator's RPC requests, and one for the delay until it requests a phase."""
     set_up_logs(logging.ERROR)
     async with _network() as (network, payer, proxies):
         delays = await _delays(network, payer, runs)
@@ -97,7 +97,7 @@ def _row(what: str, measured: tuple[float, float]) -> dict[str, Any]:
 
 @asynccontextmanager
 async def _network() -> AsyncIterator[tuple[LocalNetwork, Payer, list[EndpointProxy]]]:
-    """One operator and two aggregators, of which the second has subscribed."""
+    """Start a network with one operator and two aggregators. The first aggregator polls; the second subscribes."""
     proxies: list[EndpointProxy] = []
     async with AsyncExitStack() as stack:
 
@@ -121,7 +121,7 @@ def _change(network: LocalNetwork, node: str, chain: Mapping[str, Any]) -> None:
 
 
 async def _idle(network: LocalNetwork, proxies: list[EndpointProxy], seconds: int) -> tuple[float, float]:
-    """Requests an hour."""
+    """Return the RPC requests per hour of the polling and the subscribed aggregator while both are idle."""
     await network.anvil.request("evm_setIntervalMining", BLOCK_S)
     await asyncio.sleep(BLOCK_S)
     before = [proxy.asked.total() for proxy in proxies]
@@ -133,9 +133,10 @@ async def _idle(network: LocalNetwork, proxies: list[EndpointProxy], seconds: in
 
 
 async def _delays(network: LocalNetwork, payer: Payer, runs: int) -> tuple[float, float]:
-    """Medians, in ms. Blocks come when they are told to, so that it is known when.
+    """Return each aggregator's median delay in ms. Blocks are mined manually, so their arrival time is known.
 
-    Only the aggregator whose turn comes first asks at once. So executions go on until each has had enough phases.
+    Only a phase's leader sends its request immediately, so executions continue until each aggregator has led enough
+    phases.
     """
     config, chain, anvil, found = payer.network, payer.chain, network.anvil, _Bus()
     assert config.bus is not None
@@ -158,7 +159,7 @@ async def _delays(network: LocalNetwork, payer: Payer, runs: int) -> tuple[float
                 delays[first].append(1_000 * (await found.until_asked(payload, first) - began))
                 async with asyncio.timeout(PHASE_S):
                     await until_over(chain, execution, 0.05)
-                # Anywhere between two polls.
+                # Start the next execution at a random point in the polling interval.
                 await asyncio.sleep(random.uniform(0, POLL_S))
         finally:
             listening.cancel()

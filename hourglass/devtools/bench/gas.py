@@ -1,4 +1,4 @@
-"""Measures transactions on a local chain, one by one: their gas, and the storage slots that they create."""
+"""Measures the gas used and the storage slots created by individual transactions on a local chain."""
 
 from pathlib import Path
 from typing import Any
@@ -30,7 +30,7 @@ from hourglass.workflow.schedules import schedule
 
 
 async def measure(contracts: Path | None) -> list[dict[str, Any]]:
-    """A row for each transaction. `contracts`: a folder with those to measure instead of this release's."""
+    """Return one row per transaction. `contracts` is an optional directory of compiled contracts to measure instead."""
     people = [
         OperatorRegistration(who, key, {SET: (1_000 if number < QUORUM else 1,)})
         for number, (who, key) in enumerate(KEYS.items())
@@ -58,7 +58,7 @@ async def measure(contracts: Path | None) -> list[dict[str, Any]]:
 
 
 async def _measure_schedule(meter: Meter, chain: DevelopmentChain, contract: Address) -> None:
-    """What a schedule's start takes, and how much of that the schedule pays back. The first one creates its slots."""
+    """Measure a scheduled start's gas and the share reimbursed, after a warm-up start that allocates storage slots."""
     schedules, owner, starter = (
         EvmSchedules(meter.chain, contract),
         meter.admin.account,
@@ -95,7 +95,7 @@ def _contract(name: str, folder: Path | None) -> Contract:
 
 
 async def _replace(chain: DevelopmentChain, deployed: Deployment, folder: Path) -> None:
-    """Have the state machine run the folder's code, as an upgrade does."""
+    """Upgrade the state machine to the contracts in `folder`."""
     script = await DeploymentScript.by(chain, deployed.admin)
 
     def create(name: str, *arguments: str) -> str:
@@ -109,7 +109,7 @@ async def _replace(chain: DevelopmentChain, deployed: Deployment, folder: Path) 
 
 
 async def _open_vault(chain: DevelopmentChain, deployed: Deployment, folder: Path | None) -> Address:
-    """A vault that gives submitters their gas back, at any price of gas."""
+    """Deploy a fee vault that reimburses submitters' gas at any gas price."""
     nobody, machine = str(ZERO_ADDRESS), deployed.state_machine
     script = await DeploymentScript.by(chain, deployed.admin)
     code = _contract("FeeVault", folder).creation(str(machine), str(deployed.operator_table))

@@ -1,4 +1,4 @@
-"""Sends transactions to a local chain, and notes the gas of each and the storage slots that it creates."""
+"""Sends transactions to a local chain and records the gas used and the storage slots created by each."""
 
 from collections.abc import Collection
 from dataclasses import dataclass, field
@@ -31,23 +31,23 @@ from hourglass.workflow.identifiers import (
 )
 
 QUORUM = 4
-"""The first operators have nearly all the stake."""
+"""Number of operators that hold nearly all of the stake. They have the lowest indexes."""
 ONE, TEN = range(QUORUM, QUORUM + 1), range(QUORUM + 1, QUORUM + 11)
-"""Operators by index. Each is missing once, so that the verifier has not seen it before."""
+"""Indexes of the non-signers in two measurements. Each is absent only once, so the verifier has not cached it."""
 KEYS = {Address(bytes([0x11, number]) * 10): SecretKey(50_000 + number) for number in range(TEN.stop)}
 LONG_BYTES = 4_096
-"""The longest result that is stored whole."""
+"""Size of the largest result that the contract stores in full."""
 HASH, PRICE, TEXT = 0xA5 << 248, 5_008, int.from_bytes(b"\x07" * LONG_BYTES, "big")
-"""Results, as numbers."""
+"""Sample results, as integers."""
 FIRST, ROUND_0 = PhaseIndex(0), Round(0)
 BATCHED = 8
 ETHER = 10**18
 PHASE_FEE_WEI = ETHER // 10
-"""More than any submission here costs."""
+"""A phase fee that exceeds the cost of every measured submission."""
 
 
 def new_slots(trace: dict[str, Any]) -> int:
-    """How many a transaction has created, by the differences that `prestateTracer` tells."""
+    """Count the storage slots that a transaction created, from the state diff of `prestateTracer`."""
     before = {address: state.get("storage", {}) for address, state in trace["pre"].items()}
     return sum(
         int(value, 16) != 0 and int(before.get(address, {}).get(slot, "0x0"), 16) == 0
@@ -58,8 +58,10 @@ def new_slots(trace: dict[str, Any]) -> int:
 
 @dataclass(frozen=True, slots=True)
 class Meter:
-    """Measures the state machine. Workflows here have two phases, of which the first is measured: its end starts the
-    second."""
+    """Measures the gas of state machine transactions.
+
+    Each workflow has two phases. The first phase is measured, and its completion starts the second.
+    """
 
     chain: EvmChain
     admin: TransactionSender
@@ -67,11 +69,11 @@ class Meter:
     rows: list[dict[str, Any]] = field(default_factory=list)
 
     def add(self, name: str, gas: int, slots: int, paid_back: str = "") -> None:
-        """A row."""
+        """Append a row to the results."""
         self.rows.append({"transaction": name, "gas": gas, "new slots": slots, "paid back": paid_back})
 
     async def measure_results(self) -> WorkflowId:
-        """Without fees. The workflow that was executed."""
+        """Measure execution starts and result submissions without fees. Return the ID of the workflow used."""
         workflow = await self.registered("results")
         await self.executed(workflow)  # the first execution of a workflow costs more
         await self.measure("executeWorkflow", ExecuteWorkflow(workflow, b""))
@@ -88,7 +90,7 @@ class Meter:
         return workflow
 
     async def measure_batch(self, workflow: WorkflowId) -> None:
-        """There is no row if the contracts are too old for it."""
+        """Measure a batch of submissions. Adds no rows if the contracts do not support batches."""
         calls = [await self.submission(await self.executed(workflow), HASH) for _ in range(BATCHED)]
         batch = await self.chain.batch(calls, self.submitter.account.address)
         if batch is None:
@@ -98,7 +100,7 @@ class Meter:
         self.add("for each submission in the batch", whole["gas"] // BATCHED, whole["new slots"] // BATCHED)
 
     async def measure_hash_only(self) -> None:
-        """There are no rows if the contracts are too old for it."""
+        """Measure a result that is stored only as a hash. Adds no rows if the contracts do not support that."""
         workflow = await self.registered("hashes")
         if await self.chain.hash_only_phases(workflow) is None:
             return
@@ -107,7 +109,7 @@ class Meter:
         await self.measure(f"submitPhaseResult, {LONG_BYTES:,} bytes by their hash", submission)
 
     async def measure_refund(self, workflow: WorkflowId, vault: FeeVault) -> None:
-        """What the vault gives a submitter for a hash. The first time is not measured: it creates the credit's slot."""
+        """Measure the vault's reimbursement of a submission, after a warm-up that allocates the credit's slot."""
         for is_measured in (False, True):
             call = await self.submission(await self.executed(workflow, 2 * PHASE_FEE_WEI), HASH)
             if is_measured:
@@ -118,14 +120,16 @@ class Meter:
     async def measure(
         self, name: str, call: Call, vault: FeeVault | None = None, by: TransactionSender | None = None
     ) -> int:
-        """Send it, and add its row; its cost in wei, at the price that refunds follow. With a vault: also how much of
-        that the vault pays back."""
+        """Send a call and add its row. Return its cost in wei, at the gas price used for reimbursements.
+
+        If `vault` is given, the row also shows the share of that cost that the vault reimburses.
+        """
         receipt = await (by or self.submitter).send(call)
         tracer = {"tracer": "prestateTracer", "tracerConfig": {"diffMode": True}}
         trace = await self.chain.rpc.request("debug_traceTransaction", "0x" + receipt.tx_hash.hex(), tracer)
         block = await self.chain.rpc.request("eth_getBlockByNumber", hex(receipt.block), False)
         base_fee_wei = int(block["baseFeePerGas"], 16)
-        # An idle chain has next to no base fee, so that the usual tip is far above the one that is refunded.
+        # An idle chain's base fee is almost zero, so the default priority fee far exceeds the reimbursed one.
         price_wei = min(receipt.effective_gas_price_wei, base_fee_wei + refunded_tip(base_fee_wei))
         paid_back, cost_wei = "", receipt.gas_used * price_wei
         if vault:
@@ -134,12 +138,12 @@ class Meter:
         return cost_wei
 
     async def registered(self, name: str) -> WorkflowId:
-        """A new workflow."""
+        """Register a new two-phase workflow and return its ID."""
         definition = WorkflowDefinition(name, (phase("first"), phase("second", 0)))
         return (await register(self.admin, definition)).event.workflow_id
 
     async def executed(self, workflow: WorkflowId, value_wei: int = 0) -> ExecutionId:
-        """An execution that has started."""
+        """Start an execution and return its ID."""
         event = (await self.submitter.send(ExecuteWorkflow(workflow, b"", value_wei))).events[0].event
         assert isinstance(event, WorkflowExecutionStarted)
         return event.execution_id
@@ -147,10 +151,10 @@ class Meter:
     async def submission(
         self, execution: ExecutionId, result: int, size: int = WORD_BYTES, missing: Collection[int] = ()
     ) -> SubmitPhaseResult:
-        """A result near this number, signed by everybody else.
+        """Build a submission for a result close to `result`, signed by all operators except those in `missing`.
 
-        The contract looks for a point of the curve for each digest, and a try costs some 5,000 gas: the result is one
-        for which it takes the average number, two.
+        The contract hashes each digest to the curve by try-and-increment, at about 5,000 gas per iteration. The result
+        is chosen to need the average of two iterations.
         """
         chain, view = self.chain, await self.chain.phase(execution, FIRST)
         assert view is not None

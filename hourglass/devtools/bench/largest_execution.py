@@ -1,4 +1,4 @@
-"""The largest execution that the contract allows, as an aggregator remembers it: for measurements of what shows it."""
+"""Builds an aggregator's in-memory state for the largest execution that the contract allows, for console benchmarks."""
 
 import asyncio
 import secrets
@@ -34,12 +34,12 @@ from hourglass.workflow.identifiers import (
 from messages.types import Attestation, Refusal
 
 REFUSE = 10
-"""One operator in so many refuses."""
+"""Every Nth operator responds with a refusal."""
 PAYLOAD = b"payload"
 
 
 def remember_largest(node: AggregatorNode, operators: int) -> ExecutionId:
-    """Have a node that follows the chain remember 64 phases, each after all earlier ones, and work half of them."""
+    """Add a 64-phase execution to a synced node. Each phase depends on all earlier phases; half have active sessions."""
     source, me, head = node.phases.source, node.edges.account.address, node.head
     assert isinstance(source, PhaseSource)
     assert head is not None
@@ -81,7 +81,7 @@ def _table(operators: int) -> EcdsaOperatorTable:
 
 
 def _answer(driver: Driver, table: EcdsaOperatorTable) -> None:
-    """Every operator signs or refuses."""
+    """Feed the driver an attestation or a refusal from every operator."""
     terms, reason = driver.session.terms, Reason.HANDLER_FAILED
     which, answers = terms.operator_set, list[Event]((Opened(), ClockMoved(terms.started_at)))
     for number, operator in enumerate(table.operators):

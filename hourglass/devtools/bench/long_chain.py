@@ -1,4 +1,4 @@
-"""An old chain for tests: millions of mostly empty blocks, behind an endpoint that limits ranges."""
+"""A fake chain with millions of mostly empty blocks, behind an RPC endpoint that limits log query ranges."""
 
 import asyncio
 from bisect import bisect_left, bisect_right
@@ -29,7 +29,7 @@ class LongLedger(Ledger):
     """A `Ledger` that stores only blocks with content, and creates the others on demand."""
 
     def skip(self, blocks: int, block_s: int = 2) -> None:
-        """Advance by this many empty blocks."""
+        """Advance the chain by `blocks` empty blocks."""
         last = self.newest
         number = BlockNumber(last.header.number + blocks)
         parent = _empty_hash(last.header, number - 1) if blocks > 1 else last.header.hash
@@ -38,7 +38,7 @@ class LongLedger(Ledger):
         self._blocks.append(Mined(header, last.state, last.nonces))
 
     def mined(self, number: int) -> Mined | None:
-        """The block of this number; None if there is none."""
+        """Return the block with this number, or None if it does not exist."""
         after = bisect_left(self._blocks, number, key=_number)
         if number < 0 or after == len(self._blocks):
             return None
@@ -53,7 +53,7 @@ class LongLedger(Ledger):
         return Mined(header, begun.state, begun.nonces)
 
     def held(self, first: int, last: int) -> Iterator[Mined]:
-        """The blocks in this range that may have content."""
+        """Yield the stored blocks in this range. All other blocks in the range are empty."""
         start, end = (
             bisect_left(self._blocks, first, key=_number),
             bisect_right(self._blocks, last, key=_number),
@@ -63,7 +63,7 @@ class LongLedger(Ledger):
 
 @dataclass(slots=True)
 class CountingChain(MemoryChain):
-    """An endpoint of a `LongLedger`. It returns events of at most `most_blocks` at once, and counts requests."""
+    """An RPC endpoint for a `LongLedger` that counts requests and limits the block range of event queries."""
 
     most_blocks: int = 10_000
     latency_s: float = 0.0
@@ -77,7 +77,7 @@ class CountingChain(MemoryChain):
         await asyncio.sleep(self.latency_s)
 
     async def events(self, first: BlockNumber, last: BlockNumber) -> tuple[LoggedEvent, ...]:
-        """Raises ChainError for too many blocks, like real endpoints."""
+        """Return the events in a block range. Raises ChainError if the range is too large, as real endpoints do."""
         await self.before("events")
         if last - first >= self.most_blocks:
             raise ChainError(Reason.ENDPOINT_REFUSED, f"Ask for {self.most_blocks} blocks at most.")
@@ -90,13 +90,13 @@ def _number(block: Mined) -> int:
 
 
 def _empty_hash(before: Block, number: int) -> bytes:
-    """The hash of an empty block after this one."""
+    """Derive the hash of an empty block from the preceding stored block."""
     return keccak(before.hash + number.to_bytes(WORD_BYTES, "big"))
 
 
 @asynccontextmanager
 async def aggregator_on(chain: CountingChain, account: Account) -> AsyncIterator["Asking"]:
-    """A production aggregator that starts now, without agents. It sends requests for each open phase."""
+    """Start a production aggregator with no agents. It publishes requests for each open phase."""
     hub, ready = MemoryHub(), asyncio.get_running_loop().create_future()
     config = aggregator_settings(memory_chain(chain.chain_id, chain.state_machine))
     running = asyncio.create_task(run(config, chain, MemoryBus(hub), account, ready.set_result))
@@ -109,13 +109,13 @@ async def aggregator_on(chain: CountingChain, account: Account) -> AsyncIterator
 
 @dataclass(slots=True)
 class Asking:
-    """An aggregator and its requests."""
+    """A running aggregator and the message bus on which it publishes requests."""
 
     hub: MemoryHub
     node: AggregatorNode
 
     async def until_asked(self, execution_id: ExecutionId, phase: PhaseIndex) -> None:
-        """Wait until the aggregator works on this phase."""
+        """Wait until the aggregator has published a request for this phase."""
         while not any(
             isinstance(message, PhaseRequest)
             and (message.slot.execution_id, message.slot.phase_index) == (execution_id, phase)

@@ -1,8 +1,9 @@
 """Measures the memory of an aggregator and an agent after many executions.
 
-Both are the production nodes, on virtual time. They work some executions; of the others the aggregator reads all
-events, as if another one had worked them, and the agent, which follows no events, hears nothing. Chain and bus are in
-memory and forget what is over, so that what grows is the nodes' own. The agent's journal is a file, as always.
+Both are production nodes running on virtual time. They fully process some executions. For the rest, the aggregator only
+reads the events, as if another aggregator had processed them, and the agent receives nothing because it does not follow
+events. The in-memory chain and bus prune old data, so any growth belongs to the nodes. The agent's journal is a file,
+as in production.
 """
 
 import asyncio
@@ -50,37 +51,37 @@ from hourglass.workflow.identifiers import Address, ChainId, ExecutionId, Operat
 
 BLOCK_S = 2
 PER_BLOCK = 10
-"""Executions that start in each block: five a second."""
+"""Number of executions started per block, which amounts to five per second."""
 KEPT_BLOCKS = 300
-"""More than a reorg may replace."""
+"""Number of recent blocks that the chain retains. Exceeds the maximum reorg depth."""
 KEPT_S = 60
-"""How long the chain still knows an execution that has started: some phases end late."""
+"""How long the chain retains an execution after its start, since some phases end late."""
 SETTLED_S = 120
-"""The time after which everything that was under way is over."""
+"""Time to wait for all in-flight executions to end."""
 MIB = 2**20
 
 
 class AcceptingBackend(CachingBackend):
-    """The contract's: nobody measures how it checks certificates."""
+    """A BLS backend for the fake contract that accepts every certificate, since verification is not measured here."""
 
     def pairing_is_one(self, pairs: Sequence[Any]) -> bool:
-        """Always."""
+        """Return True without computing the pairing."""
         return True
 
     def g2_in_subgroup(self, point: Any) -> bool:
-        """Always."""
+        """Return True without checking the subgroup."""
         return True
 
 
 @dataclass(frozen=True, slots=True)
 class WorkedExecution:
-    """An execution that others are to resemble."""
+    """A completed execution whose events serve as a template for synthetic executions."""
 
     execution_id: ExecutionId
     events: bytes
 
     def another(self) -> list[LoggedEvent]:
-        """The events of another one. They share no memory with these, like events that an endpoint sends."""
+        """Return a deep copy of the events with a new execution ID. Like events from an endpoint, they share no memory."""
         which = secrets.token_bytes(len(self.execution_id))
         found: list[LoggedEvent] = pickle.loads(self.events.replace(self.execution_id, which))
         return found
@@ -88,23 +89,23 @@ class WorkedExecution:
 
 @dataclass(slots=True)
 class ForgetfulLedger(LongLedger):
-    """A chain that keeps its latest blocks only, and the latest executions."""
+    """An in-memory chain that retains only recent blocks and executions."""
 
     def simulate(
         self, call: Call, sender: Address, at: Mined, after_pool: bool = False, gas_price_wei: int = 0
     ) -> tuple[RevertedCall, ...]:
-        """Simulate as if nothing were pending: the many results that wait do not depend on each other."""
+        """Simulate the call without the mempool, since the many pending submissions are independent of each other."""
         return LongLedger.simulate(self, call, sender, at, False, gas_price_wei)
 
     def latest_execution(self) -> "WorkedExecution":
-        """The latest that has ended."""
+        """Return the most recently completed execution."""
         events = [one for block in self._blocks for one in block.events]
         latest = next(one.event for one in reversed(events) if isinstance(one.event, WorkflowCompleted))
         mine = [one for one in events if getattr(one.event, "execution_id", None) == latest.execution_id]
         return WorkedExecution(latest.execution_id, pickle.dumps(mine))
 
     def tell(self, executions: Sequence[Sequence[LoggedEvent]]) -> None:
-        """Put these executions' events into the newest block."""
+        """Append these executions' events to the head block."""
         events = list(self.newest.events)
         for one in (one for each in executions for one in each):
             events.append(
@@ -113,7 +114,7 @@ class ForgetfulLedger(LongLedger):
         self._blocks[-1] = replace(self.newest, events=tuple(events))
 
     def forget(self) -> None:
-        """Drop what is old."""
+        """Prune old blocks, receipts and executions."""
         for block in self._blocks[1:-KEPT_BLOCKS]:
             for one in block.transactions:
                 self._receipts.pop(one.tx_hash, None)
@@ -134,13 +135,13 @@ class ForgetfulLedger(LongLedger):
 
 @dataclass(slots=True)
 class ClockedChain(MemoryChain):
-    """The chain of a node whose own clock goes on between blocks."""
+    """An in-memory chain client whose wall clock keeps advancing between blocks."""
 
     began: float = 0.0
-    """What that clock said at the event loop's time 0."""
+    """The Unix time that corresponds to event loop time 0."""
 
     def clock(self) -> float:
-        """Seconds since 1970."""
+        """Return the current Unix time."""
         return self.began + asyncio.get_running_loop().time()
 
 
@@ -155,12 +156,12 @@ class Nodes:
     tasks: dict[str, asyncio.Task[None]] = field(default_factory=dict)
     executions: int = 0
     worked: int = 0
-    """The executions that these nodes work. The others seem to be worked by other aggregators."""
+    """Number of executions that these nodes processed. The rest appear to be processed by other aggregators."""
     _dropped: dict[str, int] = field(default_factory=dict)
-    """Messages that the bus has dropped, by stream."""
+    """Number of messages pruned from the bus, per stream."""
 
     async def work(self, executions: int, worked: int) -> None:
-        """Go on until there have been so many, and all are over. `worked`: how many of the new ones both nodes work."""
+        """Run until the total reaches `executions` and all have ended. The nodes fully process `worked` new ones."""
         worked = min(worked, executions - self.executions)
         for first in range(0, worked, PER_BLOCK):
             for _ in range(min(PER_BLOCK, worked - first)):
@@ -183,26 +184,26 @@ class Nodes:
         await asyncio.sleep(BLOCK_S)
         running = self.ledger.newest.state.executions.values()
         if sum(one.status is ExecutionStatus.RUNNING for one in running) > PER_BLOCK * KEPT_S // BLOCK_S // 2:
-            raise RuntimeError("The nodes do not keep up with the executions.")
+            raise RuntimeError("The nodes cannot keep up with the rate of new executions.")
         self.forget()
 
     def forget(self) -> None:
-        """Have chain and bus drop what is old. Raises what has ended a node."""
+        """Prune old data from the chain and the bus. Re-raises the exception of any node that has crashed."""
         for task in self.tasks.values():
             if task.done():
                 task.result()
         self.ledger.forget()
         for name, stream in self.hub.streams.items():
-            # Consumers count messages by their place, so places stay.
+            # Bus consumers track messages by index, so overwrite old entries instead of removing them.
             first, end = self._dropped.get(name, 0), len(stream.messages) - PER_BLOCK * KEPT_S
             if first < end:
                 stream.messages[first:end] = [stream.messages[0]] * (end - first)
                 self._dropped[name] = end
 
     def sizes(self) -> dict[str, float]:
-        """MiB that each node holds, and those of the whole process."""
+        """Return the memory held by each node and by the whole process, in MiB."""
         gc.collect()
-        # The bus's own, to which a consumer that waits refers.
+        # Exclude the bus's own objects, which a waiting bus consumer references.
         shared = [
             *self.hub.streams.values(),
             *(one for each in self.hub.streams.values() for one in each.durables.values()),
@@ -214,11 +215,11 @@ class Nodes:
 
 
 NOT_HELD = type, ModuleType, asyncio.AbstractEventLoop, LongLedger, Mined, ContractState, MemoryHub
-"""What nodes refer to, but belongs to the program, the chain or the bus."""
+"""Types that nodes reference but that belong to the interpreter, the chain or the bus, and are not counted."""
 
 
 def _bytes_held(root: object, outside: set[int]) -> int:
-    """The size of all objects that can be reached from this one."""
+    """Return the total size of all objects reachable from `root`, without traversing the IDs in `outside`."""
     seen, left, total = set(outside), [root], 0
     while left:
         one = left.pop()
@@ -235,7 +236,7 @@ def _resident_bytes() -> int:
 
 
 def measure(counts: Sequence[int], worked: int) -> list[dict[str, Any]]:
-    """A row for each number of executions, in rising order. `worked`: how many both nodes work before each."""
+    """Return one row per execution count, in ascending order. The nodes fully process `worked` executions per row."""
     set_up_logs(logging.ERROR)
     return run_simulated(lambda: _rows(counts, worked), 0)
 
@@ -252,7 +253,7 @@ async def _rows(counts: Sequence[int], worked: int) -> list[dict[str, Any]]:
 
 @asynccontextmanager
 async def started(served: Workflow) -> AsyncIterator[Nodes]:
-    """Nodes that are ready to work this workflow."""
+    """Start an aggregator and an agent that serve this workflow."""
     admin, submitter, operator = new_account(), new_account(), new_account()
     home = MachineSettings(
         ChainId(31_337),

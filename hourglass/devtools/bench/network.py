@@ -32,9 +32,9 @@ async def network_serving(
     prepare: Prepare | None = None,
     **plan: Any,
 ) -> AsyncIterator[tuple[LocalNetwork, Payer]]:
-    """A local network that serves these workflows, and the account that has registered them.
+    """Start a local network that serves these workflows. Yield it with the account that registered them.
 
-    `code`: each workflow's source text, by the name of its variable. `plan`: further fields of `NetworkPlan`.
+    `code` maps each workflow's variable name to its source code. `plan` holds extra `NetworkPlan` fields.
     """
     with temporary_folder() as folder:
         for name, text in code.items():
@@ -51,6 +51,6 @@ async def network_serving(
 
 
 async def until_over(chain: EvmChain, execution: ExecutionId, poll_s: float) -> None:
-    """Wait for an execution's end. Raises ChainError."""
+    """Poll until the execution has ended. Raises ChainError."""
     while if_ended(await chain.execution(execution)) is None:
         await asyncio.sleep(poll_s)

@@ -1,7 +1,6 @@
-"""Measures what it costs to be watched: two local networks side by side, of which one serves metrics, is scraped, and
-sends traces.
+"""Measures monitoring overhead with two local networks, of which only one is scraped for metrics and exports traces.
 
-They take turns with the same executions, so that whatever else this machine does is shared by both.
+The networks run the same executions alternately, so background load affects both equally.
 """
 
 import asyncio
@@ -23,32 +22,32 @@ from hourglass.devtools.bench.phase import WARM_UP, WORKFLOW, journey
 from hourglass.testing.local_network import LocalNetwork
 
 SCRAPE_S = 15.0
-"""A usual interval; Prometheus' default is a minute."""
+"""A typical scrape interval. Prometheus defaults to one minute."""
 USER_TIME, SYSTEM_TIME = 11, 12
-"""Among what follows the name in /proc/PID/stat: clock ticks."""
+"""Indexes of `utime` and `stime` (in clock ticks) among the fields after the process name in /proc/PID/stat."""
 
 
 @dataclass(slots=True)
 class _Side:
-    """One of the two networks."""
+    """One of the two compared networks, with its measured latencies."""
 
     network: LocalNetwork
     payer: Payer
     latencies_ms: list[float] = field(default_factory=list)
 
     async def run(self, payload: bytes) -> None:
-        """One execution, from PhaseStarted to mined."""
+        """Run one execution and record its latency from `PhaseStarted` to the mined result."""
         execution = await start_execution(self.payer, "bench-echo", payload)
         self.latencies_ms.append(1_000 * (await journey(self.payer.network, execution))["mined"])
 
     def cpu_ms(self) -> float:
-        """What the nodes' processes have used so far; handlers are the AVS's, and not in it."""
+        """Return the nodes' total CPU time so far, excluding the handler processes, which run the AVS's own code."""
         nodes = (*self.network.agents, *self.network.aggregators)
         return sum(cpu_ms(node.process.pid) for node in nodes)
 
 
 async def measure(operators: int, runs: int) -> list[dict[str, Any]]:
-    """A row for the latency of a phase and one for the CPU time that it takes: unwatched, watched, and their ratio."""
+    """Return rows for a phase's latency and CPU time, each without monitoring, with monitoring, and as a ratio."""
     async with (
         _collector() as collector,
         network_serving({"echo": WORKFLOW}, operators) as unwatched,
@@ -83,14 +82,14 @@ def _row(what: str, measured: Sequence[float]) -> dict[str, Any]:
 
 
 async def _take_turns(sides: Sequence[_Side], rounds: int) -> None:
-    """Each is first as often as the other."""
+    """Run executions on both networks, alternating which network goes first."""
     for number in range(rounds):
         for side in sides if number % 2 else reversed(sides):
             await side.run(b"%d" % number)
 
 
 async def _serve_metrics(network: LocalNetwork) -> None:
-    """Aggregators do so anyway."""
+    """Enable the agents' metrics API. Aggregators always serve metrics."""
     for node in network.agents:
         with (network.folder / node.name / "config.yaml").open("a", encoding="utf-8") as settings:
             settings.write("api: {port: 0}\n")
@@ -108,7 +107,7 @@ async def _scrape(network: LocalNetwork) -> None:
 
 @asynccontextmanager
 async def _collector() -> AsyncIterator[str]:
-    """Takes traces and forgets them."""
+    """Run a mock trace collector that discards everything it receives. Yield its URL."""
 
     async def accept(request: web.Request) -> web.Response:
         await request.read()
@@ -126,7 +125,7 @@ async def _collector() -> AsyncIterator[str]:
 
 
 def cpu_ms(pid: int | None) -> float:
-    """CPU time of a process so far, all its threads together."""
+    """Return a process's CPU time so far, summed over its threads, in milliseconds."""
     after_name = Path(f"/proc/{pid}/stat").read_text("ascii").rpartition(")")[2].split()
     ticks = int(after_name[USER_TIME]) + int(after_name[SYSTEM_TIME])
     return 1_000 * ticks / os.sysconf("SC_CLK_TCK")

@@ -1,8 +1,8 @@
-"""Measures how answers become a certificate: in stock Hourglass' way, and in this aggregator's, in turn.
+"""Compares how upstream ("stock") Hourglass and this aggregator turn attestations into a certificate.
 
-Stock's aggregator takes one answer after another. For each it asks the chain for the message hash and for the digest,
-and verifies the signature. Both ways run here on the same code for points, pairings and calls: read the ratios. On a
-busy machine read those of CPU time: others' turns come between, and lengthen the shorter way more.
+The upstream aggregator processes attestations sequentially. For each attestation it fetches the message hash and the
+digest from the chain, then verifies the signature. Both methods use the same curve and RPC code here, so compare the
+ratios. On a busy machine, compare CPU time: preemption inflates the faster method's wall-clock time disproportionately.
 """
 
 import secrets
@@ -34,10 +34,10 @@ from hourglass.workflow.identifiers import WORD_BYTES, Address, BasisPoints, Cha
 from messages.types import Attestation
 
 COMPARED = (
-    "From the first answer until all operators are in the certificate, medians of {runs} runs in turn. Stock "
-    "Hourglass' way is two calls to the chain and one pairing check for each answer, ours one pairing check for "
-    "all. Both run in this program, beside a local chain. Left out: stock's own code, its second signature of each "
-    "answer, the bus and the submission."
+    "Time from the first attestation to a certificate signed by all operators (median of {runs} interleaved runs). "
+    "Stock Hourglass makes two contract calls and one pairing check per attestation; this aggregator makes one "
+    "pairing check in total. Both methods run in this process against a local chain. Not measured: stock "
+    "Hourglass's own code, its second signature on each response, the message bus and the submission."
 )
 SLA_S = 120
 MAILBOX, VERIFIER = "TaskMailbox", "OperatorTable"
@@ -45,13 +45,13 @@ MAILBOX, VERIFIER = "TaskMailbox", "OperatorTable"
 
 @dataclass(frozen=True, slots=True)
 class Contracts:
-    """Those that stock's aggregator asks about each answer."""
+    """The contracts that the upstream aggregator calls for each attestation."""
 
     anvil: Anvil
     addresses: dict[str, Address]
 
     async def ask(self, contract: str, function: str, *arguments: object) -> Any:
-        """One call: the value that it gives."""
+        """Make an `eth_call` and return the decoded value."""
         abi = load_contract(contract)
         call = {"to": str(self.addresses[contract]), "data": "0x" + abi.call(function, *arguments).hex()}
         answer: str = await self.anvil.rpc.request("eth_call", call, "latest")
@@ -61,7 +61,7 @@ class Contracts:
 
 @dataclass(frozen=True, slots=True)
 class Answered:
-    """A task, and every operator's answer to it, in the order in which they arrive."""
+    """A task and every operator's attestation for it, in arrival order."""
 
     table: OperatorTable
     opening: AttemptTerms
@@ -69,14 +69,14 @@ class Answered:
 
 
 async def measure(sizes: Sequence[int], runs: int) -> list[dict[str, Any]]:
-    """A row for each size of operator set."""
+    """Return one row per operator set size."""
     async with deployed() as contracts:
         return [await _row(size, runs, contracts) for size in sizes]
 
 
 @asynccontextmanager
 async def deployed() -> AsyncIterator[Contracts]:
-    """A local chain with a mailbox and its verifier."""
+    """Start a local chain and deploy a TaskMailbox and its certificate verifier."""
     async with Anvil.start() as anvil:
         script = await DeploymentScript.by(anvil, anvil.accounts[0])
         verifier = script.deploy(VERIFIER, str(script.admin.address))
@@ -86,7 +86,7 @@ async def deployed() -> AsyncIterator[Contracts]:
 
 
 def answer_all(members: Members, contracts: Contracts) -> Answered:
-    """Everybody answers a new task; not measured."""
+    """Create a task and sign an attestation for every operator. This setup is not timed."""
     table, backend = members.table, default_backend()
     task, result = TaskHash(secrets.token_bytes(WORD_BYTES)), secrets.token_bytes(WORD_BYTES)
     mailbox, me = contracts.addresses[MAILBOX], contracts.anvil.accounts[0].address
@@ -112,7 +112,7 @@ def answer_all(members: Members, contracts: Contracts) -> Answered:
 
 
 async def in_stock_way(answered: Answered, contracts: Contracts) -> Certificate:
-    """Each answer is verified as it arrives, over the digest that the chain tells."""
+    """Build a certificate as upstream Hourglass does: fetch the digest and verify each signature on arrival."""
     table, backend = answered.table, default_backend()
     signatures: dict[Address, G1Point] = {}
     for one in answered.answers:
@@ -126,7 +126,7 @@ async def in_stock_way(answered: Answered, contracts: Contracts) -> Certificate:
 
 
 def in_our_way(answered: Answered) -> Certificate:
-    """A real session counts the answers, and wishes for a certificate as soon as they suffice."""
+    """Build a certificate as this aggregator does: a real session tallies attestations, then certifies them at once."""
     session = PhaseSession(answered.opening)
     effects: Effects = session.receive(Opened(), 0.0)
     for one in answered.answers:
@@ -147,7 +147,7 @@ async def _row(size: int, runs: int, contracts: Contracts) -> dict[str, Any]:
     for run in range(runs):
         answered = answer_all(members, contracts)
         for is_stock in (True, False) if run % 2 else (False, True):
-            hash_to_g1.cache_clear()  # no aggregator has seen the digest before
+            hash_to_g1.cache_clear()  # a real aggregator has not cached the digest's curve point
             began, used = time.perf_counter(), time.process_time()
             if is_stock:
                 await in_stock_way(answered, contracts)

@@ -1,4 +1,4 @@
-"""Measures the way of a phase on a local network: from PhaseStarted to calldata and to mined, step by step."""
+"""Measures the latency of each step of a phase on a local network, from `PhaseStarted` to the mined result."""
 
 import asyncio
 import statistics
@@ -21,13 +21,13 @@ async def repeat(ctx: Context) -> bytes:
     return ctx.payload
 """
 WARM_UP = 3
-"""First executions: tables are read, keys parsed, connections opened."""
+"""Number of warm-up executions, during which nodes load operator tables, parse keys and open connections."""
 TIMEOUT_S = 60.0
 STEPS = ("opened", "asked", "first attestation", "quorum", "certified", "submitted", "mined")
 
 
 async def measure(operators: int, runs: int) -> list[dict[str, Any]]:
-    """A row per step: when it was reached, in ms after PhaseStarted was seen, and its share of the way."""
+    """Return one row per step, with its time in ms since `PhaseStarted` was seen and its share of the total."""
     journeys = await _journeys(operators, runs)
     reached = {step: [1000 * one[step] for one in journeys] for step in STEPS}
     whole = statistics.median(reached["mined"]) or 1.0
@@ -57,7 +57,7 @@ async def _journeys(operators: int, runs: int) -> list[dict[str, float]]:
 
 
 async def journey(config: NetworkConfig, execution: ExecutionId) -> dict[str, float]:
-    """Seconds from PhaseStarted to each step, once the phase is mined. Raises TimeoutError."""
+    """Wait until the phase's result is mined. Return the seconds from `PhaseStarted` to each step. Raises TimeoutError."""
     async with asyncio.timeout(TIMEOUT_S):
         while True:
             for phase in await asyncio.to_thread(ask_aggregators, config, execution):

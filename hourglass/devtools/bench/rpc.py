@@ -1,7 +1,8 @@
-"""Counts the RPC requests of idle nodes, and measures how soon a follower has a new block's events.
+"""Counts the RPC requests of idle nodes, and measures how quickly a chain follower receives a new block's events.
 
-The nodes are the real ones with default settings, on virtual time. Their contract calls go to a local chain with the
-real contracts, whose state does not change. Headers are simulated and have no logs bloom, so no block is ruled out.
+Production nodes run with default settings on virtual time. Their contract calls go to a local chain with the real
+contracts, whose state does not change. Block headers are simulated and have no logs bloom, so the bloom filter never
+lets a node skip a block.
 """
 
 import asyncio
@@ -70,14 +71,14 @@ Config = TypeVar("Config", AgentConfig, AggregatorConfig)
 
 @dataclass(frozen=True, slots=True)
 class Pace:
-    """How a chain makes blocks."""
+    """A chain's block time, and the range of delays with which its blocks reach the endpoint."""
 
     name: str
     block_s: float
     late_s: tuple[float, float] = (0.0, 0.0)
 
     def chain(self, **more: Any) -> PacedChain:
-        """Return such a chain."""
+        """Return a simulated chain with this block timing."""
         return PacedChain(self.block_s, late_s=self.late_s, round_trip_s=ROUND_TRIP_S, **more)
 
 
@@ -88,7 +89,7 @@ FAST = Pace("200 ms", 0.2, (0, 0.05))
 
 @dataclass(slots=True)
 class _Endpoint:
-    """A `Requests` that simulates headers and logs, and forwards the rest to a local chain once."""
+    """A fake RPC client that simulates headers and logs. Other requests go to a local chain and are cached."""
 
     url: str
     blocks: PacedChain
@@ -116,7 +117,7 @@ class _Endpoint:
         return self._answers[body]["result"]
 
     def _post(self, body: str) -> dict[str, Any]:
-        """Blocks, since the virtual loop has no sockets."""
+        """Send the request synchronously, because the virtual-time event loop does not support sockets."""
         return dict(json.loads(fetch(Request(self.url, data=body.encode(), use_proxy=False), 60, 60)))
 
 
@@ -131,7 +132,7 @@ def _as_json(block: Block) -> dict[str, str]:
 
 
 async def measure(hours: int) -> list[dict[str, Any]]:
-    """Return a row for each kind of node and pace of blocks."""
+    """Return one row per combination of node type and block timing."""
     set_up_logs(logging.ERROR)
     async with network_serving({"idle": WORKFLOW}, 1) as (network, payer):
         nodes = network.agents[0], network.aggregators[0]
@@ -140,7 +141,7 @@ async def measure(hours: int) -> list[dict[str, Any]]:
         agent_file, aggregator_file = (network.folder / node.name / "config.yaml" for node in nodes)
         agent = _with_defaults(load_settings(agent_file, AgentConfig))
         aggregator = _with_defaults(load_settings(aggregator_file, AggregatorConfig))
-        # No alert fires. The address is that of the network's own chain.
+        # No alert fires, so the URL is only a placeholder. It points to the network's own local chain.
         alerting = aggregator.model_copy(update={"alerts": AlertsConfig(url=network.anvil.rpc_url)})
         plain, alerts = (partial(_aggregator, config, nodes[1].account) for config in (aggregator, alerting))
         cases: tuple[tuple[str, Pace, Callable[[EvmChain], Awaitable[None]]], ...] = (
@@ -213,13 +214,13 @@ async def _aggregator(config: AggregatorConfig, account: Account, chain: EvmChai
 
 
 def _delay_columns(pace: Pace | None, hours: int) -> dict[str, str]:
-    """Delays, also of a follower that polls every second and reads every header."""
+    """Measure event delays with adaptive polling, and with a baseline that polls every second and reads every header."""
     if pace is None:
         return {"delay_ms": "", "plain_polling_ms": ""}
     seconds = min(hours * HOUR_S * pace.block_s, DAY_S)
     delays = run_simulated(partial(event_delays, pace, seconds), 0)
     with patch.object(poll_schedule, "MAX_SLOT_S", 0), patch.object(followed_blocks, "FAST_BLOCK_S", 0):
-        # An interval that does not divide the block time meets blocks at every phase.
+        # An interval that does not divide the block time samples every offset between polls and blocks.
         plain = run_simulated(partial(event_delays, pace, seconds, 0.997 * POLL_S), 0)
     return {"delay_ms": _summary(delays), "plain_polling_ms": _summary(plain)}
 
@@ -229,7 +230,7 @@ def _summary(delays_s: list[float]) -> str:
 
 
 async def event_delays(pace: Pace, seconds: float, poll_s: float = POLL_S) -> list[float]:
-    """Return the time from each event's appearance at the endpoint until a follower has it."""
+    """Return the delay from each event's appearance at the endpoint until the chain follower yields it."""
     chain, delays = pace.chain(has_event=lambda number, _: number % EVENT_EVERY == 1), []
     await asyncio.sleep(pace.block_s)
     with suppress(TimeoutError):

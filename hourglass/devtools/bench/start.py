@@ -1,6 +1,6 @@
-"""Measures how soon an aggregator that starts on an old chain works a new phase, against reading all events first.
+"""Measures an aggregator's startup time on a long chain, compared with reading all past events first.
 
-It runs the production aggregator on virtual time, so that each request takes exactly as long as it is said to.
+The production aggregator runs on virtual time, so every RPC request takes exactly `LATENCY_S`.
 """
 
 import asyncio
@@ -17,13 +17,13 @@ from hourglass.testing.virtual_time import run_simulated
 
 LATENCY_S = 0.05
 LIMITS = (10_000, 10)
-"""Blocks whose events an endpoint gives at once: usual ones, and some free plans."""
+"""Maximum block ranges of a log query: a typical provider's limit, and that of some free plans."""
 MOST_RANGES = 1_600
-"""That are really read of a chain whose events are all read. Of a longer one the rest takes as long for each block."""
+"""Maximum number of block ranges that the full-scan baseline reads. Longer chains are extrapolated linearly."""
 
 
 def measure(blocks: int) -> list[dict[str, Any]]:
-    """A row for each kind of endpoint."""
+    """Return one row per block range limit."""
     set_up_logs(logging.ERROR)
     return [run_simulated(lambda limit=limit: _row(blocks, limit), 0) for limit in LIMITS]  # type: ignore[misc]
 
@@ -55,7 +55,7 @@ async def _row(blocks: int, limit: int) -> dict[str, Any]:
 
 
 async def _read_everything(chain: CountingChain) -> tuple[float, int]:
-    """Seconds and requests until all events are known, as an aggregator of version 0.5.0 reads them."""
+    """Read all past events, as the aggregator of version 0.5.0 does. Return the seconds and requests needed."""
     began = _now()
     async with aclosing(watch(chain, await chain.start_block(), 1.0)) as events:
         async for one in events:

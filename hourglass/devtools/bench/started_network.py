@@ -1,7 +1,8 @@
-"""Starts a local network for `hourglass bench throughput`, and ends it with its own standard input.
+"""Runs a local network for `hourglass bench throughput` until standard input is closed.
 
-Run by the Python of the version that is measured, which may be an older one: `python -P started_network.py SPEC 5 1`.
-So it uses only what both have. Its first line says, as JSON, where the network is and which process does what.
+The script runs under the interpreter of the measured version, which may be older: `python -P started_network.py SPEC 5
+1`. It must therefore use only APIs that both versions have. Its first output line is a JSON object with the network's
+addresses and process IDs.
 """
 
 import asyncio
@@ -10,7 +11,7 @@ import sys
 
 
 async def main(spec: str, operators: int, aggregators: int) -> None:
-    """Until nobody needs it any more."""
+    """Start the network, print its description, and wait until standard input is closed."""
     from hourglass.testing.local_network import NetworkPlan, OperatorPlan, start_local
 
     weights = (400, 250, 150, 120, 80)

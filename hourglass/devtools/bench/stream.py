@@ -1,5 +1,7 @@
-"""Measures streams of one value a second on a local network: how soon a client has a proof, what nodes use for it, and
-what a contract takes for an update. Beside it: what nodes use for the same value as a phase of its own."""
+"""Measures streams of one value per second on a local network: proof latency, node CPU time, and feed update gas.
+
+For comparison, it also measures the CPU time of certifying each value in a separate phase.
+"""
 
 import asyncio
 import json
@@ -45,7 +47,7 @@ async def agree(ctx: Context) -> int:
     return 500_100
 """
 WARM_UP_S = 10
-"""Until all streams have values, and tables are read."""
+"""Time allowed for nodes to load operator tables and for every stream to produce values."""
 PHASE_ROUNDS = 10
 UPDATES = 9
 SAMPLE_S = 0.1
@@ -54,7 +56,7 @@ PRICE = PhaseIndex(0)
 
 
 async def measure(streams: list[int], seconds: int, block_s: int) -> list[dict[str, Any]]:
-    """A row for each number of streams at once, for each kind of update's gas, and for each number of phases."""
+    """Return rows for each number of concurrent streams, each kind of feed update, and each number of phases."""
     async with _running("ticker", block_s) as bench:
         await _set_clock(bench.network.anvil, block_s)
         rows = [await bench.serve(number, seconds) for number in sorted(streams)]
@@ -64,7 +66,7 @@ async def measure(streams: list[int], seconds: int, block_s: int) -> list[dict[s
 
 
 def memory_rows(ticks: int) -> list[dict[str, Any]]:
-    """A row for a stream's first 1,000 ticks, for each ten times as many, and for all."""
+    """Return memory rows after 1,000 ticks, at each further power of ten, and after the last tick."""
     counts = [count for power in range(3, 7) if (count := 10**power) < ticks]
     return [
         _row(
@@ -79,13 +81,13 @@ def memory_rows(ticks: int) -> list[dict[str, Any]]:
 
 @asynccontextmanager
 async def _running(name: str, block_s: int) -> AsyncIterator["_Bench"]:
-    """A network on which this workflow of `WORKFLOW` is registered."""
+    """Start a network and register the named workflow from `WORKFLOW`."""
     async with network_serving({name: WORKFLOW}, block_s=block_s or None) as (network, payer):
         yield _Bench(network, payer, await newest(payer.chain, payer.address, f"bench-{name}"))
 
 
 async def _set_clock(anvil: Anvil, block_s: int) -> None:
-    """Have the chain's clock agree with this machine's: one block for each transaction has moved it ahead."""
+    """Align the chain's clock with the system clock. Mining one block per transaction has pushed the chain ahead."""
     await anvil.request("evm_setIntervalMining", 0)
     newest = int((await anvil.request("eth_getBlockByNumber", "latest", False))["timestamp"], 16)
     now = time.time()
@@ -105,10 +107,10 @@ class _Bench:
     registered: RegisteredWorkflow
     started: int = 0
     updated_at: int = 0
-    """What the feed's latest answer is of."""
+    """Timestamp of the feed's latest value."""
 
     async def serve(self, number: int, seconds: int) -> dict[str, Any]:
-        """So many streams at once; the client follows the first."""
+        """Measure `number` concurrent streams while a client follows the first stream."""
         new = range(self.started, number)
         await asyncio.gather(*(start_execution(self.payer, "bench-ticker", _payload(one)) for one in new))
         self.started = max(self.started, number)
@@ -127,13 +129,13 @@ class _Bench:
         )
 
     async def phases(self, number: int) -> dict[str, Any]:
-        """So many executions of one COORDINATION phase at once, each second if the machine can."""
+        """Measure `number` concurrent executions of one COORDINATION phase, started at most once per second."""
         connection = Connection(self.payer.chain, None, SAMPLE_S)
 
         async def execute() -> None:
             await until_ended(connection, await start_execution(self.payer, "bench-single", b""))
 
-        await execute()  # Tables are read.
+        await execute()  # Warm-up: nodes load the operator tables.
         used = self._cpu_ms()
         for _ in range(PHASE_ROUNDS):
             await asyncio.gather(asyncio.sleep(1), *(execute() for _ in range(number)))
@@ -141,18 +143,18 @@ class _Bench:
         return _row(what, **self._cpu_since(used, PHASE_ROUNDS * number))
 
     def _cpu_ms(self) -> dict[str, float]:
-        """What one node of each kind has used so far."""
+        """Return the mean CPU time used so far by an agent and by an aggregator."""
         kinds = {"agent_ms": self.network.agents, "aggregator_ms": self.network.aggregators}
         return {
             kind: statistics.mean(cpu_ms(one.process.pid) for one in nodes) for kind, nodes in kinds.items()
         }
 
     def _cpu_since(self, before: dict[str, float], values: int) -> dict[str, float]:
-        """What one node of each kind has used for a value."""
+        """Return the mean CPU time per value of an agent and of an aggregator since `before`."""
         return {kind: round((now - before[kind]) / max(1, values), 1) for kind, now in self._cpu_ms().items()}
 
     async def _follow(self, seconds: int) -> list[float]:
-        """From each value's time to its checked proof, in milliseconds by this machine's clock."""
+        """Return the latency from each value's timestamp to its verified proof, in milliseconds of system time."""
         late_ms, until = [], time.monotonic() + seconds
         async with aclosing(self._proofs()) as proven:
             async for proof in proven:
@@ -175,7 +177,7 @@ class _Bench:
         return told
 
     async def updates(self) -> list[dict[str, Any]]:
-        """The gas of `StreamFeed.update`: all signed, then with one operator absent, for the first time and later."""
+        """Measure the gas of `StreamFeed.update` with all signers, then with one non-signer (first and later updates)."""
         if not await self.network.anvil.request("anvil_getAutomine"):
             await self.network.anvil.request("evm_setIntervalMining", 0)
             await self.network.anvil.set_automine(True)
@@ -203,14 +205,14 @@ class _Bench:
         return (await self.payer.deploy("StreamFeed", code))[0]
 
     async def _usual_gas(self, feed: Address, everybody: bool) -> int:
-        """The median of several updates: the verifier tries points until one is on the curve, for 5,000 gas each."""
+        """Return the median gas of several updates. Hash-to-curve takes a varying number of 5,000-gas iterations."""
         return statistics.median_high([await self._update(feed, everybody) for _ in range(UPDATES)])
 
     async def _update(self, feed: Address, everybody: bool) -> int:
-        """The gas of bringing the next new value that as many have signed. Raises TimeoutError."""
+        """Submit the next value with (or without) all signers and return the gas used. Raises TimeoutError."""
         async with asyncio.timeout(GAS_TIMEOUT_S), aclosing(self._proofs()) as proven:
             async for proof in proven:
-                # A certificate of everybody has no proof of anybody who is absent.
+                # A certificate signed by all operators is shorter, because it contains no non-signer proofs.
                 is_new = proof.signed.time > self.updated_at
                 if is_new and (len(proof.certificate) <= WHOLE_BYTES) == everybody:
                     self.updated_at = proof.signed.time
@@ -219,7 +221,7 @@ class _Bench:
 
 
 WHOLE_BYTES = 11 * 32
-"""A BN254 certificate that everybody has signed, ABI-encoded."""
+"""Size of an ABI-encoded BN254 certificate with no non-signers."""
 COLUMNS = {
     "median_ms": "median (ms)",
     "p99_ms": "p99 (ms)",

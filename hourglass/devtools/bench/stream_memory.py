@@ -1,4 +1,4 @@
-"""Measures the memory of an aggregator and an agent in one long stream, on virtual time as `memory.py` does."""
+"""Measures the memory of an aggregator and an agent during one long stream, on virtual time like `memory.py`."""
 
 import asyncio
 import logging
@@ -24,23 +24,23 @@ ticker = Workflow("bench-week")
 
 @ticker.continuous(operator_set=1, threshold="66.67%", timeout="7d", interval="1s", keep="latest")
 async def price(ctx: Context) -> int:
-    """A new one each second."""
+    """Return a different price on every tick."""
     return 500_000 + ctx.tick
 
 
 @dataclass(frozen=True, slots=True)
 class StreamMemory:
-    """What nodes hold after some ticks."""
+    """The nodes' memory usage after a number of ticks."""
 
     ticks: int
     values: int
-    """How many of them were certified."""
+    """Number of ticks that were certified."""
     agent_mib: float
     aggregator_mib: float
 
 
 def measure(counts: Sequence[int]) -> list[StreamMemory]:
-    """A measurement for each number of ticks, in rising order."""
+    """Return one measurement per tick count, in ascending order."""
     set_up_logs(logging.ERROR)
     return run_simulated(lambda: _measure(counts), 0)
 
@@ -63,7 +63,7 @@ async def _measure(counts: Sequence[int]) -> list[StreamMemory]:
 
 
 def _latest(nodes: Nodes) -> tuple[int, int]:
-    """The latest certified tick, and how many values there are with it; zeros before the first."""
+    """Return the latest certified tick and the number of values so far, or zeros if no tick is certified yet."""
     for stored in reversed(nodes.hub.streams[PHASES.name].messages):
         if isinstance(message := decode(stored.data), TickCertificate):
             return message.certified.tick, StreamValue.decode(message.certified.value).count

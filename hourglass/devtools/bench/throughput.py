@@ -1,7 +1,7 @@
-"""Measures how many phases a second a local network works, and what each phase costs every process.
+"""Measures a local network's throughput in phases per second, and each process's CPU time per phase.
 
-Two versions can take turns in one run. Trust the CPU time, and the ratios: other programs that use the same cores make
-every network slower. A pairing check, timed meanwhile, is the unit that holds on any machine.
+Two versions can be measured alternately in one run. Rely on CPU times and ratios, because other programs on the same
+cores slow every network down. A pairing check is timed during the run to provide a machine-independent unit.
 """
 
 import asyncio
@@ -58,9 +58,9 @@ async def third(ctx: Context) -> bytes:
     return ctx.payload
 """
 WARM_UP = 5
-"""Executions at first: tables are read, keys parsed, connections opened."""
+"""Number of warm-up executions, during which nodes load operator tables, parse keys and open connections."""
 POLL_S = 0.05
-"""Much less than an execution takes: until it is known to have ended, fewer run than should."""
+"""Polling interval. It must be much shorter than an execution, or concurrency drops below the target."""
 SIGNAL_S = 0.01
 PAIRING_EVERY_S = 0.5
 TIMEOUT_S = 900.0
@@ -84,29 +84,29 @@ PARTS = {
     "bus and messages": ("hourglass/bus/", "nats/", "messages/"),
     "decide": ("aggregator/", "agent/"),
 }
-"""What nodes do, by files in their stacks, those of older versions, too. The first part that has one of them counts."""
+"""Activity categories and the file paths (also of older versions) that identify them in a stack. First match wins."""
 REST = "event loop, connections"
 
 
 @dataclass(slots=True)
 class Network:
-    """A running one, of either version."""
+    """A running local network of one of the compared versions, with its accumulated measurements."""
 
     name: str
     started: Mapping[str, Any]
     rpc: Rpc
     stacks: Path
-    """The folder for samples of its nodes' stacks."""
+    """Directory to which the nodes write their stack samples."""
     workflow: bytes
     phases: int = 0
     seconds: float = 0.0
     cpu: Counter[str] = field(default_factory=Counter)
-    """Milliseconds, by role."""
+    """CPU time in milliseconds, by process role."""
     parts: Counter[tuple[str, str]] = field(default_factory=Counter)
-    """How often nodes of a role were seen at a part of their work."""
+    """Stack sample counts, by node role and activity category."""
 
     async def take_turn(self, executions: int, at_once: int) -> None:
-        """Work so many executions, and count what they take."""
+        """Run one round of executions and add its elapsed time, CPU time and stack samples to the totals."""
         seen = await self._seen()
         before, began = self._used(), time.monotonic()
         await self.work(executions, at_once)
@@ -127,7 +127,7 @@ class Network:
         return Counter({role: sum(map(cpu_ms, pids[role])) for role in ROLES})
 
     async def work(self, executions: int, at_once: int) -> None:
-        """Start so many, each as soon as fewer than `at_once` run, and wait for the last one's end."""
+        """Run `executions` executions, at most `at_once` concurrently, and wait until all have ended."""
         ended: set[str] = set()
         block, begun = await self.rpc.request("eth_blockNumber"), 0
         async with asyncio.timeout(TIMEOUT_S):
@@ -141,7 +141,7 @@ class Network:
                 wanted = {"address": self.started["state_machine"], "fromBlock": block, "topics": [ENDED]}
                 for log in await self.rpc.request("eth_getLogs", wanted):
                     if log["topics"][0] != ENDED[0]:
-                        raise ChainError(Reason.TRANSACTION_FAILED, "An execution has failed.")
+                        raise ChainError(Reason.TRANSACTION_FAILED, "A benchmark execution failed.")
                     ended.add(log["topics"][1])
                     block = log["blockNumber"]
 
@@ -168,7 +168,7 @@ async def measure(
     against: Path | None,
     stacks: Path | None,
 ) -> list[dict[str, Any]]:
-    """A row for the speed, for the CPU time of each role, and for each part of what nodes do."""
+    """Return rows for throughput, CPU time per process role, and CPU time per activity category."""
     pairings: list[float] = []
     async with AsyncExitStack() as stack:
         folder = stack.enter_context(temporary_folder())
@@ -190,7 +190,7 @@ async def measure(
 
 
 def _versions(against: Path | None) -> dict[str, Path]:
-    """The Python of each version."""
+    """Return the path of each version's Python interpreter."""
     versions = {"this version": Path(sys.executable)}
     if against is not None:
         versions["the other"] = against.resolve() / ".venv/bin/python"
@@ -217,7 +217,7 @@ async def _start(
     try:
         line = await process.stdout.readline()
         if not line:
-            raise invalid_config(f"The network of {name} did not come up; see above.")
+            raise invalid_config(f"The local network of {name} failed to start; see the output above.")
         started = json.loads(line)
         async with open_rpc(started["rpc_url"], ANSWER_S) as rpc:
             yield Network(name, started, rpc, stacks, await _register(rpc, started, spec))
@@ -227,19 +227,21 @@ async def _start(
 
 
 async def _register(rpc: Rpc, started: Mapping[str, Any], spec: str) -> bytes:
-    """The workflow's id."""
+    """Register the workflow and return its ID."""
     sent = await send(rpc, started, RegisterWorkflow(load_workflow(spec).compile()))
     while (receipt := await rpc.request("eth_getTransactionReceipt", sent)) is None:
         await asyncio.sleep(POLL_S)
     if receipt["status"] != "0x1":
-        raise ChainError(Reason.TRANSACTION_REVERTED, "The workflow can't be registered.")
+        raise ChainError(
+            Reason.TRANSACTION_REVERTED, "The transaction that registers the benchmark workflow reverted."
+        )
     registered = "0x" + MACHINE.topic("WorkflowRegistered").hex()
     (workflow,) = (log["topics"][1] for log in receipt["logs"] if log["topics"][0] == registered)
     return bytes.fromhex(workflow[2:])
 
 
 async def send(rpc: Rpc, started: Mapping[str, Any], call: Call) -> str:
-    """The transaction's hash. The chain holds this account's key: nothing is signed here."""
+    """Send a call from the development chain's unlocked account and return the transaction hash."""
     data = "0x" + calldata(MACHINE, call).hex()
     sent: str = await rpc.request(
         "eth_sendTransaction",
@@ -249,7 +251,7 @@ async def send(rpc: Rpc, started: Mapping[str, Any], call: Call) -> str:
 
 
 async def _time_pairings(pairings: list[float]) -> None:
-    """One now and then: the networks' load slows it down as much as their own."""
+    """Time a pairing check periodically, so that it runs under the same load as the networks."""
     backend, digest = default_backend(), Digest(bytes(32))
     key = SecretKey.from_entropy(secrets.token_bytes(ENTROPY_BYTES))
     public, signature = key.public_key(backend).g2, sign(key, digest, backend)

@@ -1,7 +1,7 @@
-"""Samples where a node's CPU time goes: Python imports this at its start if this folder is on PYTHONPATH.
+"""A sampling CPU profiler for nodes. Python imports this module at startup if its directory is on PYTHONPATH.
 
-The template of nodes (`hourglass.testing.fork_server`) does, and each node forked from it counts its own stacks, in
-a file named after its process id. It imports nothing of Hourglass, so that any version's nodes can be sampled.
+The fork server (`hourglass.testing.fork_server`) loads it, and each forked node writes its own stack counts to a file
+named after its process ID. The module imports nothing from Hourglass, so it can profile any version.
 """
 
 import json
@@ -13,17 +13,17 @@ from pathlib import Path
 from types import FrameType
 
 FOLDER = "BENCH_STACKS"
-"""The variable that names the folder for the files."""
+"""Name of the environment variable that sets the output directory."""
 EVERY_S = 0.01
-"""The CPU time between samples, of all threads together."""
+"""Sampling interval, in CPU time summed over all threads."""
 IDLE = frozenset({"_worker", "select", "wait", "run", "_run_once", "_do_waitpid", "monitor"})
-"""The innermost functions of threads that wait."""
+"""Function names that mark a thread as idle when they are at the top of its stack."""
 
 _stacks: Counter[str] = Counter()
 
 
 def _stack_of(frame: FrameType | None) -> str:
-    """The outermost first."""
+    """Format a stack as a semicolon-separated string, outermost frame first."""
     names = []
     while frame is not None:
         names.append(f"{frame.f_code.co_filename}:{frame.f_code.co_qualname}")
@@ -41,7 +41,7 @@ def _sample(_number: int, frame: FrameType | None) -> None:
 
 
 def _write(_number: int, _frame: FrameType | None) -> None:
-    """When the benchmark asks for it. The file is there once it is complete."""
+    """Write the stack counts atomically. The benchmark requests this with SIGUSR2."""
     file = Path(os.environ[FOLDER], f"{os.getpid()}.json")
     file.with_suffix(".part").write_text(json.dumps(_stacks), "utf-8")
     file.with_suffix(".part").replace(file)
@@ -49,7 +49,7 @@ def _write(_number: int, _frame: FrameType | None) -> None:
 
 def _begin() -> None:
     if signal.getsignal(signal.SIGPROF) is _sample:
-        return  # a node forks to start another program, which the signal would end
+        return  # a node is forking to exec another program, which SIGPROF would kill
     signal.signal(signal.SIGUSR2, _write)
     signal.signal(signal.SIGPROF, _sample)
     signal.setitimer(signal.ITIMER_PROF, EVERY_S, EVERY_S)
