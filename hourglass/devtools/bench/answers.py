@@ -83,7 +83,7 @@ async def measure(sizes: Sequence[int], runs: int) -> list[dict[str, Any]]:
     for size in sizes:
         members = prepare(default_backend(), size)
         taken = [await _run(members) for _ in range(runs + 1)][1:]
-        wall, cpu = [one for one, _ in taken], [used for _, used in taken]
+        wall, cpu = [wall_ms for wall_ms, _ in taken], [cpu_ms for _, cpu_ms in taken]
         rows.append(
             {
                 "operators": size,
@@ -103,7 +103,9 @@ def _p99(values: Sequence[float]) -> float:
 async def _run(members: Members) -> tuple[float, float]:
     """Run one phase. Return the wall-clock time and the CPU time, in milliseconds."""
     terms = _opening(members)
-    answers = [(str(subject_of(one)), encode(one)) for one in _answers(members, terms)]
+    answers = [
+        (str(subject_of(attestation)), encode(attestation)) for attestation in _answers(members, terms)
+    ]
     # signing may have cached the digest's curve point; a real aggregator starts cold
     hash_to_g1.cache_clear()
 
@@ -158,8 +160,8 @@ def _opening(members: Members) -> AttemptTerms:
 def _answers(members: Members, terms: AttemptTerms) -> list[Attestation]:
     """Return a signed attestation from every operator."""
     table, backend, slot = members.table, default_backend(), terms.slot.in_round(Round(0))
-    about = phase_message_hash(slot, table.operator_set, terms.inputs_hash, PAYLOAD)
-    digest = table.digest(about)
+    message_hash = phase_message_hash(slot, table.operator_set, terms.inputs_hash, PAYLOAD)
+    digest = table.digest(message_hash)
     return [
         Attestation(
             slot,

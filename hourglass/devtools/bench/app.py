@@ -296,23 +296,25 @@ def _measurement(name: str) -> Any:
 
 
 def _numbers(text: str) -> list[int]:
-    return [int(one) for one in text.split(",")]
+    return [int(number) for number in text.split(",")]
 
 
 def _report(
-    output: Format, title: str, doing: str, measuring: Coroutine[Any, Any, list[dict[str, Any]]]
+    output: Format, title: str, progress_label: str, benchmark: Coroutine[Any, Any, list[dict[str, Any]]]
 ) -> None:
-    show(output, title, _measured(doing, measuring))
+    show(output, title, _measured(progress_label, benchmark))
 
 
-def _measured(doing: str, measuring: Coroutine[Any, Any, list[dict[str, Any]]]) -> list[dict[str, Any]]:
+def _measured(
+    progress_label: str, benchmark: Coroutine[Any, Any, list[dict[str, Any]]]
+) -> list[dict[str, Any]]:
     """Run a benchmark and return its rows. On a termination signal, shut down its networks before exiting."""
     rows: list[dict[str, Any]] = []
 
     async def work() -> None:
-        rows.extend(await measuring)
+        rows.extend(await benchmark)
 
-    with working(doing):
+    with working(progress_label):
         asyncio.run(until_told_to_stop(work(), GRACE_S))
     if not rows:
         raise KeyboardInterrupt

@@ -39,20 +39,22 @@ SETTLED = 4
 async def measure(block_s: int, phases: int, runs: int) -> list[dict[str, Any]]:
     """Return one row per workflow. The first execution of each is a warm-up and is not counted."""
     code = {name: _code(name, phases) for name in ROWS}
-    taken: dict[str, list[tuple[int, int]]] = {name: [] for name in ROWS}
+    samples_by_workflow: dict[str, list[tuple[int, int]]] = {name: [] for name in ROWS}
     async with network_serving(code, block_s=block_s) as (_, payer):
         await asyncio.sleep(SETTLED * block_s)
         for number in range(1 + runs):
-            for name, found in taken.items():
+            for name, samples in samples_by_workflow.items():
                 execution = await start_execution(payer, name, b"%d" % number)
-                found.append(await _taken(payer.chain, execution))
+                samples.append(await _taken(payer.chain, execution))
     return [
         {
             "code reads": ROWS[name],
-            "blocks from the start to the last phase": round(statistics.median(one[0] for one in found[1:])),
-            "gas": round(statistics.median(one[1] for one in found[1:])),
+            "blocks from the start to the last phase": round(
+                statistics.median(sample[0] for sample in samples[1:])
+            ),
+            "gas": round(statistics.median(sample[1] for sample in samples[1:])),
         }
-        for name, found in taken.items()
+        for name, samples in samples_by_workflow.items()
     ]
 
 
@@ -69,7 +71,7 @@ async def _taken(chain: EvmChain, execution: ExecutionId) -> tuple[int, int]:
     await until_over(chain, execution, 0.5)
     head = await chain.head()
     events = await chain.events_about(execution, BlockNumber(0), head.number)
-    (start,) = (one.block for one in events if isinstance(one.event, WorkflowExecutionStarted))
-    completed = [one for one in events if isinstance(one.event, PhaseCompleted)]
-    receipts = [await chain.receipt(which) for which in {one.tx_hash for one in completed}]
-    return completed[-1].block - start, sum(one.gas_used for one in receipts if one is not None)
+    (start,) = (logged.block for logged in events if isinstance(logged.event, WorkflowExecutionStarted))
+    completed = [logged for logged in events if isinstance(logged.event, PhaseCompleted)]
+    receipts = [await chain.receipt(tx_hash) for tx_hash in {logged.tx_hash for logged in completed}]
+    return completed[-1].block - start, sum(receipt.gas_used for receipt in receipts if receipt is not None)

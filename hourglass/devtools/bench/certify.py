@@ -97,7 +97,7 @@ def sign_all(members: Members, backend: Backend) -> Signed:
 
 def optimistic(signed: Signed, backend: Backend) -> Certificate:
     """Build a certificate as an aggregator does: parse each signature, aggregate, and run one pairing check."""
-    points = {who: G1Point.from_bytes(data) for who, data in signed.signatures.items()}
+    points = {operator: G1Point.from_bytes(data) for operator, data in signed.signatures.items()}
     certificate = certify(signed.table, signed.message_hash, points, backend)
     if not verify(certificate.apk, signed.digest, certificate.signature, backend):
         raise ValueError("the certificate of valid signatures does not verify")
@@ -123,12 +123,12 @@ def _row(backend: Backend, size: int) -> dict[str, Any]:
     }
 
 
-def _one_by_one_ms(signed: Signed, backend: Backend, most: int) -> float:
-    sample = list(signed.signatures.items())[:most]
+def _one_by_one_ms(signed: Signed, backend: Backend, sample_size: int) -> float:
+    sample = list(signed.signatures.items())[:sample_size]
 
-    def check(one: tuple[Address, bytes]) -> None:
-        who, data = one
-        key = signed.table.operator(who).pubkey_g2
+    def check(entry: tuple[Address, bytes]) -> None:
+        operator, data = entry
+        key = signed.table.operator(operator).pubkey_g2
         if not verify(key, signed.digest, G1Point.from_bytes(data), backend):
             raise ValueError("a valid signature does not verify")
 
@@ -145,11 +145,11 @@ class _Spoiled:
 def _spoil(signed: Signed, backend: Backend) -> _Spoiled:
     bad = frozenset(secrets.SystemRandom().sample(sorted(signed.signatures), BAD_SIGNERS))
     entries = []
-    for who, data in signed.signatures.items():
+    for operator, data in signed.signatures.items():
         point = G1Point.from_bytes(data)
-        spoiled = backend.g1_sum([point, G1_GENERATOR]) if who in bad else point
-        entries.append((signed.table.operator(who).pubkey_g2, spoiled))
-    expected = tuple(index for index, who in enumerate(signed.signatures) if who in bad)
+        spoiled = backend.g1_sum([point, G1_GENERATOR]) if operator in bad else point
+        entries.append((signed.table.operator(operator).pubkey_g2, spoiled))
+    expected = tuple(index for index, operator in enumerate(signed.signatures) if operator in bad)
     return _Spoiled(signed.digest, tuple(entries), expected)
 
 

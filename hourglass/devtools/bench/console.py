@@ -79,10 +79,10 @@ async def measure(executions: int, visits: int) -> list[dict[str, Any]]:
             "results over time": f"console/workflows/0x{network.workflow_id.hex()}",
             "operators": "console/operators",
         }
-        home = f"http://127.0.0.1:{node.port}/"
-        usual = await _visit(home, pages, visits, WARM_UP)
+        base_url = f"http://127.0.0.1:{node.port}/"
+        usual = await _visit(base_url, pages, visits, WARM_UP)
         largest = pages_of_largest(remember_largest(node, OPERATORS))
-        return usual + await _visit(home, largest, 1, 1)
+        return usual + await _visit(base_url, largest, 1, 1)
 
 
 def pages_of_largest(execution: ExecutionId) -> dict[str, str]:
@@ -102,9 +102,9 @@ async def _run(network: MemoryNetwork, payload: bytes) -> ExecutionId:
     return execution
 
 
-def _fill(history: History, like: ExecutionId, count: int) -> None:
+def _fill(history: History, template: ExecutionId, count: int) -> None:
     """Pad the history to `count` executions by copying the events of a template execution."""
-    events = tuple(history.events[like])
+    events = tuple(history.events[template])
     for number in range(count - len(history.executions)):
         execution = ExecutionId(number.to_bytes(WORD_BYTES, "big"))
         for block, event in events:
@@ -132,23 +132,23 @@ def measured_stops() -> Iterator[list[float]]:
         task.cancel()
 
 
-async def _visit(home: str, pages: Mapping[str, str], visits: int, warm_up: int) -> list[dict[str, Any]]:
+async def _visit(base_url: str, pages: Mapping[str, str], visits: int, warm_up: int) -> list[dict[str, Any]]:
     rows = []
     async with aiohttp.ClientSession() as session:
         for name, address in pages.items():
-            took, size = [], 0
+            durations_ms, size = [], 0
             with measured_stops() as stops:
                 for _ in range(warm_up + visits):
                     began = time.perf_counter()
-                    async with session.get(home + address) as answer:
-                        answer.raise_for_status()
-                        size = len(await answer.read())
-                    took.append(1000 * (time.perf_counter() - began))
-            ordered = sorted(took[warm_up:])
+                    async with session.get(base_url + address) as response:
+                        response.raise_for_status()
+                        size = len(await response.read())
+                    durations_ms.append(1000 * (time.perf_counter() - began))
+            ordered = sorted(durations_ms[warm_up:])
             rows.append(
                 {
                     "page": name,
-                    "first (ms)": round(took[0], 1),
+                    "first (ms)": round(durations_ms[0], 1),
                     "median (ms)": round(statistics.median(ordered), 1),
                     "max (ms)": round(ordered[-1], 1),
                     "longest stop (ms)": round(1000 * max(stops), 1),

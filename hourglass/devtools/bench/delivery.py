@@ -35,11 +35,11 @@ async def measure(block_times_s: list[int], runs: int) -> list[dict[str, Any]]:
         for block_s in block_times_s:
             if block_s:
                 await network.anvil.mine_every(block_s)
-            ways = []
+            delays = []
             for number in range(WARM_UP + runs):
                 execution = await start_execution(payer, "bench-echo", b"%d" % number)
-                ways.append(await _way(deliveries, execution))
-            rows += _rows(block_s, ways[WARM_UP:])
+                delays.append(await _way(deliveries, execution))
+            rows += _rows(block_s, delays[WARM_UP:])
         return rows
 
 
@@ -47,24 +47,28 @@ async def _way(deliveries: EvmDeliveries, execution: ExecutionId) -> tuple[float
     """Return the seconds and blocks from certification to delivery. Raises TimeoutError."""
     clock, certified = asyncio.get_running_loop().time, None
     async with asyncio.timeout(TIMEOUT_S):
-        told = AllEvents(deliveries.chain, (deliveries,))
-        seen: Block = await told.head()
+        event_source = AllEvents(deliveries.chain, (deliveries,))
+        seen: Block = await event_source.head()
         first = seen.number
         while True:
             now = clock()
-            for one in await told.events(first, seen.number):
-                match one.event:
-                    case PhaseCompleted(execution_id=which) if which == execution and certified is None:
-                        certified = now, one.block
-                    case Delivered(execution_id=which) if which == execution and certified is not None:
-                        return now - certified[0], one.block - certified[1]
+            for logged in await event_source.events(first, seen.number):
+                match logged.event:
+                    case PhaseCompleted(execution_id=execution_id) if (
+                        execution_id == execution and certified is None
+                    ):
+                        certified = now, logged.block
+                    case Delivered(execution_id=execution_id) if (
+                        execution_id == execution and certified is not None
+                    ):
+                        return now - certified[0], logged.block - certified[1]
             before = seen
             while seen.number == before.number:
                 await asyncio.sleep(LOOK_S)
-                seen = await told.head()
+                seen = await event_source.head()
 
 
-def _rows(block_s: int, ways: list[tuple[float, int]]) -> list[dict[str, Any]]:
+def _rows(block_s: int, delays: list[tuple[float, int]]) -> list[dict[str, Any]]:
     blocks = f"a block every {block_s} s" if block_s else "a block for each transaction"
     return [
         {
@@ -74,5 +78,8 @@ def _rows(block_s: int, ways: list[tuple[float, int]]) -> list[dict[str, Any]]:
             "median": round(statistics.median(found), 2),
             "max": round(max(found), 2),
         }
-        for unit, found in (("seconds", [way[0] for way in ways]), ("blocks", [way[1] for way in ways]))
+        for unit, found in (
+            ("seconds", [delay[0] for delay in delays]),
+            ("blocks", [delay[1] for delay in delays]),
+        )
     ]

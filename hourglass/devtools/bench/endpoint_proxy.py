@@ -38,10 +38,10 @@ class EndpointProxy:
             return web.Response(status=401)
         if "Upgrade" in request.headers:
             return await self._connect(request)
-        asked = await request.read()
-        self._count(asked)
+        body = await request.read()
+        self._count(body)
         headers = {"Content-Type": "application/json"}
-        async with self.session.post(self.node, data=asked, headers=headers) as answer:
+        async with self.session.post(self.node, data=body, headers=headers) as answer:
             return web.Response(body=await answer.read(), content_type="application/json")
 
     async def _connect(self, request: web.Request) -> web.WebSocketResponse:
@@ -64,9 +64,9 @@ class EndpointProxy:
             await passing
         return client
 
-    def _count(self, asked: str | bytes) -> None:
-        sent = json.loads(asked)
-        self.asked.update(one["method"] for one in (sent if isinstance(sent, list) else [sent]))
+    def _count(self, body: str | bytes) -> None:
+        sent = json.loads(body)
+        self.asked.update(request["method"] for request in (sent if isinstance(sent, list) else [sent]))
 
 
 @asynccontextmanager

@@ -85,10 +85,10 @@ async def measure(seconds: int, runs: int) -> list[dict[str, Any]]:
     ]
 
 
-def _row(what: str, measured: tuple[float, float]) -> dict[str, Any]:
+def _row(label: str, measured: tuple[float, float]) -> dict[str, Any]:
     polling, subscribed = measured
     return {
-        "measured": what,
+        "measured": label,
         "polling": round(polling),
         "subscribed": round(subscribed),
         "ratio": round(polling / subscribed, 1),
@@ -138,12 +138,12 @@ async def _delays(network: LocalNetwork, payer: Payer, runs: int) -> tuple[float
     Only a phase's leader sends its request immediately, so executions continue until each aggregator has led enough
     phases.
     """
-    config, chain, anvil, found = payer.network, payer.chain, network.anvil, _Bus()
+    config, chain, anvil, recorder = payer.network, payer.chain, network.anvil, _Bus()
     assert config.bus is not None
     delays: dict[Address, list[float]] = {node.account.address: [] for node in network.aggregators}
     async with NatsBus.connect(config.bus) as bus:
         await anvil.request("evm_setIntervalMining", 0)
-        listening = asyncio.create_task(found.listen(bus))
+        listening = asyncio.create_task(recorder.listen(bus))
         try:
             while min(map(len, delays.values())) < runs + WARM_UP:
                 payload = b"%d" % sum(map(len, delays.values()))
@@ -156,7 +156,7 @@ async def _delays(network: LocalNetwork, payer: Payer, runs: int) -> tuple[float
                 await anvil.set_automine(True)
                 execution = await starting
                 first, _ = submission_order(list(delays), execution, PhaseIndex(0))
-                delays[first].append(1_000 * (await found.until_asked(payload, first) - began))
+                delays[first].append(1_000 * (await recorder.until_asked(payload, first) - began))
                 async with asyncio.timeout(PHASE_S):
                     await until_over(chain, execution, 0.05)
                 # Start the next execution at a random point in the polling interval.
@@ -164,7 +164,7 @@ async def _delays(network: LocalNetwork, payer: Payer, runs: int) -> tuple[float
         finally:
             listening.cancel()
             await asyncio.gather(listening, return_exceptions=True)
-    polling, subscribed = (statistics.median(one[WARM_UP:]) for one in delays.values())
+    polling, subscribed = (statistics.median(samples[WARM_UP:]) for samples in delays.values())
     return polling, subscribed
 
 

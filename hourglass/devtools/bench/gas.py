@@ -31,13 +31,13 @@ from hourglass.workflow.schedules import schedule
 
 async def measure(contracts: Path | None) -> list[dict[str, Any]]:
     """Return one row per transaction. `contracts` is an optional directory of compiled contracts to measure instead."""
-    people = [
-        OperatorRegistration(who, key, {SET: (1_000 if number < QUORUM else 1,)})
-        for number, (who, key) in enumerate(KEYS.items())
+    registrations = [
+        OperatorRegistration(operator, key, {SET: (1_000 if number < QUORUM else 1,)})
+        for number, (operator, key) in enumerate(KEYS.items())
     ]
     async with Anvil.start() as anvil:
         admin, submitter = anvil.accounts[:2]
-        deployed = await deploy_local(anvil, people, [submitter.address])
+        deployed = await deploy_local(anvil, registrations, [submitter.address])
         if contracts is not None:
             await _replace(anvil, deployed, contracts)
         machine = str(deployed.state_machine)
@@ -67,17 +67,17 @@ async def _measure_schedule(meter: Meter, chain: DevelopmentChain, contract: Add
     now, hourly = (await meter.chain.head()).timestamp, schedule("1h", overlap="start")
     limits = Limits(ETHER, ETHER // 10**6)
     await meter.admin.send(schedules.create(owner.address, "results", hourly, limits, now, ETHER))
-    made = await schedules.newest_of(owner.address)
+    schedule_address = await schedules.newest_of(owner.address)
     for is_measured in (False, True):
         await chain.increase_time(3_600)
-        ready = await schedules.prepare(Occurrence(made, 0), starter.address)
+        ready = await schedules.prepare(Occurrence(schedule_address, 0), starter.address)
         assert isinstance(ready, StartOccurrence)
         if not is_measured:
             await meter.submitter.send(ready)
             continue
-        before = await meter.chain.balance(made)
+        before = await meter.chain.balance(schedule_address)
         cost = await meter.measure("start of a schedule", ready)
-        paid = before - await meter.chain.balance(made)
+        paid = before - await meter.chain.balance(schedule_address)
         meter.rows[-1]["paid back"] = f"{100 * paid / cost:.0f} %"
 
 
@@ -110,11 +110,11 @@ async def _replace(chain: DevelopmentChain, deployed: Deployment, folder: Path) 
 
 async def _open_vault(chain: DevelopmentChain, deployed: Deployment, folder: Path | None) -> Address:
     """Deploy a fee vault that reimburses submitters' gas at any gas price."""
-    nobody, machine = str(ZERO_ADDRESS), deployed.state_machine
+    zero_address, machine = str(ZERO_ADDRESS), deployed.state_machine
     script = await DeploymentScript.by(chain, deployed.admin)
     code = _contract("FeeVault", folder).creation(str(machine), str(deployed.operator_table))
     vault = script.create("FeeVault", code, DEPLOY_GAS)
-    schedule = (nobody, 0, nobody, PHASE_FEE_WEI, nobody, 0, ETHER, 0, ETHER)
+    schedule = (zero_address, 0, zero_address, PHASE_FEE_WEI, zero_address, 0, ETHER, 0, ETHER)
     script.call("FeeVault", vault, SETUP_GAS, "setSchedule", schedule)
     script.call("WorkflowStateMachine", machine, SETUP_GAS, "setFeeVault", str(vault))
     await script.run()

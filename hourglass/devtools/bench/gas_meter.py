@@ -162,15 +162,17 @@ class Meter:
         assert isinstance(table, OperatorTable)
         slot = Slot(chain.chain_id, chain.state_machine, execution, FIRST, view.attempt, Tick(0), ROUND_0)
         for number in count(result):
-            told = number.to_bytes(size, "big")
-            message = phase_message_hash(slot, view.operator_set, view.inputs_hash, told)
+            encoded = number.to_bytes(size, "big")
+            message = phase_message_hash(slot, view.operator_set, view.inputs_hash, encoded)
             digest = certificate_digest(view.reference_timestamp, message)
             if (hash_to_g1(digest).x - int.from_bytes(digest, "big")) % FIELD_MODULUS == 1:
                 break
         backend = default_backend()
         signatures = {
-            who: sign(key, digest, backend) for at, (who, key) in enumerate(KEYS.items()) if at not in missing
+            operator: sign(key, digest, backend)
+            for index, (operator, key) in enumerate(KEYS.items())
+            if index not in missing
         }
         return SubmitPhaseResult(
-            execution, FIRST, ROUND_0, told, certify(table, message, signatures, backend)
+            execution, FIRST, ROUND_0, encoded, certify(table, message, signatures, backend)
         )

@@ -51,11 +51,11 @@ def remember_largest(node: AggregatorNode, operators: int) -> ExecutionId:
     source.definitions.know(workflow, definition)
     source.history.add(head.number, WorkflowExecutionStarted(execution, workflow, me, PAYLOAD))
     for number, defined in enumerate(definition.phases):
-        about = execution, PhaseIndex(number), Attempt(1)
+        attempt_key = execution, PhaseIndex(number), Attempt(1)
         ends, inputs = ChainTime(head.timestamp + TIMEOUT_S), InputsHash(bytes(WORD_BYTES))
-        started = PhaseStarted(*about, table.operator_set, table.reference_timestamp, ends, inputs)
+        started = PhaseStarted(*attempt_key, table.operator_set, table.reference_timestamp, ends, inputs)
         source.history.add(head.number, started)
-        source.history.add(head.number, PhaseCompleted(*about, Round(0), PAYLOAD, 9, 10, me))
+        source.history.add(head.number, PhaseCompleted(*attempt_key, Round(0), PAYLOAD, 9, 10, me))
         slot = source.slot(started)
         terms = AttemptTerms(me, slot, started, head.timestamp, defined, PAYLOAD, (), None, table, (me,))
         driver = Driver(PhaseSession(terms), node.edges, StepTimes())
@@ -75,23 +75,27 @@ def _definition() -> WorkflowDefinition:
 
 def _table(operators: int) -> EcdsaOperatorTable:
     addresses = [Address(secrets.token_bytes(ADDRESS_BYTES)) for _ in range(operators)]
-    rows = tuple(EcdsaOperator(who, who, (StakeWeight(100),)) for who in addresses)
-    which = OperatorSetId(Address(secrets.token_bytes(ADDRESS_BYTES)), 1)
-    return EcdsaOperatorTable(which, ReferenceTimestamp(1), 0, rows, bytes(WORD_BYTES))
+    rows = tuple(EcdsaOperator(address, address, (StakeWeight(100),)) for address in addresses)
+    operator_set = OperatorSetId(Address(secrets.token_bytes(ADDRESS_BYTES)), 1)
+    return EcdsaOperatorTable(operator_set, ReferenceTimestamp(1), 0, rows, bytes(WORD_BYTES))
 
 
 def _answer(driver: Driver, table: EcdsaOperatorTable) -> None:
     """Feed the driver an attestation or a refusal from every operator."""
     terms, reason = driver.session.terms, Reason.HANDLER_FAILED
-    which, answers = terms.operator_set, list[Event]((Opened(), ClockMoved(terms.started_at)))
+    operator_set, events = terms.operator_set, list[Event]((Opened(), ClockMoved(terms.started_at)))
     for number, operator in enumerate(table.operators):
-        who = operator.address
+        address = operator.address
         if number % REFUSE:
             signed = terms.inputs_hash, table.reference_timestamp, PAYLOAD, bytes(SIGNATURE_BYTES)
-            answers.append(
-                AttestationReceived(Attestation(terms.slot.in_round(Round(0)), which, who, *signed))
+            events.append(
+                AttestationReceived(
+                    Attestation(terms.slot.in_round(Round(0)), operator_set, address, *signed)
+                )
             )
         else:
-            answers.append(RefusalReceived(Refusal(terms.slot, which, who, reason.code, "No price.")))
-            driver.remarks.note(who, reason, "No price.")
-    driver._receive(answers, asyncio.get_running_loop().time())
+            events.append(
+                RefusalReceived(Refusal(terms.slot, operator_set, address, reason.code, "No price."))
+            )
+            driver.remarks.note(address, reason, "No price.")
+    driver._receive(events, asyncio.get_running_loop().time())

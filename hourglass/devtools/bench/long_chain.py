@@ -125,4 +125,4 @@ class Asking:
 
     def _asked(self) -> Iterator[Message]:
         stream = self.hub.streams.get(PHASES.name)
-        return (decode(one.data) for one in (() if stream is None else stream.messages))
+        return (decode(stored.data) for stored in (() if stream is None else stream.messages))

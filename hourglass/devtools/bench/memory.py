@@ -82,8 +82,8 @@ class WorkedExecution:
 
     def another(self) -> list[LoggedEvent]:
         """Return a deep copy of the events with a new execution ID. Like events from an endpoint, they share no memory."""
-        which = secrets.token_bytes(len(self.execution_id))
-        found: list[LoggedEvent] = pickle.loads(self.events.replace(self.execution_id, which))
+        execution_id = secrets.token_bytes(len(self.execution_id))
+        found: list[LoggedEvent] = pickle.loads(self.events.replace(self.execution_id, execution_id))
         return found
 
 
@@ -99,36 +99,50 @@ class ForgetfulLedger(LongLedger):
 
     def latest_execution(self) -> "WorkedExecution":
         """Return the most recently completed execution."""
-        events = [one for block in self._blocks for one in block.events]
-        latest = next(one.event for one in reversed(events) if isinstance(one.event, WorkflowCompleted))
-        mine = [one for one in events if getattr(one.event, "execution_id", None) == latest.execution_id]
-        return WorkedExecution(latest.execution_id, pickle.dumps(mine))
+        events = [logged for block in self._blocks for logged in block.events]
+        latest = next(
+            logged.event for logged in reversed(events) if isinstance(logged.event, WorkflowCompleted)
+        )
+        execution_events = [
+            logged for logged in events if getattr(logged.event, "execution_id", None) == latest.execution_id
+        ]
+        return WorkedExecution(latest.execution_id, pickle.dumps(execution_events))
 
     def tell(self, executions: Sequence[Sequence[LoggedEvent]]) -> None:
         """Append these executions' events to the head block."""
         events = list(self.newest.events)
-        for one in (one for each in executions for one in each):
+        for logged in (logged for execution_events in executions for logged in execution_events):
             events.append(
-                replace(one, block=self.head.number, block_hash=self.head.hash, log_index=len(events))
+                replace(logged, block=self.head.number, block_hash=self.head.hash, log_index=len(events))
             )
         self._blocks[-1] = replace(self.newest, events=tuple(events))
 
     def forget(self) -> None:
         """Prune old blocks, receipts and executions."""
         for block in self._blocks[1:-KEPT_BLOCKS]:
-            for one in block.transactions:
-                self._receipts.pop(one.tx_hash, None)
+            for transaction in block.transactions:
+                self._receipts.pop(transaction.tx_hash, None)
         del self._blocks[1:-KEPT_BLOCKS]
         state, since = self.newest.state, self.head.timestamp - KEPT_S
-        running = {which for which, one in state.executions.items() if one.status is ExecutionStatus.RUNNING}
+        running = {
+            execution_id
+            for execution_id, execution in state.executions.items()
+            if execution.status is ExecutionStatus.RUNNING
+        }
         kept = {
-            which: one for which, one in state.spans.items() if one.started_at >= since or which in running
+            execution_id: span
+            for execution_id, span in state.spans.items()
+            if span.started_at >= since or execution_id in running
         }
         state = replace(
             state,
             spans=kept,
-            executions={which: one for which, one in state.executions.items() if which in kept},
-            openings={slot: one for slot, one in state.openings.items() if slot[0] in kept},
+            executions={
+                execution_id: execution
+                for execution_id, execution in state.executions.items()
+                if execution_id in kept
+            },
+            openings={slot: opening for slot, opening in state.openings.items() if slot[0] in kept},
         )
         self._blocks[-1] = replace(self.newest, state=state)
 
@@ -172,10 +186,10 @@ class Nodes:
         for _ in range(SETTLED_S // BLOCK_S):
             await self._next_block()
         self.executions += worked
-        like = self.ledger.latest_execution()
+        template = self.ledger.latest_execution()
         while self.executions < executions:
             others = min(PER_BLOCK, executions - self.executions)
-            await self._next_block([like.another() for _ in range(others)])
+            await self._next_block([template.another() for _ in range(others)])
             self.executions += others
 
     async def _next_block(self, others: Sequence[Sequence[LoggedEvent]] = ()) -> None:
@@ -183,7 +197,10 @@ class Nodes:
         self.ledger.tell(others)
         await asyncio.sleep(BLOCK_S)
         running = self.ledger.newest.state.executions.values()
-        if sum(one.status is ExecutionStatus.RUNNING for one in running) > PER_BLOCK * KEPT_S // BLOCK_S // 2:
+        if (
+            sum(execution.status is ExecutionStatus.RUNNING for execution in running)
+            > PER_BLOCK * KEPT_S // BLOCK_S // 2
+        ):
             raise RuntimeError("The nodes cannot keep up with the rate of new executions.")
         self.forget()
 
@@ -206,10 +223,10 @@ class Nodes:
         # Exclude the bus's own objects, which a waiting bus consumer references.
         shared = [
             *self.hub.streams.values(),
-            *(one for each in self.hub.streams.values() for one in each.durables.values()),
+            *(durable for stream in self.hub.streams.values() for durable in stream.durables.values()),
         ]
-        modules = [vars(one) for one in tuple(sys.modules.values())]
-        outside = {id(one) for one in (*shared, *modules)}
+        modules = [vars(module) for module in tuple(sys.modules.values())]
+        outside = {id(excluded) for excluded in (*shared, *modules)}
         held = {name: _bytes_held(task, outside) / MIB for name, task in self.tasks.items()}
         return held | {"process": _resident_bytes() / MIB}
 
@@ -220,13 +237,13 @@ NOT_HELD = type, ModuleType, asyncio.AbstractEventLoop, LongLedger, Mined, Contr
 
 def _bytes_held(root: object, outside: set[int]) -> int:
     """Return the total size of all objects reachable from `root`, without traversing the IDs in `outside`."""
-    seen, left, total = set(outside), [root], 0
-    while left:
-        one = left.pop()
-        if id(one) not in seen and not isinstance(one, NOT_HELD):
-            seen.add(id(one))
-            total += sys.getsizeof(one)
-            left += gc.get_referents(one)
+    seen, pending, total = set(outside), [root], 0
+    while pending:
+        current = pending.pop()
+        if id(current) not in seen and not isinstance(current, NOT_HELD):
+            seen.add(id(current))
+            total += sys.getsizeof(current)
+            pending += gc.get_referents(current)
     return total
 
 
@@ -255,15 +272,15 @@ async def _rows(counts: Sequence[int], worked: int) -> list[dict[str, Any]]:
 async def started(served: Workflow) -> AsyncIterator[Nodes]:
     """Start an aggregator and an agent that serve this workflow."""
     admin, submitter, operator = new_account(), new_account(), new_account()
-    home = MachineSettings(
+    machine_settings = MachineSettings(
         ChainId(31_337),
         Address(b"\xaa" * 20),
         Address(b"\xbb" * 20),
         admin.address,
         AcceptingBackend(default_backend()),
     )
-    ledger = ForgetfulLedger(home, (submitter.address,), auto_mine=False)
-    operators = OperatorSetId(home.avs, 1)
+    ledger = ForgetfulLedger(machine_settings, (submitter.address,), auto_mine=False)
+    operators = OperatorSetId(machine_settings.avs, 1)
     keys = operator_keys(operator, [operators], ())
     ledger.publish_table(operators, members_of(operators, [100], [keys]))
     ledger.send(RegisterWorkflow(served.compile()), admin)

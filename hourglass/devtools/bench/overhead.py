@@ -71,10 +71,10 @@ async def measure(operators: int, runs: int) -> list[dict[str, Any]]:
     ]
 
 
-def _row(what: str, measured: Sequence[float]) -> dict[str, Any]:
+def _row(label: str, measured: Sequence[float]) -> dict[str, Any]:
     unwatched, watched = measured
     return {
-        "measured": what,
+        "measured": label,
         "unwatched (ms)": round(unwatched, 1),
         "watched (ms)": round(watched, 1),
         "ratio": round(watched / unwatched, 3),
@@ -99,9 +99,9 @@ async def _scrape(network: LocalNetwork) -> None:
     async with aiohttp.ClientSession() as session:
         while True:
             for node in (*network.agents, *network.aggregators):
-                async with session.get(f"http://127.0.0.1:{node.process.announced}/metrics") as answer:
-                    answer.raise_for_status()
-                    await answer.read()
+                async with session.get(f"http://127.0.0.1:{node.process.announced}/metrics") as response:
+                    response.raise_for_status()
+                    await response.read()
             await asyncio.sleep(SCRAPE_S)
 
 

@@ -54,8 +54,8 @@ class Contracts:
         """Make an `eth_call` and return the decoded value."""
         abi = load_contract(contract)
         call = {"to": str(self.addresses[contract]), "data": "0x" + abi.call(function, *arguments).hex()}
-        answer: str = await self.anvil.rpc.request("eth_call", call, "latest")
-        (value,) = abi.answer(function, bytes.fromhex(answer[2:]))
+        encoded: str = await self.anvil.rpc.request("eth_call", call, "latest")
+        (value,) = abi.answer(function, bytes.fromhex(encoded[2:]))
         return value
 
 
@@ -111,33 +111,44 @@ def answer_all(members: Members, contracts: Contracts) -> Answered:
     return Answered(table, opening, answers)
 
 
-async def in_stock_way(answered: Answered, contracts: Contracts) -> Certificate:
+async def in_stock_way(attested_task: Answered, contracts: Contracts) -> Certificate:
     """Build a certificate as upstream Hourglass does: fetch the digest and verify each signature on arrival."""
-    table, backend = answered.table, default_backend()
+    table, backend = attested_task.table, default_backend()
     signatures: dict[Address, G1Point] = {}
-    for one in answered.answers:
-        about = await contracts.ask(MAILBOX, "getMessageHash", one.slot.execution_id, one.result)
-        digest = await contracts.ask(VERIFIER, "calculateCertificateDigest", one.reference_timestamp, about)
-        key, signature = table.operator(one.operator).pubkey_g2, G1Point.from_bytes(one.signature)
+    for attestation in attested_task.answers:
+        message_hash = await contracts.ask(
+            MAILBOX, "getMessageHash", attestation.slot.execution_id, attestation.result
+        )
+        digest = await contracts.ask(
+            VERIFIER, "calculateCertificateDigest", attestation.reference_timestamp, message_hash
+        )
+        key, signature = (
+            table.operator(attestation.operator).pubkey_g2,
+            G1Point.from_bytes(attestation.signature),
+        )
         if not verify(key, Digest(digest), signature, backend):
             raise ValueError("a valid signature does not verify")
-        signatures[one.operator] = signature
-    return certify(table, about, signatures, backend)
+        signatures[attestation.operator] = signature
+    return certify(table, message_hash, signatures, backend)
 
 
-def in_our_way(answered: Answered) -> Certificate:
+def in_our_way(attested_task: Answered) -> Certificate:
     """Build a certificate as this aggregator does: a real session tallies attestations, then certifies them at once."""
-    session = PhaseSession(answered.opening)
+    session = PhaseSession(attested_task.opening)
     effects: Effects = session.receive(Opened(), 0.0)
-    for one in answered.answers:
-        effects = session.receive(AttestationReceived(one), 0.0)
-    (wish,) = (effect for effect in effects if isinstance(effect, Certify))
-    made = certify_or_blame(
-        answered.table, wish.message_hash, wish.signatures, default_backend(), secrets.token_bytes
+    for attestation in attested_task.answers:
+        effects = session.receive(AttestationReceived(attestation), 0.0)
+    (certify_effect,) = (effect for effect in effects if isinstance(effect, Certify))
+    certificate = certify_or_blame(
+        attested_task.table,
+        certify_effect.message_hash,
+        certify_effect.signatures,
+        default_backend(),
+        secrets.token_bytes,
     )
-    if not isinstance(made, Certificate):
+    if not isinstance(certificate, Certificate):
         raise TypeError("the certificate of valid signatures does not verify")
-    return made
+    return certificate
 
 
 async def _row(size: int, runs: int, contracts: Contracts) -> dict[str, Any]:
@@ -145,14 +156,14 @@ async def _row(size: int, runs: int, contracts: Contracts) -> dict[str, Any]:
     stock: list[tuple[float, float]] = []
     ours: list[tuple[float, float]] = []
     for run in range(runs):
-        answered = answer_all(members, contracts)
+        attested_task = answer_all(members, contracts)
         for is_stock in (True, False) if run % 2 else (False, True):
             hash_to_g1.cache_clear()  # a real aggregator has not cached the digest's curve point
             began, used = time.perf_counter(), time.process_time()
             if is_stock:
-                await in_stock_way(answered, contracts)
+                await in_stock_way(attested_task, contracts)
             else:
-                in_our_way(answered)
+                in_our_way(attested_task)
             taken = time.perf_counter() - began, time.process_time() - used
             (stock if is_stock else ours).append(taken)
     (stock_s, stock_cpu_s), (our_s, our_cpu_s) = (

@@ -29,7 +29,7 @@ STEPS = ("opened", "asked", "first attestation", "quorum", "certified", "submitt
 async def measure(operators: int, runs: int) -> list[dict[str, Any]]:
     """Return one row per step, with its time in ms since `PhaseStarted` was seen and its share of the total."""
     journeys = await _journeys(operators, runs)
-    reached = {step: [1000 * one[step] for one in journeys] for step in STEPS}
+    reached = {step: [1000 * timeline[step] for timeline in journeys] for step in STEPS}
     whole = statistics.median(reached["mined"]) or 1.0
     rows, before = [], 0.0
     for step in STEPS:

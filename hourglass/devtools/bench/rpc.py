@@ -99,9 +99,11 @@ class _Endpoint:
     async def request(self, method: str, *parameters: Any) -> Any:
         self.requests[method] += 1
         if method == "eth_getBlockByNumber":
-            which = parameters[0]
+            block_tag = parameters[0]
             block = await (
-                self.blocks.head() if which == "latest" else self.blocks.block(BlockNumber(int(which, 16)))
+                self.blocks.head()
+                if block_tag == "latest"
+                else self.blocks.block(BlockNumber(int(block_tag, 16)))
             )
             return None if block is None else _as_json(block)
         await asyncio.sleep(ROUND_TRIP_S)

@@ -58,8 +58,8 @@ async def _read_everything(chain: CountingChain) -> tuple[float, int]:
     """Read all past events, as the aggregator of version 0.5.0 does. Return the seconds and requests needed."""
     began = _now()
     async with aclosing(watch(chain, await chain.start_block(), 1.0)) as events:
-        async for one in events:
-            if isinstance(one, HeadAdvanced):
+        async for event in events:
+            if isinstance(event, HeadAdvanced):
                 break
     return _now() - began, chain.asked.total()
 

@@ -70,12 +70,12 @@ def memory_rows(ticks: int) -> list[dict[str, Any]]:
     counts = [count for power in range(3, 7) if (count := 10**power) < ticks]
     return [
         _row(
-            f"after {one.ticks:,} ticks",
-            missed=_missed(one.values, one.ticks),
-            agent_mib=round(one.agent_mib, 1),
-            aggregator_mib=round(one.aggregator_mib, 1),
+            f"after {sample.ticks:,} ticks",
+            missed=_missed(sample.values, sample.ticks),
+            agent_mib=round(sample.agent_mib, 1),
+            aggregator_mib=round(sample.aggregator_mib, 1),
         )
-        for one in stream_memory.measure([*counts, ticks])
+        for sample in stream_memory.measure([*counts, ticks])
     ]
 
 
@@ -112,20 +112,24 @@ class _Bench:
     async def serve(self, number: int, seconds: int) -> dict[str, Any]:
         """Measure `number` concurrent streams while a client follows the first stream."""
         new = range(self.started, number)
-        await asyncio.gather(*(start_execution(self.payer, "bench-ticker", _payload(one)) for one in new))
+        await asyncio.gather(
+            *(start_execution(self.payer, "bench-ticker", _payload(stream)) for stream in new)
+        )
         self.started = max(self.started, number)
         await asyncio.sleep(WARM_UP_S)
         before, used = await self._counts(), self._cpu_ms()
-        late_ms = await self._follow(seconds)
+        latencies_ms = await self._follow(seconds)
         after = await self._counts()
         due = sum(later["time"] - earlier["time"] for earlier, later in zip(before, after, strict=True))
-        had = sum(later["count"] - earlier["count"] for earlier, later in zip(before, after, strict=True))
+        certified = sum(
+            later["count"] - earlier["count"] for earlier, later in zip(before, after, strict=True)
+        )
         return _row(
             f"{number} stream{'s' if number > 1 else ''}, one value a second",
-            median_ms=round(statistics.median(late_ms)),
-            p99_ms=round(statistics.quantiles(late_ms, n=100, method="inclusive")[98]),
-            missed=_missed(had, due),
-            **self._cpu_since(used, had),
+            median_ms=round(statistics.median(latencies_ms)),
+            p99_ms=round(statistics.quantiles(latencies_ms, n=100, method="inclusive")[98]),
+            missed=_missed(certified, due),
+            **self._cpu_since(used, certified),
         )
 
     async def phases(self, number: int) -> dict[str, Any]:
@@ -139,14 +143,14 @@ class _Bench:
         used = self._cpu_ms()
         for _ in range(PHASE_ROUNDS):
             await asyncio.gather(asyncio.sleep(1), *(execute() for _ in range(number)))
-        what = f"{number} value{'s' if number > 1 else ''} at once, a phase each"
-        return _row(what, **self._cpu_since(used, PHASE_ROUNDS * number))
+        label = f"{number} value{'s' if number > 1 else ''} at once, a phase each"
+        return _row(label, **self._cpu_since(used, PHASE_ROUNDS * number))
 
     def _cpu_ms(self) -> dict[str, float]:
         """Return the mean CPU time used so far by an agent and by an aggregator."""
         kinds = {"agent_ms": self.network.agents, "aggregator_ms": self.network.aggregators}
         return {
-            kind: statistics.mean(cpu_ms(one.process.pid) for one in nodes) for kind, nodes in kinds.items()
+            kind: statistics.mean(cpu_ms(node.process.pid) for node in nodes) for kind, nodes in kinds.items()
         }
 
     def _cpu_since(self, before: dict[str, float], values: int) -> dict[str, float]:
@@ -155,13 +159,13 @@ class _Bench:
 
     async def _follow(self, seconds: int) -> list[float]:
         """Return the latency from each value's timestamp to its verified proof, in milliseconds of system time."""
-        late_ms, until = [], time.monotonic() + seconds
+        latencies_ms, until = [], time.monotonic() + seconds
         async with aclosing(self._proofs()) as proven:
             async for proof in proven:
-                late_ms.append(1_000 * (time.time() - proof.signed.time))
+                latencies_ms.append(1_000 * (time.time() - proof.signed.time))
                 if time.monotonic() > until:
                     break
-        return late_ms[1:]
+        return latencies_ms[1:]
 
     def _proofs(self) -> Any:
         sources = Sources(self.payer.network.aggregators)
@@ -173,8 +177,8 @@ class _Bench:
 
     def _latest(self, stream: int) -> dict[str, Any]:
         path = f"/streams/0x{self.registered.workflow_id.hex()}/latest?payload=0x{_payload(stream).hex()}"
-        told: dict[str, Any] = json.loads(fetch(Request(self.network.api_url + path), 60, 60))
-        return told
+        latest: dict[str, Any] = json.loads(fetch(Request(self.network.api_url + path), 60, 60))
+        return latest
 
     async def updates(self) -> list[dict[str, Any]]:
         """Measure the gas of `StreamFeed.update` with all signers, then with one non-signer (first and later updates)."""
@@ -234,8 +238,8 @@ COLUMNS = {
 }
 
 
-def _row(what: str, **cells: object) -> dict[str, Any]:
-    return {"": what} | {title: cells.get(name, "") for name, title in COLUMNS.items()}
+def _row(label: str, **cells: object) -> dict[str, Any]:
+    return {"": label} | {title: cells.get(name, "") for name, title in COLUMNS.items()}
 
 
 def _missed(values: int, ticks: int) -> str:

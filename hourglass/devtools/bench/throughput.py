@@ -138,8 +138,8 @@ class Network:
                     )
                     begun += 1
                 await asyncio.sleep(POLL_S)
-                wanted = {"address": self.started["state_machine"], "fromBlock": block, "topics": [ENDED]}
-                for log in await self.rpc.request("eth_getLogs", wanted):
+                log_filter = {"address": self.started["state_machine"], "fromBlock": block, "topics": [ENDED]}
+                for log in await self.rpc.request("eth_getLogs", log_filter):
                     if log["topics"][0] != ENDED[0]:
                         raise ChainError(Reason.TRANSACTION_FAILED, "A benchmark execution failed.")
                     ended.add(log["topics"][1])
@@ -274,33 +274,44 @@ def _part_of(stack: str) -> str:
 def _rows(
     networks: Sequence[Network], operators: int, aggregators: int, pairing_ms: float
 ) -> list[dict[str, Any]]:
-    def row(what: str, values: Sequence[float], digits: int = 1) -> dict[str, Any]:
+    def row(label: str, values: Sequence[float], digits: int = 1) -> dict[str, Any]:
         named: dict[str, Any] = {
-            one.name: round(value, digits) for one, value in zip(networks, values, strict=True)
+            network.name: round(value, digits) for network, value in zip(networks, values, strict=True)
         }
         if len(values) > 1:
             named["ratio"] = round(values[0] / values[1], 2) if values[1] else ""
-        return {"measured": what} | named
+        return {"measured": label} | named
 
     rows = [
-        row("phases per second", [one.phases / one.seconds for one in networks]),
+        row("phases per second", [network.phases / network.seconds for network in networks]),
         row("a pairing check (ms)", [pairing_ms] * len(networks), 2),
     ]
-    each = {"aggregators": aggregators, "agents": operators, "handlers": operators, "chain": 1, "bus": 1}
-    for role, number in each.items():
-        used = [one.cpu[role] / one.phases / number for one in networks]
+    process_counts = {
+        "aggregators": aggregators,
+        "agents": operators,
+        "handlers": operators,
+        "chain": 1,
+        "bus": 1,
+    }
+    for role, number in process_counts.items():
+        used = [network.cpu[role] / network.phases / number for network in networks]
         name = f"each of {number} {role}" if number > 1 else ONE_OF.get(role, role)
         rows.append(row(f"CPU for a phase, {name} (ms)", used))
-        rows.append(row(f"CPU for a phase, {name} (pairing checks)", [one / pairing_ms for one in used]))
+        rows.append(
+            row(f"CPU for a phase, {name} (pairing checks)", [used_ms / pairing_ms for used_ms in used])
+        )
     for role in SAMPLED:
         for part in (*PARTS, REST):
             used = [
-                one.cpu[role]
-                / one.phases
-                / each[role]
-                * one.parts[role, part]
-                / max(1, sum(times for (whose, _), times in one.parts.items() if whose == role))
-                for one in networks
+                network.cpu[role]
+                / network.phases
+                / process_counts[role]
+                * network.parts[role, part]
+                / max(
+                    1,
+                    sum(times for (sampled_role, _), times in network.parts.items() if sampled_role == role),
+                )
+                for network in networks
             ]
             if any(used):
                 rows.append(row(f"  {role}: {part} (ms)", used))

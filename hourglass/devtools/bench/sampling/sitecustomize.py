@@ -34,7 +34,9 @@ def _stack_of(frame: FrameType | None) -> str:
 def _sample(_number: int, frame: FrameType | None) -> None:
     if frame is not None and frame.f_code.co_name in IDLE:
         others = (
-            one for one in sys._current_frames().values() if one.f_code.co_name not in (*IDLE, "_sample")
+            thread_frame
+            for thread_frame in sys._current_frames().values()
+            if thread_frame.f_code.co_name not in (*IDLE, "_sample")
         )
         frame = next(others, frame)
     _stacks[_stack_of(frame)] += 1
