@@ -1,6 +1,6 @@
-"""The simulator: a whole network in one process, on one virtual clock, with every kind of fault, from one seed.
+"""A deterministic simulator that runs a whole network in one process, on virtual time, with seeded fault injection.
 
-This package has the plan of faults, crashes and restarts, Byzantine nodes (`adversary`), the judge of every honest
-signature (`oracle`), and the checks after every block. The nodes are the production ones; bus, chain and disks are
-in-memory versions. End-to-end tests show what real servers, sockets and disks do differently.
+This package contains the fault plan, crashes and restarts, Byzantine nodes (`adversary`), an independent check of every
+honest signature (`oracle`), and the invariants checked after every block. The nodes run production code; the message
+bus, chain and disks are in-memory fakes. End-to-end tests cover the behavior of real servers, sockets and disks.
 """

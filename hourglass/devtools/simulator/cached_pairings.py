@@ -1,5 +1,8 @@
-"""A curve backend that caches pairings: the simulated contract checks each certificate when it is estimated and again
-when it is mined, and two aggregators may submit the same one."""
+"""A BLS backend that caches pairing checks to speed up the simulation.
+
+The simulated contract verifies each certificate during gas estimation and again when it is mined, and two aggregators
+may submit the same certificate.
+"""
 
 from collections.abc import Sequence
 from functools import lru_cache
@@ -10,7 +13,7 @@ MAX_REMEMBERED = 1_024
 
 
 class CachingBackend:
-    """A `Backend` that caches the inner one's pairings, and passes the rest on to it."""
+    """A `Backend` wrapper that caches pairing and subgroup checks and delegates all other operations."""
 
     def __init__(self, inner: Backend) -> None:
         self.inner, self.name = inner, inner.name
@@ -20,15 +23,15 @@ class CachingBackend:
         self._paired: dict[tuple[tuple[G1Point, G2Point], ...], bool] = {}
 
     def sign(self, digest: bytes, scalar: int) -> G1Point:
-        """All operators are in this process, and sign the same digest: it is hashed once."""
+        """Sign a digest. Its curve point is cached, because all simulated operators sign the same digest."""
         return self.inner.g1_combine([hash_to_g1(digest)], [scalar])
 
     def g2_in_subgroup(self, point: G2Point) -> bool:
-        """The inner one's answer, computed once for each set of signers."""
+        """Return the cached result of the G2 subgroup check."""
         return self._in_subgroup(point)
 
     def pairing_is_one(self, pairs: Sequence[tuple[G1Point, G2Point]]) -> bool:
-        """The inner one's answer, computed once."""
+        """Return the cached result of the pairing check."""
         asked = tuple(pairs)
         if asked not in self._paired:
             if len(self._paired) >= MAX_REMEMBERED:

@@ -1,4 +1,4 @@
-"""Simulates many seeds in several processes, and sums up the results."""
+"""Simulates many seeds in parallel processes and summarizes the results."""
 
 import multiprocessing
 import os
@@ -14,7 +14,7 @@ from hourglass.devtools.simulator.plan import Plan
 from hourglass.devtools.simulator.simulate import SeedResult, simulate
 
 CHUNK = 4
-"""How many seeds a process takes at once."""
+"""Number of seeds assigned to a worker process at a time."""
 
 
 @dataclass(slots=True)
@@ -23,7 +23,7 @@ class CampaignTotals(Counts):
 
     seeds: int = 0
     first: int | None = None
-    """The first seed; the others follow it."""
+    """The first seed of the consecutive range."""
     virtual_s: float = 0.0
     cpu_s: float = 0.0
     faults: Counter[str] = field(default_factory=Counter)
@@ -43,17 +43,17 @@ class CampaignTotals(Counts):
 
     @property
     def phases_per_cpu_s(self) -> float:
-        """Phases per second of CPU."""
+        """Completed phases per second of CPU time."""
         return self.completed / self.cpu_s if self.cpu_s else 0.0
 
     @property
     def duplicates_per_thousand(self) -> float:
-        """Submissions that came too late, per thousand phases."""
+        """Duplicate (reverted) submissions per thousand completed phases."""
         return 1_000 * self.duplicates / self.completed if self.completed else 0.0
 
 
 def run_seeds(plan: Plan, seeds: Sequence[int], jobs: int = 0) -> Iterator[SeedResult]:
-    """Each seed's result, in order. `jobs`: processes; 0: one per core."""
+    """Yield each seed's result in order. `jobs` is the number of processes; 0 means one per core."""
     run = partial(simulate, plan)
     workers = jobs or os.cpu_count() or 1
     if workers == 1 or len(seeds) == 1:
@@ -63,16 +63,16 @@ def run_seeds(plan: Plan, seeds: Sequence[int], jobs: int = 0) -> Iterator[SeedR
         try:
             yield from pool.map(run, seeds, chunksize=CHUNK)
         except BaseException:
-            # Leaving the pool would wait minutes for its running seeds.
+            # Otherwise, shutting down the pool would wait minutes for the running seeds.
             for worker in multiprocessing.active_children():
                 worker.terminate()
             raise
 
 
 def _end_with_parent() -> None:
-    """Have this worker end with its parent, also one that is gone already. A terminal's Ctrl-C does not reach it.
+    """Make this worker exit when its parent does, even if the parent is already gone, and shield it from Ctrl-C.
 
-    `group_of_this_process` can't do that: a worker may join the group after all its members were killed.
+    `group_of_this_process` is not sufficient: a worker could join the group after all its members were killed.
     """
     os.setpgid(0, 0)
     parent = multiprocessing.parent_process()
@@ -86,7 +86,7 @@ def _end_with_parent() -> None:
 
 
 def shortened(outcome: SeedResult) -> SeedResult:
-    """The same seed with as few faults as still break a guarantee."""
+    """Shrink a failing seed to a minimal set of faults that still violates an invariant, and return that run."""
 
     def fails(numbers: Iterable[int]) -> bool:
         return not simulate(outcome.plan, outcome.seed, tuple(numbers)).ok
@@ -96,7 +96,7 @@ def shortened(outcome: SeedResult) -> SeedResult:
 
 
 def replay_command(outcome: SeedResult) -> str:
-    """The command that repeats the run."""
+    """Return the `hourglass sim` command that reproduces the run."""
     plan = outcome.plan
     kinds = ",".join(sorted(kind.name.lower() for kind in plan.faults))
     only = ",".join(str(fault.number) for fault in outcome.faults) or "none"
@@ -108,26 +108,26 @@ def replay_command(outcome: SeedResult) -> str:
 
 
 def report(plan: Plan, tally: CampaignTotals) -> str:
-    """A Markdown page."""
+    """Render the campaign's totals and failures as a Markdown report."""
     lines = [
         "# Simulation report",
         "",
-        f"{plan.operators} operators, {plan.aggregators} aggregators, at least {plan.phases} phases a seed.",
+        f"{plan.operators} operators, {plan.aggregators} aggregators, at least {plan.phases} phases per seed.",
         "",
         "| | |",
         "|---|---|",
-        f"| seeds, from {tally.first or 0} on | {tally.seeds:,} |",
-        f"| broken promises | {len(tally.failed):,} |",
+        f"| seeds, starting at {tally.first or 0} | {tally.seeds:,} |",
+        f"| seeds with invariant violations | {len(tally.failed):,} |",
         f"| phases completed | {tally.completed:,} |",
-        f"| of these signed before the chain had started them | {tally.ahead:,} |",
-        f"| signed ahead in vain | {tally.in_vain:,} |",
-        f"| messages of honest operators | {tally.messages:,} |",
-        *(f"| {kind}s judged by the oracle | {count:,} |" for kind, count in sorted(tally.judged.items())),
-        f"| moves of the adversary | {tally.played.total():,} |",
-        f"| distinct moves, by message type and field | {len(tally.played):,} |",
+        f"| phases completed speculatively | {tally.ahead:,} |",
+        f"| phases with discarded speculative signatures | {tally.in_vain:,} |",
+        f"| messages from honest operators | {tally.messages:,} |",
+        *(f"| {kind}s checked by the oracle | {count:,} |" for kind, count in sorted(tally.judged.items())),
+        f"| message mutations by the adversary | {tally.played.total():,} |",
+        f"| distinct mutations, by message type and field | {len(tally.played):,} |",
         f"| submissions mined | {tally.transactions:,} |",
-        f"| of these too late | {tally.duplicates:,} |",
-        f"| too late per 1,000 phases | {tally.duplicates_per_thousand:.2f} |",
+        f"| duplicate submissions | {tally.duplicates:,} |",
+        f"| duplicates per 1,000 phases | {tally.duplicates_per_thousand:.2f} |",
         f"| results delivered to consumers | {tally.delivered:,} |",
         *(f"| {what} | {count:,} |" for what, count in sorted(tally.scheduled.items())),
         f"| simulated time | {tally.virtual_s / 3600:,.1f} h |",
@@ -144,14 +144,14 @@ def report(plan: Plan, tally: CampaignTotals) -> str:
 
 
 MAX_RUNS = 200
-"""The most simulations; after these the shortest list so far is used."""
+"""Maximum number of simulations for shrinking. At this limit, the shortest failing list so far is used."""
 
 
 def shrink(numbers: Sequence[int], fails: Callable[[Sequence[int]], bool]) -> tuple[int, ...]:
-    """The fewest faults with which the simulation still fails (delta debugging: Zeller & Hildebrandt, 2002).
+    """Return a minimal subset of faults that still fails, by delta debugging (Zeller & Hildebrandt, 2002).
 
-    `fails` is called with subsets of `numbers`, at most `MAX_RUNS` times; it must be true for all of them. Without any
-    single one of the returned faults the simulation passes, unless the runs were used up.
+    `fails` must be true for the full list `numbers`, and is called with up to `MAX_RUNS` non-empty subsets. Removing
+    any single fault from the result makes the simulation pass, unless the run limit was reached.
     """
     kept, parts, runs = list(numbers), 2, 0
     if fails(()):

@@ -1,4 +1,4 @@
-"""`hourglass sim`: simulates a whole network in one process, on virtual time, with faults from a seed."""
+"""The `hourglass sim` command, which simulates a whole network on virtual time with seeded fault injection."""
 
 import os
 import signal
@@ -24,44 +24,46 @@ from hourglass.devtools.simulator.simulate import SeedResult, simulate
 
 ALL, NONE = "all", "none"
 REPORTED_EVERY = 100
-"""Seeds between two reports, so that a run of days can be stopped at any time."""
+"""Number of seeds between updates of the report file, so that a long run can be stopped without losing results."""
 
 
 def sim(
-    seed: Annotated[
-        int, typer.Option(min=0, help="The first seed. It determines everything that happens.")
-    ] = 0,
-    seeds: Annotated[int, typer.Option(min=1, help="The number of seeds, one after another.")] = 1,
-    operators: Annotated[int, typer.Option(min=1, max=1_024, help="The number of agents.")] = 16,
-    aggregators: Annotated[int, typer.Option(min=1, max=16, help="The number of aggregators.")] = 2,
-    phases: Annotated[int, typer.Option(min=1, help="The least number of phases to work.")] = 200,
+    seed: Annotated[int, typer.Option(min=0, help="First random seed. A seed fully determines a run.")] = 0,
+    seeds: Annotated[int, typer.Option(min=1, help="Number of consecutive seeds to run.")] = 1,
+    operators: Annotated[int, typer.Option(min=1, max=1_024, help="Number of operators.")] = 16,
+    aggregators: Annotated[int, typer.Option(min=1, max=16, help="Number of aggregators.")] = 2,
+    phases: Annotated[int, typer.Option(min=1, help="Minimum number of phases to run per seed.")] = 200,
     faults: Annotated[
         str,
-        typer.Option(
-            help="The kinds of faults: all, none, or names from --list-faults, separated by commas."
-        ),
+        typer.Option(help="Fault types to inject: all, none, or comma-separated names from --list-faults."),
     ] = ALL,
     only: Annotated[
-        str, typer.Option(help="The numbers of the faults to replay, separated by commas, or none.")
+        str,
+        typer.Option(
+            help="Inject only the faults with these comma-separated numbers, or none. Used to replay a seed."
+        ),
     ] = ALL,
     jobs: Annotated[
-        int, typer.Option(min=0, help="The number of processes for several seeds; 0: one per core.")
+        int,
+        typer.Option(
+            min=0, help="Number of worker processes when running several seeds; 0 uses one per core."
+        ),
     ] = 0,
     other_chain: Annotated[
-        bool, typer.Option("--other-chain", help="Have results take effect on a second chain, too.")
+        bool, typer.Option("--other-chain", help="Also deliver results to a simulated destination chain.")
     ] = False,
-    trace: Annotated[Path | None, typer.Option(help="A file for the trace of all events.")] = None,
-    report: Annotated[Path | None, typer.Option(help="A file for a report in Markdown.")] = None,
-    shrink: Annotated[
-        bool, typer.Option(help="Find the fewest faults with which a failing seed still fails.")
-    ] = True,
-    list_faults: Annotated[bool, typer.Option("--list-faults", help="List the kinds of faults.")] = False,
+    trace: Annotated[Path | None, typer.Option(help="Write the full event trace to this file.")] = None,
+    report: Annotated[Path | None, typer.Option(help="Write a Markdown report to this file.")] = None,
+    shrink: Annotated[bool, typer.Option(help="Shrink each failing seed to a minimal set of faults.")] = True,
+    list_faults: Annotated[
+        bool, typer.Option("--list-faults", help="List the fault types and exit.")
+    ] = False,
     output: Output = Format.table,
 ) -> None:
     """Run the nodes in a deterministic simulation with fault injection, and check invariants at every step.
 
-    The same seed gives the same trace, byte for byte. For a seed that breaks a guarantee, the command prints how to
-    replay it with as few faults as possible. Exits with 1 if any guarantee was broken.
+    The same seed produces the same trace, byte for byte. If a seed violates an invariant, the command prints how to
+    replay it with a minimal set of faults, and exits with status 1.
     """
     if list_faults:
         show_one(output, {kind.name.lower(): kind.value for kind in FaultKind})
@@ -103,8 +105,10 @@ def sim(
 
 @contextmanager
 def ending_at_once() -> Iterator[None]:
-    """Ctrl-C ends this process at once. A simulation has nothing to clean up, and each of its thousand tasks would
-    report the interruption."""
+    """Exit the process immediately on Ctrl-C.
+
+    A simulation has nothing to clean up, and each of its many asyncio tasks would otherwise report the interruption.
+    """
 
     def end(*_: object) -> None:
         err.show_cursor()
@@ -119,7 +123,7 @@ def ending_at_once() -> Iterator[None]:
 
 
 def _check_folders(*files: Path | None) -> None:
-    """Checked first, not after minutes of work."""
+    """Check that the output directories are writable before spending minutes on the simulation."""
     for file in files:
         if file is not None and not os.access(file.parent, os.W_OK):
             raise invalid_config(f"{file}: the folder does not exist or is not writable.")
@@ -141,7 +145,9 @@ def _numbers(text: str) -> tuple[int, ...] | None:
     try:
         return tuple(int(one) for one in text.split(","))
     except ValueError as error:
-        raise unknown_name(f"--only {text!r}: expected numbers of faults.") from error
+        raise unknown_name(
+            f"--only {text!r}: expected comma-separated fault numbers, `all` or `none`."
+        ) from error
 
 
 def _show_outcome(output: Format, one: SeedResult) -> None:
@@ -188,7 +194,7 @@ def _counted(counts: Counts) -> dict[str, int]:
 
 def _tell(one: SeedResult, shorten: bool) -> None:
     short = shortened(one) if shorten else one
-    out.print(f"\nSeed {one.seed} broke a promise", style="red")
+    out.print(f"\nSeed {one.seed} violated an invariant", style="red")
     for violation in short.violations or one.violations:
         out.print(f"  {violation}")
     for fault in short.faults:

@@ -1,4 +1,4 @@
-"""The consumer contracts of the simulation: one accepts all results, one refuses all, and one can't judge."""
+"""The simulation's consumer contracts: one accepts every result, one always reverts, and one is a CRE receiver."""
 
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -13,7 +13,7 @@ from hourglass.workflow.identifiers import ADDRESS_BYTES, Address, PhaseIndex, W
 
 TAKER, REFUSER = Address(b"\xc1" * ADDRESS_BYTES), Address(b"\xc2" * ADDRESS_BYTES)
 RECEIVER = Address(b"\xc3" * ADDRESS_BYTES)
-"""Written for Chainlink's CRE: it is not told who started an execution, nor its number."""
+"""A consumer written for Chainlink's CRE, which receives neither an execution's initiator nor its number."""
 
 
 def _refuse(_result: ReportedResult, _before: Sequence[ReportedResult]) -> None:
@@ -32,20 +32,20 @@ class Consumers:
         self.mend()
 
     def mend(self) -> None:
-        """Let the first one accept results again."""
+        """Restore the accepting consumer to normal operation."""
         self.ledger.code[TAKER] = MemoryConsumer()
 
     def refuse(self) -> None:
-        """Let it revert every call."""
+        """Make the accepting consumer revert on every call."""
         self.ledger.code[TAKER] = MemoryConsumer(_refuse)
 
     def vanish(self) -> None:
-        """Remove its code."""
+        """Remove the accepting consumer's code from the chain."""
         self.ledger.code.pop(TAKER, None)
 
 
 def naming(workflow_id: WorkflowId, phase: PhaseIndex, consumer: Consumer) -> CallContract:
-    """The call with which a workflow's creator sets a phase's consumer."""
+    """Build the `setConsumer` call with which a workflow's creator sets a phase's consumer."""
     data = load_contract("Deliveries").call(
         "setConsumer", workflow_id, phase, str(consumer.account), consumer.gas_limit
     )

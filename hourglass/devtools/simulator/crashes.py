@@ -1,7 +1,8 @@
-"""Crashes and restarts of simulated nodes, also in the middle of a step.
+"""Crash injection for simulated nodes, including crashes in the middle of an I/O operation.
 
-A killed process says, writes and receives nothing more. So a node's connections check before and after each step
-whether its process still runs. After a crash they never answer, however long its tasks take to be cancelled.
+A killed process must not send, write or receive anything. The wrappers around a node's connections therefore check
+before and after each operation whether the process is alive. After a crash, their operations never succeed, no matter
+how long the node's tasks take to be cancelled.
 """
 
 import asyncio
@@ -24,17 +25,17 @@ from messages.types import Attestation, Observation
 
 
 class CrashPoint(Enum):
-    """A step in which a node can be killed."""
+    """A point in an I/O operation at which a node can be killed."""
 
-    BEFORE_PUBLISH = "before a message is handed over"
-    AFTER_PUBLISH = "after the bus has it, before the node knows"
-    BEFORE_ACK = "after a message came, before it is acknowledged"
+    BEFORE_PUBLISH = "before a message is published"
+    AFTER_PUBLISH = "after the bus stores a message, before the node gets the confirmation"
+    BEFORE_ACK = "after a message is received, before it is acknowledged"
     AFTER_ACK = "after a message was acknowledged"
-    BEFORE_WRITE = "before a signature is on disk"
-    AFTER_WRITE = "after it is on disk, before it is released"
-    BEFORE_SEND = "before a transaction is handed over"
-    AFTER_SEND = "after the pool has it, before the node knows"
-    READ = "before the chain is asked"
+    BEFORE_WRITE = "before a signature is written to the journal"
+    AFTER_WRITE = "after a signature is journaled, before it is released"
+    BEFORE_SEND = "before a transaction is sent"
+    AFTER_SEND = "after a transaction enters the mempool, before the node gets the confirmation"
+    READ = "before a read request"
 
 
 AGENT_STEPS = (
@@ -59,19 +60,19 @@ AGGREGATOR_STEPS = (
 
 @dataclass(slots=True, eq=False)
 class NodeRun:
-    """A node's process, from its start to its end."""
+    """One lifetime of a node's process, from start to crash."""
 
     died: Callable[[], None]
-    """Called once when it ends."""
+    """Callback invoked once when the process is killed."""
     alive: bool = True
     armed: CrashPoint | None = None
-    """The step at which it will crash."""
+    """The crash point at which the process will be killed, if any."""
     spared: int = 0
-    """How often it passes that step before it crashes."""
+    """Number of times the process may pass the armed crash point before it is killed."""
     passed: Counter[CrashPoint] = field(default_factory=Counter)
 
     def passes(self, step: CrashPoint) -> bool:
-        """Whether it still runs after this step, for code that can't wait."""
+        """Pass a crash point from synchronous code. Return True if the process is still alive."""
         if not self.alive:
             return False
         self.passed[step] += 1
@@ -80,12 +81,12 @@ class NodeRun:
         return self.alive
 
     async def reach(self, step: CrashPoint) -> None:
-        """Never returns if the process is dead."""
+        """Pass a crash point. Blocks forever if the process is dead."""
         if not self.passes(step):
             await asyncio.get_running_loop().create_future()
 
     def end(self) -> None:
-        """SIGKILL."""
+        """Kill the process, as SIGKILL would."""
         if self.alive:
             self.alive = False
             self.died()
@@ -93,7 +94,7 @@ class NodeRun:
 
 @dataclass(frozen=True, slots=True)
 class CrashableDelivery:
-    """A received message."""
+    """A received bus message whose acknowledgement can be interrupted by a crash."""
 
     subject: str
     data: bytes
@@ -108,18 +109,18 @@ class CrashableDelivery:
         return self._inner.backlog_age_s
 
     async def ack(self) -> None:
-        """Passed on unless the node has died."""
+        """Acknowledge the message, with crash points before and after."""
         await self._life.reach(CrashPoint.BEFORE_ACK)
         await self._inner.ack()
         await self._life.reach(CrashPoint.AFTER_ACK)
 
 
 OutgoingMessages = Callable[[str, bytes], list[tuple[str, bytes]]]
-"""The messages that really leave the node instead of this one. Honest nodes send it unchanged."""
+"""A hook that maps a node's outgoing message to the messages actually published. Honest nodes change nothing."""
 
 
 def honestly(subject: str, data: bytes) -> list[tuple[str, bytes]]:
-    """Sends the message unchanged."""
+    """Return the message unchanged, as an honest node sends it."""
     return [(subject, data)]
 
 
@@ -133,21 +134,21 @@ class CrashableBus:
 
     @property
     def clock_ahead_s(self) -> float:
-        """Passed on unless the node has died."""
+        """The wrapped bus's clock offset, in seconds."""
         return self.inner.clock_ahead_s
 
     async def ensure_streams(self, streams: tuple[StreamSpec, ...]) -> None:
-        """Passed on unless the node has died."""
+        """Create the streams on the wrapped bus, after passing a crash point."""
         await self.life.reach(CrashPoint.READ)
         await self.inner.ensure_streams(streams)
 
     async def check(self, streams: tuple[StreamSpec, ...], access: Access | None = None) -> None:
-        """Passed on unless the node has died."""
+        """Check the streams on the wrapped bus, after passing a crash point."""
         await self.life.reach(CrashPoint.READ)
         await self.inner.check(streams, access)
 
     async def publish(self, subject: str, data: bytes, traceparent: str | None = None) -> None:
-        """Passed on unless the node has died."""
+        """Publish a message through the outgoing hook, with crash points before and after."""
         await self.life.reach(CrashPoint.BEFORE_PUBLISH)
         for one in self.says(subject, data):
             await self.inner.publish(*one, traceparent)
@@ -162,7 +163,7 @@ class CrashableBus:
         notes: Notes = dict,
         only: Subjects = lambda _: (),
     ) -> AsyncIterator[AsyncIterator[CrashableDelivery]]:
-        """Passed on unless the node has died."""
+        """Subscribe on the wrapped bus, and wrap each message so that its acknowledgement can crash."""
         async with (
             self.inner.subscribe(stream, durable, subjects, notes, only) as inner,
             aclosing(self._deliveries(inner)) as deliveries,
@@ -172,12 +173,12 @@ class CrashableBus:
     async def listeners(
         self, stream: str, durable: str, subjects: tuple[str, ...], notes: Notes = dict
     ) -> int:
-        """Passed on unless the node has died."""
+        """Return the wrapped bus's listener count, after passing a crash point."""
         await self.life.reach(CrashPoint.READ)
         return await self.inner.listeners(stream, durable, subjects, notes)
 
     async def certified_until(self) -> float | None:
-        """Passed on unless the node has died."""
+        """Return the expiry time of the wrapped bus's TLS certificates, if any."""
         return await self.inner.certified_until()
 
     async def _deliveries(
@@ -189,21 +190,21 @@ class CrashableBus:
 
 @dataclass(slots=True)
 class Disk:
-    """A node's disk, with its journal. `full`: it has no room left."""
+    """A node's simulated disk, which holds its journal. Writes fail while `full` is set."""
 
     journal: MemoryJournal = field(default_factory=MemoryJournal)
     full: bool = False
     restored: int = 0
-    """How often it has lost data."""
+    """Number of times the disk has lost data by being restored or wiped."""
     copies: list[tuple[float, MemoryJournal]] = field(default_factory=list)
-    """Backups with their times."""
+    """Journal backups, each with the time it was taken."""
 
     def back_up(self, now: float) -> None:
         """Make a backup."""
         self.copies.append((now, self.journal.copy()))
 
     def restore(self, before: float) -> None:
-        """Restore the latest backup before this time; without one, an empty journal."""
+        """Restore the latest backup taken before `before`, or an empty journal if there is none."""
         old = [copy for at, copy in self.copies if at < before]
         self.journal = old[-1].copy() if old else MemoryJournal()
         self.restored += 1
@@ -216,51 +217,51 @@ class CrashableJournal:
     disk: Disk
     life: NodeRun
     signed: Callable[[Observation | Attestation], None] = lambda _: None
-    """Called with each signature as soon as it is on disk, since it may be sent much later."""
+    """Callback invoked as soon as a signature is journaled, since the node may publish it much later."""
 
     @property
     def watermark(self) -> ChainTime:
-        """Passed on to the journal."""
+        """The watermark of the journal on disk."""
         return self.disk.journal.watermark
 
     @property
     def alive(self) -> ChainTime | None:
-        """Passed on to the journal."""
+        """The last heartbeat time recorded in the journal on disk."""
         return self.disk.journal.alive
 
     def record_time(self, alive: ChainTime, watermark: ChainTime) -> None:
-        """Passed on to the journal."""
+        """Record the heartbeat time and watermark, with crash points before and after the write."""
         self._before_write()
         self.disk.journal.record_time(alive, watermark)
         self._after_write()
 
     def attestations(self, slot: ObservationSlot) -> tuple[Attestation, ...]:
-        """Passed on to the journal."""
+        """Return the slot's journaled attestations. Raises SignerError after a crash."""
         self._require_life()
         return self.disk.journal.attestations(slot)
 
     def observation(self, slot: ObservationSlot) -> Observation | None:
-        """Passed on to the journal."""
+        """Return the slot's journaled observation, if any. Raises SignerError after a crash."""
         self._require_life()
         return self.disk.journal.observation(slot)
 
     def attestation(self, slot: Slot) -> JournalEntry | None:
-        """Passed on to the journal."""
+        """Return the slot's journal entry, if any. Raises SignerError after a crash."""
         self._require_life()
         return self.disk.journal.attestation(slot)
 
     def may_have(self, slot: ObservationSlot | Slot) -> bool:
-        """Passed on to the journal."""
+        """Delegate to the journal on disk. Raises SignerError after a crash."""
         self._require_life()
         return self.disk.journal.may_have(slot)
 
     def is_past(self, slot: ObservationSlot | Slot) -> bool:
-        """Passed on to the journal."""
+        """Delegate to the journal on disk. Raises SignerError after a crash."""
         self._require_life()
         return self.disk.journal.is_past(slot)
 
     def record_attestation(self, digest: Digest, attestation: Attestation) -> JournalEntry:
-        """Passed on to the journal."""
+        """Journal an attestation, with crash points before and after the write."""
         self._before_write()
         entry = self.disk.journal.record_attestation(digest, attestation)
         self.signed(entry.attestation)
@@ -268,7 +269,7 @@ class CrashableJournal:
         return entry
 
     def record_observation(self, observation: Observation) -> Observation:
-        """Passed on to the journal."""
+        """Journal an observation, with crash points before and after the write."""
         self._before_write()
         kept = self.disk.journal.record_observation(observation)
         self.signed(kept)
@@ -276,7 +277,7 @@ class CrashableJournal:
         return kept
 
     def one_commit(self) -> AbstractContextManager[None]:
-        """Passed on to the journal."""
+        """Return a context manager that groups journal writes into one commit."""
         return self.disk.journal.one_commit()
 
     def _before_write(self) -> None:
@@ -291,4 +292,4 @@ class CrashableJournal:
 
     def _require_life(self) -> None:
         if not self.life.alive:
-            raise SignerError(Reason.JOURNAL_UNAVAILABLE, "The process is dead.")
+            raise SignerError(Reason.JOURNAL_UNAVAILABLE, "The simulated process has crashed.")

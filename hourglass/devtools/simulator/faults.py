@@ -17,17 +17,17 @@ MOST_LAG = 20
 FEE_RISE = 10
 SLOWEST_S = 30.0
 CLOCKS_S = (-3_600.0, -5.0, 5.0, 50.0, 3_600.0)
-"""How far a wrong clock is ahead."""
+"""Possible offsets of a skewed clock, in seconds. Positive values run ahead."""
 POWER_BACK_S = 5.0
-"""Phases that were open are still open then, and the restarted nodes only have their journals."""
+"""Maximum downtime when all nodes are killed. It is short, so nodes resume open phases from their journals."""
 TRUSTED_S = 75.0
-"""How long an agent trusts its journal without a new entry of the time, plus the interval of these entries."""
+"""Age beyond which an agent treats its journal as stale: the freshness limit plus the heartbeat interval."""
 MOST_SEEN = 3
-"""The most blocks after a phase's completion when a reorg removes it."""
+"""Maximum number of blocks between a phase's completion and the reorg that removes it."""
 PROGRESS_S = 30.0
 """How long to wait for a phase's completion."""
 RATED = 1
-"""The executions that any simulated network can handle at once; a burst adds twice as many."""
+"""Number of concurrent executions that every simulated network can handle. A burst adds twice as many."""
 
 
 async def strike(world: SimulatedNetwork, fault: InjectedFault) -> None:
@@ -128,7 +128,7 @@ async def strike(world: SimulatedNetwork, fault: InjectedFault) -> None:
             await asyncio.sleep(fault.lasts_s)
             ledger.drop_transactions = False
         case FaultKind.FEES_SPIKE:
-            # Two price faults may overlap: the last one to end must restore the usual price.
+            # Fee spikes may overlap. Multiplying and dividing restores the normal fee when the last spike ends.
             ledger.base_fee_wei *= FEE_RISE
             await asyncio.sleep(fault.lasts_s)
             ledger.base_fee_wei //= FEE_RISE
@@ -176,7 +176,7 @@ async def strike(world: SimulatedNetwork, fault: InjectedFault) -> None:
 
 
 def mend(world: SimulatedNetwork) -> None:
-    """Remove all faults, and restart all nodes."""
+    """Clear all active faults and cancel planned crashes. Killed nodes restart on their own."""
     world.hub.up, world.hub.full, world.hub.faults = True, False, Faults()
     world.ledger.drop_transactions = False
     world.consumers.mend()
@@ -198,7 +198,7 @@ def _mend_node(node: SimulatedNode) -> None:
 
 def _reorg(world: SimulatedNetwork, fault: InjectedFault) -> None:
     depth = DEPTHS[int(fault.force * len(DEPTHS)) % len(DEPTHS)]
-    # Tables and workflows from before the faults are final.
+    # Never reorg the setup blocks, which hold the operator tables and workflows.
     deepest = world.ledger.head.number - world.final_block
     if deepest < 1:
         return
@@ -208,7 +208,7 @@ def _reorg(world: SimulatedNetwork, fault: InjectedFault) -> None:
 
 
 async def _undo_progress(world: SimulatedNetwork, fault: InjectedFault) -> None:
-    """Wait until a phase completes, perhaps until all nodes have seen it, and remove its block by a reorg."""
+    """Wait for a phase to complete, optionally let the nodes see it, then reorg out its block."""
     first = world.ledger.head.number + 1
     completed = None
     for _ in range(int(PROGRESS_S / BLOCK_S)):
@@ -227,7 +227,7 @@ async def _undo_progress(world: SimulatedNetwork, fault: InjectedFault) -> None:
 
 
 def _completed_since(world: SimulatedNetwork, first: int) -> int | None:
-    """The first block from this one on in which a phase completed."""
+    """Return the number of the first block at or after `first` in which a phase completed, or None."""
     for number in range(first, world.ledger.head.number + 1):
         mined = world.ledger.mined(number)
         if mined is not None and any(isinstance(one.event, PhaseCompleted) for one in mined.events):
@@ -238,7 +238,8 @@ def _completed_since(world: SimulatedNetwork, first: int) -> int | None:
 async def _crash_again_and_again(world: SimulatedNetwork, lasts_s: float) -> None:
     for _ in range(1 + int(lasts_s / RESTART_S)):
         for node in world.agents:
-            # The first entry only says that the node runs; signatures follow.
+            # A node's first journal write is only a heartbeat. Arm the crash afterwards, so that it can hit a
+            # signature.
             if node.passed[CrashPoint.AFTER_WRITE]:
                 node.arm(CrashPoint.AFTER_WRITE)
         await asyncio.sleep(RESTART_S)
@@ -250,7 +251,7 @@ async def _waver(world: SimulatedNetwork, lasts_s: float) -> None:
     weights = stakes(world.plan, world.seed)
     byzantine = sum(weights[index] for index in liars(world.plan, world.seed, weights))
     for node, weight in zip(world.agents, weights, strict=True):
-        # An operator that has a quorum together with the Byzantine ones decides the result, whatever it signs.
+        # Skip operators that form a quorum with the Byzantine operators: any result they sign would be certified.
         node.wavers = 3 * (weight + byzantine) < 2 * sum(weights)
     await asyncio.sleep(lasts_s)
     for node in world.agents:

@@ -1,6 +1,6 @@
-"""Checks after every message and block that no guarantee is broken. It observes everything and changes nothing.
+"""Checks the protocol's invariants after every message and block, without affecting the simulation.
 
-The oracle judges honest operators' signatures. This module checks their journals, the chain, and liveness.
+The oracle checks honest operators' signatures. This module checks their journals, the chain state, and liveness.
 """
 
 from collections import Counter
@@ -33,41 +33,41 @@ from messages.wire import decode
 
 @dataclass(slots=True)
 class Counts:
-    """Totals of what has happened."""
+    """Event counters for a simulation run."""
 
     messages: int = 0
     completed: int = 0
     transactions: int = 0
-    """Honest aggregators' submissions that were mined, accepted or refused."""
+    """Number of honest aggregators' submissions that were mined, whether they succeeded or reverted."""
     duplicates: int = 0
-    """Submissions that came after another one. They only cost gas."""
+    """Number of mined submissions that reverted, typically because another came first. They only waste gas."""
     ahead: int = 0
-    """Phases that were signed before the chain had started them, and completed so."""
+    """Number of phases completed with speculative signatures, made before the phase started on chain."""
     in_vain: int = 0
-    """Phases that honest operators signed ahead, and that completed otherwise: the forecast had failed."""
+    """Number of phases that honest operators signed speculatively but that completed in a regular round."""
     delivered: int = 0
-    """Results that a consumer has acted on."""
+    """Number of results delivered to consumer contracts."""
     elsewhere: int = 0
-    """Results that have taken effect on a second chain."""
+    """Number of results delivered on the destination chain."""
     scheduled: Counter[str] = field(default_factory=Counter)
     """The outcomes of schedules' occurrences and events."""
     judged: Counter[str] = field(default_factory=Counter)
-    """Honest signatures that the oracle has judged, by kind."""
+    """Number of honest signatures checked by the oracle, by kind."""
     played: Counter[Play] = field(default_factory=Counter)
-    """The adversary's moves."""
+    """Counts of the adversary's message mutations."""
 
 
 @dataclass(slots=True)
 class MoneyChecker:
-    """Checks that nobody has gained at others' cost: by cover, or by results that a contract can't judge.
+    """Checks economic invariants: insurance and schedule solvency, and which results the CRE receiver accepts.
 
-    `broken` is called for each broken guarantee.
+    `broken` is called with a description of each violation.
     """
 
     broken: Callable[[str], None]
 
     def look(self, mined: Mined) -> None:
-        """Check what contracts hold, and what a consumer has acted on."""
+        """Check the contract balances and the CRE receiver's deliveries in this block."""
         self._check_cover(mined.state)
         self._check_receiver(mined.state)
         for address, one in mined.state.schedules.items():
@@ -79,23 +79,31 @@ class MoneyChecker:
         locked = sum(one.free_wei + one.covered_wei for one in cover.offers)
         owed = sum(cover.owed_wei.values())
         if locked + owed != cover.balance_wei:
-            self.broken(f"The cover contract holds {cover.balance_wei} wei, and owes {locked + owed}.")
+            self.broken(
+                f"The insurance contract holds {cover.balance_wei} wei, but its liabilities are {locked + owed} "
+                "wei."
+            )
         for number, offer in enumerate(cover.offers):
             if offer.covered_wei > offer.most_wei:
-                self.broken(f"Offer {number} covers {offer.covered_wei} wei, its limit is {offer.most_wei}.")
+                self.broken(
+                    f"Insurance offer {number} covers {offer.covered_wei} wei, above its limit of "
+                    f"{offer.most_wei}."
+                )
         for which, one in cover.covers.items():
             execution = state.executions[which]
             if execution.status is ExecutionStatus.COMPLETED and one.paid_wei:
-                self.broken(f"Cover was paid out for 0x{which.hex()[:8]}, which completed.")
+                self.broken(
+                    f"Insurance was paid out for execution 0x{which.hex()[:8]}, although it completed."
+                )
 
     def _check_receiver(self, state: ContractState) -> None:
-        """Whether it acted on what the creator has started, in order."""
+        """Check that the CRE receiver got only results of the creator's executions, in execution order."""
         acted = state.acted.get(RECEIVER, ())
         if any(one.initiator != one.creator for one in acted):
-            self.broken("A receiver acted on a stranger's result.")
+            self.broken("A CRE receiver accepted the result of a third party's execution.")
         numbers = [one.execution_number for one in acted]
         if numbers != sorted(numbers):
-            self.broken("A receiver acted on an older result after a newer one.")
+            self.broken("A CRE receiver accepted an older result after a newer result.")
 
 
 @dataclass(slots=True)
@@ -106,7 +114,7 @@ class InvariantChecker:
     honest: Mapping[Address, Disk]
     """The disks of honest operators."""
     liars: frozenset[Address]
-    """Lying operators."""
+    """Addresses of the Byzantine operators."""
     lying_aggregators: frozenset[Address]
     violations: list[str] = field(default_factory=list)
     counts: Counts = field(default_factory=Counts)
@@ -114,7 +122,7 @@ class InvariantChecker:
     money: MoneyChecker = field(init=False)
     oracle: Oracle = field(init=False)
     _digests: dict[tuple[Address, Slot], bytes] = field(default_factory=dict)
-    """The digests that honest operators sent, since their disks may lose them."""
+    """Digests signed by honest operators, recorded here because their journals may be lost."""
     signed_ahead: set[ObservationSlot] = field(default_factory=set)
     """Phase attempts that honest operators signed before the chain had started them."""
     _looked_at: dict[int, bytes] = field(default_factory=dict)
@@ -126,18 +134,18 @@ class InvariantChecker:
         self.oracle = Oracle(ChainHistory(self.ledger), self.liars, self.broken, judged=self.counts.judged)
 
     def broken(self, sentence: str) -> None:
-        """Report a broken guarantee."""
+        """Record an invariant violation, ignoring duplicates."""
         if sentence not in self.violations:
             self.violations.append(sentence)
 
-    # ── What honest nodes say ─────────────────────────────────────────────────────────────────────────
+    # ── Messages from honest nodes ──
 
     def signed(self, signature: Observation | Attestation) -> None:
         """Pass an honest operator's signature to the oracle."""
         self.oracle.judge(signature, self.honest[signature.operator].restored)
 
     def heard(self, data: bytes) -> None:
-        """Check a message of an honest operator."""
+        """Check a message published by an honest operator."""
         self.counts.messages += 1
         said = decode(data)
         if isinstance(said, Observation | Attestation):
@@ -151,15 +159,18 @@ class InvariantChecker:
         entry = self.honest[said.operator].journal.attestation(said.slot)
         if entry is None:
             self.broken(
-                f"Honest {said.operator} released a signature in {name_of(said.slot)} before its disk had it."
+                f"Honest operator {said.operator} released a signature for {name_of(said.slot)} before journaling "
+                "it."
             )
             return
         self._digests.setdefault((said.operator, said.slot), entry.digest)
         if entry.attestation != said:
-            # Also if the first message was lost on its way, as it may still arrive.
-            self.broken(f"Honest {said.operator} has signed another digest in {name_of(said.slot)} before.")
+            # This is equivocation even if the first message was lost, because it may still arrive.
+            self.broken(
+                f"Honest operator {said.operator} has signed another digest for {name_of(said.slot)} before."
+            )
 
-    # ── What the chain says ───────────────────────────────────────────────────────────────────────────
+    # ── Chain state ──
 
     def look(self) -> None:
         """Check every new or replaced block."""
@@ -206,7 +217,7 @@ class InvariantChecker:
         assert started is not None
         table = state.table(started.operator_set, started.reference_timestamp)
         if table is None:
-            self.broken(f"{where} completed with a table that was never published.")
+            self.broken(f"{where} completed with an operator table that was never published.")
             return
         home = self.ledger.home
         attempt = phase_slot(home.chain_id, home.state_machine, started)
@@ -223,10 +234,12 @@ class InvariantChecker:
             self.broken(f"{where} completed with a result that too little honest stake signed.")
         others = {self._digests[who, slot] for who in self.honest if (who, slot) in self._digests} - {digest}
         if any(self._may_be_certified(slot, table, other, threshold) for other in others):
-            self.broken(f"{where} completed, but another result for the same slot has a certificate, too.")
+            self.broken(
+                f"{where} completed, but a conflicting result for the same slot can also be certified."
+            )
 
     def _check_delivered(self, state: ContractState, done: Delivered) -> None:
-        """Whether the consumer has acted exactly once, on the certified result."""
+        """Check that the consumer received the certified result exactly once."""
         which = done.execution_id, done.phase_index
         certified = state.executions[done.execution_id].phase(done.phase_index).completed
         acted = [
@@ -234,16 +247,19 @@ class InvariantChecker:
         ]
         if certified is None or acted != [certified.result]:
             where = f"phase {done.phase_index} of 0x{done.execution_id.hex()[:8]}"
-            self.broken(f"A consumer got {len(acted)} results of {where}, or another one than was certified.")
+            self.broken(
+                f"A consumer received {len(acted)} results for {where}; expected exactly the certified result, "
+                "once."
+            )
 
     def _may_be_certified(self, slot: Slot, table: AnyTable, digest: bytes, threshold: BasisPoints) -> bool:
-        """Whether existing signatures of honest operators and those of all liars could certify it."""
+        """Return True if the honest signatures on this digest plus all Byzantine operators reach the threshold."""
         honest = [who for who in self.honest if self._digests.get((who, slot)) == digest]
         signers = [who for who in (*honest, *self.liars) if table.index_of(who) is not None]
         return quorum_reached(table.weight_of(signers), table.total_weights, threshold)
 
     def undelivered(self) -> list[str]:
-        """Undelivered results of consumers that do not always refuse."""
+        """List the results that are still pending delivery, ignoring the consumer that always reverts."""
         state = self.ledger.newest.state
         return [
             f"phase {index} of 0x{which.hex()[:8]}"
@@ -260,17 +276,17 @@ class InvariantChecker:
         ]
 
     def _is_wanted(self, which: ExecutionId) -> bool:
-        """Whether the receiver is to act on this execution's result: it is the creator's, and newer than all others."""
+        """Return True if the creator started this execution and it is newer than all that the CRE receiver accepted."""
         state = self.ledger.newest.state
         execution, number = state.executions[which], number_of(state, which)
         acted = state.acted.get(RECEIVER, ())
         creator = state.workflows[execution.workflow_id].creator
         return execution.initiator == creator and all(one.execution_number < number for one in acted)
 
-    # ── What must have become of everything ───────────────────────────────────────────────────────────
+    # ── Final checks ──
 
     def check_ended(self, must_complete: Sequence[ExecutionId]) -> None:
-        """Check at the end that every execution has ended, and that those without disturbance completed."""
+        """Run the final checks: all executions ended, all results were delivered, and `must_complete` completed."""
         state = self.ledger.newest.state
         for execution_id, execution in state.executions.items():
             if execution.status is ExecutionStatus.RUNNING:
@@ -289,7 +305,7 @@ class InvariantChecker:
                 )
 
     def check_liveness(self, calm_since: float) -> None:
-        """Check that Byzantine nodes and brief faults alone have cost no legitimate execution or task an attempt."""
+        """Check that no authorized execution or task started after the main faults needed a retry or failed."""
         history, state = self.oracle.history, self.ledger.newest.state
         history.update(self.oracle.clock())
         head = next(history.heads_since(self.oracle.clock()))

@@ -100,19 +100,19 @@ PACE = {"solicit_s": 2.0, "turn_s": 6.0, "resubmit_s": 3.0, "recall_s": 5.0}
 POLL_S = 2.0
 BACKUP_S = 15.0
 MAX_TASKS_PER_NODE = 300
-"""The most asyncio tasks per node, on average. Everything in progress needs one or a few."""
+"""Maximum average number of asyncio tasks per node. Each in-flight job needs only a few, so more indicates a leak."""
 
 
 @cache
 def account(name: str) -> Account:
-    """The secp256k1 account of this name, the same in every simulation."""
+    """Derive a deterministic secp256k1 account from a name."""
     secret = sha256(f"account of {name}".encode()).digest()
     return Account(address_of(secret), secret)
 
 
 @cache
 def bls_key(number: int) -> LocalBlsSigner:
-    """The BN254 key of this operator, the same in every simulation."""
+    """Derive a deterministic BN254 key from an operator's number."""
     # The keys must be unrelated: with consecutive secrets, two wrong signatures could add up to two right ones.
     entropy = sha384(f"key of operator {number}".encode()).digest()
     return LocalBlsSigner(SecretKey.from_entropy(entropy), default_backend())
@@ -123,7 +123,7 @@ ADMIN, RELAYER = account("admin"), account("relayer of the adversary")
 
 @dataclass(slots=True)
 class SimulatedNetwork:
-    """Everything in a simulation, with one trace of all events."""
+    """The complete state of one simulation: chain, bus, nodes, adversary, invariant checker and event trace."""
 
     plan: Plan
     seed: int
@@ -134,17 +134,17 @@ class SimulatedNetwork:
     workflows: tuple[WorkflowId, ...]
     coalition: Coalition
     attacker: ByzantineAggregator | None = None
-    """None: all aggregators are honest."""
+    """The Byzantine aggregator, or None if all aggregators are honest."""
     workloads: Workloads | None = None
     agents: list[SimulatedNode] = field(default_factory=list)
     aggregators: list[SimulatedNode] = field(default_factory=list)
     consumers: Consumers = field(init=False)
     services: Services | None = None
-    """None: no schedules."""
+    """The simulated schedules, or None if schedules are disabled."""
     second: SecondChain | None = None
-    """None: results take effect on this chain alone."""
+    """The destination chain, or None if cross-chain delivery is disabled."""
     opponents: Opponents | None = None
-    """None: nobody wants to gain at others' cost."""
+    """The economic attackers, or None if their fault types are disabled."""
     final_block: int = 0
     """Reorgs never replace this block or earlier ones."""
     began: ChainTime = ChainTime(0)
@@ -156,7 +156,7 @@ class SimulatedNetwork:
 
     @classmethod
     def build(cls, plan: Plan, seed: int, keep_trace: bool = False) -> "SimulatedNetwork":
-        """A network that does not run yet."""
+        """Build the network for a seed, without starting its nodes."""
         submitters = tuple(account(f"aggregator {index}") for index in range(plan.aggregators))
         home = MachineSettings(CHAIN_ID, STATE_MACHINE, AVS, ADMIN.address, CachingBackend(default_backend()))
         ledger = Ledger(home, tuple(one.address for one in submitters), auto_mine=False)
@@ -214,7 +214,7 @@ class SimulatedNetwork:
     # ── The chain ─────────────────────────────────────────────────────────────────────────────────────
 
     async def mine_for_ever(self) -> None:
-        """Mine blocks regularly, with timestamps by the clock."""
+        """Mine a block at a fixed interval, timestamped with the simulation's clock."""
         while True:
             await asyncio.sleep(BLOCK_S)
             self.ledger.mine(max(1, int(self.now) - self.ledger.head.timestamp))
@@ -222,11 +222,11 @@ class SimulatedNetwork:
 
     @property
     def now(self) -> float:
-        """What right clocks say, in seconds since 1970."""
+        """The true Unix time of the simulation, without any node's clock skew."""
         return self.began + asyncio.get_running_loop().time()
 
     def looked(self, what: str) -> None:
-        """Run all checks, as the chain has changed."""
+        """Trace a change to the chain, run all invariant checks, and let the attacker react."""
         head = self.ledger.head
         self.trace.note(what, head.number, head.hash)
         self.witness.look()
@@ -235,7 +235,7 @@ class SimulatedNetwork:
             self.attacker.attack()
 
     async def execute(self) -> ExecutionId:
-        """Start an execution, and retry until it succeeds, since users' transactions may be lost, too."""
+        """Start an execution, resending until it is mined, since users' transactions can also be dropped."""
         number, self._executions = self._executions, self._executions + 1
         which = self.workflows[(self.seed + number) % len(self.workflows)]
         payload = f"execution {number}".encode()
@@ -265,20 +265,26 @@ class SimulatedNetwork:
             await asyncio.sleep(BACKUP_S)
 
     def check_bounds(self) -> None:
-        """Check that nothing grows without limit."""
+        """Check that duty and task counts stay bounded, and that no honest operator is accused of equivocation."""
         for node in self.agents:
             if node.inner is not None and len(node.inner.duties) > MAX_DUTIES:
-                self.witness.broken(f"{node.name} has {len(node.inner.duties)} duties.")
+                self.witness.broken(
+                    f"{node.name} has {len(node.inner.duties)} duties, which exceeds the limit."
+                )
         for node in self.aggregators:
             for accused, _ in [] if node.inner is None else node.inner.accusations.found:
                 if accused in self.witness.honest:
-                    self.witness.broken(f"{node.name} has evidence against honest {accused}.")
+                    self.witness.broken(
+                        f"{node.name} has slashing evidence against honest operator {accused}."
+                    )
         tasks = len(asyncio.all_tasks())
         if tasks > MAX_TASKS_PER_NODE * len(self.nodes):
-            self.witness.broken(f"There are {tasks} tasks in {len(self.nodes)} nodes.")
+            self.witness.broken(
+                f"There are {tasks} tasks in {len(self.nodes)} nodes, which suggests an asyncio task leak."
+            )
 
     def running(self) -> list[ExecutionId]:
-        """The executions that have not ended."""
+        """List the executions that have not ended."""
         state = self.ledger.newest.state
         return [which for which, one in state.executions.items() if one.status is ExecutionStatus.RUNNING]
 
@@ -407,11 +413,11 @@ class SimulatedNetwork:
         return says
 
 
-# ── How a network is made ─────────────────────────────────────────────────────────────────────────────
+# ── Network setup ──
 
 
 def operator_sets() -> tuple[OperatorSetId, ...]:
-    """Every operator is in both sets."""
+    """Return the BN254 and the ECDSA operator set. Every operator belongs to both."""
     return OperatorSetId(AVS, BN254_SET), OperatorSetId(AVS, ECDSA_SET)
 
 
@@ -424,7 +430,7 @@ def _keys(index: int) -> OperatorKeys:
 
 
 def _is_committed(seed: int, index: int) -> bool:
-    """Two of three operators have the setting `committed_to_judge`."""
+    """Return True if this operator enables `committed_to_judge`, as two in three operators do."""
     return (seed + index) % 3 != 0
 
 
@@ -445,7 +451,7 @@ def _register(ledger: Ledger) -> tuple[WorkflowId, ...]:
 
 
 def _opened(ledger: Ledger, seed: int) -> Services:
-    """The schedules contract, and the workflow that schedules execute."""
+    """Register the workflow that schedules execute, and create the schedules."""
     services = Services(ledger, draw(seed, "services"), ADMIN, account("user"), account("stranger"))
     ledger.send(RegisterWorkflow(service().definition), ADMIN)
     services.open(service().definition.name)
@@ -454,7 +460,7 @@ def _opened(ledger: Ledger, seed: int) -> Services:
 
 
 def _opposed(services: Services, seed: int) -> Opponents:
-    """The accounts that harm these services if they can, and the cover that they may buy."""
+    """Register the insurable workflow, and set up the economic attackers and the insurance offer."""
     ledger, definition = services.ledger, covered().definition
     ledger.send(RegisterWorkflow(definition), ADMIN)
     ledger.mine()

@@ -1,4 +1,4 @@
-"""A production node in the simulated network, which can crash and restart with its disk, and its faulty endpoint."""
+"""Runs a production node in the simulated network, with crashes, restarts and a faulty RPC endpoint."""
 
 import asyncio
 from collections import Counter
@@ -21,9 +21,9 @@ from hourglass.workflow.identifiers import TxHash
 
 @dataclass(slots=True)
 class Trace:
-    """Hashes messages, blocks, faults, starts and crashes: the same seed gives the same hash.
+    """A running hash of all messages, blocks, faults, starts and crashes. The same seed produces the same hash.
 
-    Keeps the lines only on request.
+    The trace lines themselves are stored only if `keep` is set.
     """
 
     keep: bool = False
@@ -52,14 +52,14 @@ def _shown(detail: object) -> str:
 
 @dataclass(slots=True)
 class EndpointFaults:
-    """The present faults of an endpoint. They survive the node's restart."""
+    """The active faults of a node's RPC endpoint. They persist across node restarts."""
 
     random: Random
     fails: float = 0.0
     """The share of failing requests, from 0 to 1."""
     stalls: bool = False
     lag: int = 0
-    """How many blocks it is behind."""
+    """Number of blocks by which the endpoint lags behind the head."""
 
     def mend(self) -> None:
         """Remove all faults."""
@@ -67,35 +67,35 @@ class EndpointFaults:
 
 
 RESTART_S = 1.0
-"""How long a supervisor waits before it restarts a node, unless the fault says otherwise."""
+"""Delay before a crashed node is restarted, unless the fault specifies a longer downtime."""
 
 Live = Callable[["SimulatedNode", NodeRun], Coroutine[Any, Any, None]]
 
 
 @dataclass(slots=True, eq=False)
 class SimulatedNode:
-    """A node that is restarted after crashes. `live` builds the production node for one run, and runs it."""
+    """A node that is restarted after each crash. `run_node` builds and runs the production node for one lifetime."""
 
     name: str
     live: Live
     wire: EndpointFaults
     trace: Trace
     failed: Callable[[str], None]
-    """Called if the node ends by itself."""
+    """Callback invoked with a description if the node exits unexpectedly."""
     steps: tuple[CrashPoint, ...]
-    """The steps at which it can be killed."""
+    """The crash points at which this node can be killed."""
     link: Link = field(default_factory=Link)
     disk: Disk = field(default_factory=Disk)
     handler_s: float = 0.0
-    """How long its handlers take."""
+    """Delay injected into each handler call, in seconds."""
     wavers: bool = False
-    """Whether its handlers return another result each time."""
+    """True if the node's handlers return a different result on each call."""
     clock_ahead_s: float = 0.0
-    """How far its clock is ahead of the others'; negative: behind."""
+    """The node's clock skew in seconds. Negative values mean that the clock is behind."""
     excuses: Excuses = field(default_factory=Excuses)
-    """The faults that it has felt, for the oracle."""
+    """The injected faults that have affected this node, which the oracle takes into account."""
     inner: Any = None
-    """The production node once it was ready; after a crash, that of the previous run."""
+    """The production node object, set once it is ready. After a crash, it refers to the previous run until then."""
     deaths: int = 0
     _life: NodeRun | None = None
     _task: asyncio.Task[None] | None = None
@@ -104,11 +104,11 @@ class SimulatedNode:
 
     @property
     def alive(self) -> bool:
-        """Whether its process runs."""
+        """True if the node's process is running."""
         return self._life is not None and self._life.alive
 
     def start(self) -> None:
-        """Start the process unless it runs."""
+        """Start the node, unless it is already running or has been stopped permanently."""
         if self.alive or self._stopped:
             return
         loop = asyncio.get_running_loop()
@@ -122,20 +122,20 @@ class SimulatedNode:
         self._task.add_done_callback(lambda task: self._ended(task, life))
 
     def kill(self, down_s: float) -> None:
-        """SIGKILL. It is restarted after this time."""
+        """Kill the node as SIGKILL would, and restart it after `down_s` seconds."""
         if self.alive and self._life is not None:
             self._down_until = asyncio.get_running_loop().time() + down_s
             self._life.end()
 
     def arm(self, step: CrashPoint, spared: int = 0) -> None:
-        """Kill it when it next reaches this step, or after it has passed it this often."""
+        """Kill the node when it reaches this crash point, after letting it pass `spared` times."""
         if self._life is not None:
             self._life.armed = step
             self._life.spared = self._life.passed[step] + spared
 
     @property
     def passed(self) -> Counter[CrashPoint]:
-        """How often it reached each step in its present run."""
+        """Number of times the current process has reached each crash point."""
         return Counter() if self._life is None else self._life.passed
 
     def disarm(self) -> None:
@@ -144,7 +144,7 @@ class SimulatedNode:
             self._life.armed = None
 
     async def stop(self) -> None:
-        """End it for good, as the simulation is over."""
+        """Stop the node permanently at the end of the simulation."""
         self._stopped = True
         task = self._task
         if self._life is not None:
@@ -168,7 +168,7 @@ class SimulatedNode:
                 task.exception()
             return
         error = task.exception()
-        self.failed(f"{self.name} ended by itself: {error!r}")
+        self.failed(f"{self.name} exited unexpectedly: {error!r}")
         life.alive = False
         asyncio.get_running_loop().call_later(RESTART_S, self.start)
 
@@ -176,7 +176,7 @@ class SimulatedNode:
 REQUEST_TIMEOUT_S = 10.0
 LATENCY_S = 0.05
 SLOW = 0.25
-"""The share of slow requests. The others are answered at once, to keep the simulation fast."""
+"""Fraction of RPC requests that are delayed. The rest return immediately, to keep the simulation fast."""
 
 
 @dataclass(slots=True, kw_only=True)
@@ -188,17 +188,17 @@ class CrashableChain(MemoryChain):
     own_clock: Callable[[], float]
     excuses: Excuses
     submits: Callable[[Call], Call] | None = None
-    """The transactions that a lying node sends instead."""
+    """A Byzantine node's hook that replaces each outgoing transaction."""
 
     def __post_init__(self) -> None:
         self.before = self.ask
 
     def clock(self) -> float:
-        """The node's own."""
+        """Return the node's own clock, including any injected skew."""
         return self.own_clock()
 
     async def ask(self, method: str) -> None:
-        """Called before each request."""
+        """Apply crash points and endpoint faults before each RPC request."""
         wire = self.wire
         self.lag = wire.lag
         await self.life.reach(CrashPoint.BEFORE_SEND if method == "send" else CrashPoint.READ)
@@ -206,14 +206,14 @@ class CrashableChain(MemoryChain):
             self.excuses.slow_at = asyncio.get_running_loop().time()
         if wire.stalls:
             await asyncio.sleep(REQUEST_TIMEOUT_S)
-            raise ChainError(Reason.CHAIN_UNREACHABLE, "There was no answer in time.")
+            raise ChainError(Reason.CHAIN_UNREACHABLE, "The simulated RPC request timed out.")
         if wire.random.random() < SLOW:
             await asyncio.sleep(wire.random.uniform(0.0, LATENCY_S))
         if wire.random.random() < wire.fails:
-            raise ChainError(Reason.CHAIN_UNREACHABLE, "The answer was an error.")
+            raise ChainError(Reason.CHAIN_UNREACHABLE, "The simulated RPC endpoint returned an error.")
 
     async def send(self, call: Call, plan: TransactionPlan, account: SigningAccount) -> TxHash:
-        """Send a transaction. The node may never learn that it was accepted."""
+        """Send a transaction. The node may crash before it learns that the transaction was accepted."""
         # Slotted dataclasses have no zero-argument super().
         really = call if self.submits is None else self.submits(call)
         tx_hash = await MemoryChain.send(self, really, plan, account)

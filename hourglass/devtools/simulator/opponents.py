@@ -1,4 +1,4 @@
-"""People who want to gain at others' cost: strangers, an owner of schedules, and somebody insured."""
+"""Economic attackers who try to profit at others' expense: third parties, a schedule owner and an insurance buyer."""
 
 import asyncio
 from contextlib import suppress
@@ -28,36 +28,36 @@ INSURED_PAYLOAD = b"as agreed"
 MOST_COVERED_WEI = ETHER
 PREMIUM_BPS = 200
 LONGEST_EARLY_S = 100.0
-"""Longer than the timeout of what is started: its event comes when it has failed."""
+"""Maximum delay between an early start and its event. It exceeds the phase timeout, so the execution may fail first."""
 EVERYTHING = 2**256 - 1
 
 
 @dataclass(slots=True)
 class Opponents:
-    """One account for each kind of trick. `services`: whom they harm, if they can."""
+    """Economic attacks, each with its own account. `services` holds the schedules under attack."""
 
     ledger: Ledger
     random: Random
     services: Services
     covered: WorkflowId
-    """The workflow whose executions can be covered."""
+    """The workflow whose executions can be insured."""
     culprit: Account
     owner: Account
     underwriter: Account
     insured: Account
 
     def open(self) -> None:
-        """Offer cover, in the next block."""
+        """Create the underwriter's insurance offer in the next block."""
         terms = self.covered, keccak(INSURED_PAYLOAD), MOST_COVERED_WEI, PREMIUM_BPS
         self._cover(self.underwriter, "offerFor", *terms, value_wei=10 * MOST_COVERED_WEI)
 
-    # ── A stranger ────────────────────────────────────────────────────────────────────────────────────
+    # ── Third party ──
 
     async def start_early(self, force: float) -> None:
-        """Start an execution for an event, and cause the event later: perhaps once the execution has failed."""
+        """Start an execution for an event before the event is emitted. The event may follow after the execution fails."""
         word = self.services.word()
         try:
-            # It waits for the nonce before its own.
+            # The nonce gap keeps this transaction in the mempool until the gap is filled below.
             tx_hash = self.ledger.send(CallContract(EMITTER, word), self.culprit, ahead=1)
         except ChainError:
             return
@@ -71,7 +71,7 @@ class Opponents:
         self._send(self.culprit, CallContract(self.culprit.address, b""))
 
     def bring_results(self, workflow: WorkflowId) -> None:
-        """Execute a workflow, and have certified results delivered with the newest first."""
+        """Start a third-party execution, and try to deliver certified results in reverse order."""
         self._send(
             self.services.stranger,
             ExecuteWorkflow(workflow, b"a stranger's %d" % self.random.getrandbits(32)),
@@ -86,10 +86,10 @@ class Opponents:
                 data = load_contract("Deliveries").call("deliver", *told)
                 self._send(self.services.stranger, CallContract(DELIVERIES, data))
 
-    # ── An owner of schedules ─────────────────────────────────────────────────────────────────────────
+    # ── Schedule owner ──
 
     def cheat_starters(self) -> None:
-        """Have others start what one's own schedules can't pay for any more."""
+        """Create schedules, then drain, pause or limit them so that aggregators might not be reimbursed for starts."""
         creator, workflow = self.services.owner.address, service().definition.name
         schedules = self.ledger.newest.state.schedules
         mine = [address for address, one in schedules.items() if one.owner == self.owner.address]
@@ -112,10 +112,10 @@ class Opponents:
         self._send(self.owner, CallContract(which, load_contract("TimedSchedule").call(function, *arguments)))
         self._send(self.owner, CallContract(which, b"", self.random.choice((0, ETHER // 100))))
 
-    # ── Somebody insured ──────────────────────────────────────────────────────────────────────────────
+    # ── Insurance buyer ──
 
     def claim(self) -> None:
-        """Buy cover, and do all that could have it paid out."""
+        """Buy insurance and try every action that might trigger a payout."""
         payload = self.random.choice((INSURED_PAYLOAD, INSURED_PAYLOAD, b"no handler takes this"))
         wanted = 0, self.random.randint(1, MOST_COVERED_WEI), payload
         self._cover(self.insured, "start", *wanted, value_wei=MOST_COVERED_WEI * PREMIUM_BPS // 10_000)
@@ -129,7 +129,7 @@ class Opponents:
         self._cover(self.underwriter, "reduce", 0, MOST_COVERED_WEI)
         self._cover(self.underwriter, "renew", 0)
 
-    # ── How ───────────────────────────────────────────────────────────────────────────────────────────
+    # ── Helpers ──
 
     def _cover(self, who: Account, function: str, *arguments: object, value_wei: int = 0) -> None:
         data = load_contract("ExecutionCover").call(function, *arguments)

@@ -1,4 +1,4 @@
-"""Plans one simulation: its size, its faults and their times, all from the seed. Pure."""
+"""Derives a simulation's stakes, Byzantine nodes and fault schedule from its seed. Performs no I/O."""
 
 from collections.abc import Collection, Iterator
 from dataclasses import dataclass
@@ -11,55 +11,55 @@ from random import Random
 class FaultKind(Enum):
     """All kinds of faults, each with a description."""
 
-    AGENT_KILLED = "an agent is killed and started again"
-    AGGREGATOR_KILLED = "an aggregator is killed and started again, with nothing of what it knew"
-    ALL_KILLED = "all agents are killed at once, and all aggregators, and started again"
+    AGENT_KILLED = "an agent is killed and restarted"
+    AGGREGATOR_KILLED = "an aggregator is killed and restarted, losing all in-memory state"
+    ALL_KILLED = "all agents and aggregators are killed at once and restarted"
     KILLED_IN_A_STEP = "a node is killed in the middle of a write, a publish, an ack or a transaction"
-    CRASH_LOOP = "every agent dies as soon as it has signed something, again and again"
-    BUS_DOWN = "the bus is down for a while"
-    BUS_EMPTIED = "the bus comes back empty: streams, messages and consumers are gone"
-    STREAM_DELETED = "a stream is deleted"
-    CONSUMER_DELETED = "a node's consumer is deleted"
-    MESSAGES_LOST = "messages are lost on the way"
+    CRASH_LOOP = "every agent crashes repeatedly, right after signing"
+    BUS_DOWN = "the message bus is temporarily unavailable"
+    BUS_EMPTIED = "the message bus loses all streams, messages and consumers"
+    STREAM_DELETED = "a stream is deleted from the message bus"
+    CONSUMER_DELETED = "a node's durable bus consumer is deleted"
+    MESSAGES_LOST = "messages are dropped in transit"
     MESSAGES_REPEATED = "messages arrive twice"
-    MESSAGES_DELAYED = "messages arrive late, and in another order"
-    CANNOT_SEND = "a node hears and is not heard"
-    CANNOT_HEAR = "a node is heard and does not hear"
-    BUS_DISK_FULL = "the bus has no room for another message"
-    JOURNAL_RESTORED = "an operator is started from a copy of its disk that is older than it trusts"
-    JOURNAL_LOST = "an operator's disk is lost, and it starts with an empty one"
-    ALL_REPLACED = "all nodes start again with empty disks, and with handlers that give other results"
-    JOURNAL_DISK_FULL = "an operator's disk has no room for another signature"
-    ENDPOINT_FAILS = "a node's chain endpoint answers with errors"
-    ENDPOINT_STALLS = "a node's chain endpoint does not answer"
-    ENDPOINT_LAGS = "a node's chain endpoint is behind the others"
-    REORG = "blocks are replaced by others"
-    PROGRESS_UNDONE = "a phase completes, and then its block is replaced by one without it"
-    NEW_TABLE = "an operator set gets a new stake table"
-    TRANSACTIONS_DROPPED = "the pool takes transactions and forgets them"
-    FEES_SPIKE = "a block costs ten times as much as before"
-    NONCE_TAKEN = "somebody else uses an aggregator's account"
-    CONTRACT_REFUSES = "a consumer contract reverts for a while"
-    CONTRACT_MISSING = "a consumer contract is not there for a while"
-    SLOW_HANDLER = "an operator's handler takes long"
-    CLOCK_WRONG = "a node's clock is wrong by seconds or an hour"
-    HANDLER_WAVERS = "every operator's handler gives another result each time that it is called"
-    BURST = "twice as many executions start at once as are rated"
-    OPERATOR_LIES = "operators with less than a third of the stake send whatever they like"
-    AGGREGATOR_LIES = "an aggregator proposes, asks for and submits whatever it likes"
-    SCHEDULES = "schedules start executions beside people's, at certain times and for bursts of events"
+    MESSAGES_DELAYED = "messages are delayed and reordered"
+    CANNOT_SEND = "a node can receive messages but cannot send"
+    CANNOT_HEAR = "a node can send messages but cannot receive"
+    BUS_DISK_FULL = "the message bus runs out of disk space"
+    JOURNAL_RESTORED = "an operator restarts from a stale backup of its journal"
+    JOURNAL_LOST = "an operator loses its journal and restarts with an empty disk"
+    ALL_REPLACED = "all nodes restart with empty disks and nondeterministic handlers"
+    JOURNAL_DISK_FULL = "an operator's journal runs out of disk space"
+    ENDPOINT_FAILS = "a node's RPC endpoint returns errors"
+    ENDPOINT_STALLS = "a node's RPC endpoint times out"
+    ENDPOINT_LAGS = "a node's RPC endpoint lags behind the head block"
+    REORG = "a reorg replaces recent blocks"
+    PROGRESS_UNDONE = "a reorg removes the block in which a phase completed"
+    NEW_TABLE = "a new operator table is published for an operator set"
+    TRANSACTIONS_DROPPED = "the mempool accepts transactions and then drops them"
+    FEES_SPIKE = "the base fee rises tenfold"
+    NONCE_TAKEN = "another program uses a nonce of an aggregator's account"
+    CONTRACT_REFUSES = "a consumer contract temporarily reverts"
+    CONTRACT_MISSING = "a consumer contract temporarily has no code"
+    SLOW_HANDLER = "an operator's handler is slow"
+    CLOCK_WRONG = "a node's clock is skewed by up to an hour"
+    HANDLER_WAVERS = "operators' handlers return a different result on each call"
+    BURST = "a burst of executions starts, at twice the rated concurrency"
+    OPERATOR_LIES = "Byzantine operators with less than a third of the stake send arbitrary messages"
+    AGGREGATOR_LIES = "a Byzantine aggregator sends arbitrary requests, proposals and transactions"
+    SCHEDULES = "timed and event-driven schedules start additional executions"
     WORKLOADS = "the creator and a third party start streams, tasks, and executions for events and results"
-    FALSE_START = "somebody starts an execution for an event that never happened"
-    EARLY_START = "somebody starts an execution for an event before it happens"
-    STRANGERS_RESULTS = "a stranger executes a workflow, and has results delivered with the newest first"
-    OWNER_CHEATS = "an owner of schedules takes out deposits and changes limits while others start for them"
-    INSURED_CHEATS = "somebody buys cover, and does all that could have it paid out"
+    FALSE_START = "a third party starts an execution for an event that never happened"
+    EARLY_START = "a third party starts an execution for an event before it happens"
+    STRANGERS_RESULTS = "a third party executes a workflow and delivers results in reverse order"
+    OWNER_CHEATS = "a schedule owner withdraws deposits and changes limits to avoid reimbursing starts"
+    INSURED_CHEATS = "an insurance buyer tries to force a payout"
 
 
 STANDING = frozenset(
     {FaultKind.OPERATOR_LIES, FaultKind.AGGREGATOR_LIES, FaultKind.SCHEDULES, FaultKind.WORKLOADS}
 )
-"""Kinds that last for the whole simulation."""
+"""Fault types that are active for the whole simulation."""
 FORGETFUL = frozenset({FaultKind.JOURNAL_RESTORED, FaultKind.JOURNAL_LOST, FaultKind.ALL_REPLACED})
 REWRITING = frozenset({FaultKind.REORG, FaultKind.PROGRESS_UNDONE})
 OPPOSING = frozenset(
@@ -70,7 +70,7 @@ OPPOSING = frozenset(
         FaultKind.INSURED_CHEATS,
     }
 )
-"""What people do for their own gain. Without schedules there is nothing to gain."""
+"""Economic attacks. They run only if schedules are enabled."""
 PASSING = frozenset(
     {
         FaultKind.AGENT_KILLED,
@@ -90,7 +90,7 @@ PASSING = frozenset(
         *(OPPOSING - {FaultKind.EARLY_START}),
     }
 )
-"""Faults that, if short, do not keep a phase from completing."""
+"""Fault types that must not prevent a phase from completing, provided that they are brief."""
 ALL = frozenset(FaultKind)
 NONE: frozenset[FaultKind] = frozenset()
 
@@ -100,7 +100,7 @@ LONGEST_S = 40.0
 DEPTHS = (1, 1, 2, 2, 8, 64)
 """Depths of reorgs, in blocks."""
 SHALLOW = 0.6
-"""A reorg with less force replaces at most two blocks."""
+"""A reorg whose `force` is below this value replaces at most two blocks."""
 MOMENT_S = 1.0
 BETWEEN_PINPRICKS_S = (4.0, 20.0)
 
@@ -112,11 +112,11 @@ class Plan:
     operators: int = 5
     aggregators: int = 2
     phases: int = 10
-    """The least number of phase attempts."""
+    """Minimum number of phases to run."""
     faults: frozenset[FaultKind] = ALL
     fault_every_s: float = FAULT_EVERY_S
     other_chain: bool = False
-    """Whether results take effect on a second chain, too, which is down now and then."""
+    """If True, results are also delivered to a destination chain that is intermittently unavailable."""
 
     def __post_init__(self) -> None:
         if self.operators < 1 or self.aggregators < 1 or self.phases < 1:
@@ -128,14 +128,14 @@ class InjectedFault:
     """A fault in one simulation."""
 
     number: int
-    """Its number in the plan, for `--only`."""
+    """The fault's position in the schedule, as used by `--only`."""
     at_s: float
     kind: FaultKind
     lasts_s: float
     target: int
     """The node's index, modulo the number of nodes."""
     force: float
-    """The strength, from 0 to 1."""
+    """The fault's intensity, from 0 to 1."""
 
     def __str__(self) -> str:
         return (
@@ -145,12 +145,12 @@ class InjectedFault:
 
 
 def draw(seed: int, name: str) -> Random:
-    """A separate random generator per purpose, so that one does not influence the others."""
+    """Return an independent random generator for one purpose, so that its draws do not affect other generators."""
     return Random(int.from_bytes(sha256(f"{seed}/{name}".encode()).digest()[:8], "big"))
 
 
 def schedule(plan: Plan, seed: int, length_s: float) -> tuple[InjectedFault, ...]:
-    """All faults in order. Each has its own random numbers, so leaving one out changes no other."""
+    """Return the seed's faults in time order. Each uses its own generator, so omitting one does not change the rest."""
     kinds = sorted(plan.faults - STANDING - _left_out(plan, seed), key=lambda kind: kind.name)
     if not kinds:
         return ()
@@ -173,7 +173,7 @@ def schedule(plan: Plan, seed: int, length_s: float) -> tuple[InjectedFault, ...
 
 
 def pinpricks(plan: Plan, seed: int) -> Iterator[InjectedFault]:
-    """An endless series of short faults, also in calm times. The first follows the storm directly."""
+    """Yield an endless series of brief faults for the period after the main faults. `at_s` is the delay before each."""
     kinds = sorted((plan.faults & PASSING) - _left_out(plan, seed), key=lambda kind: kind.name)
     for number in count() if kinds else ():
         random = draw(seed, f"pinprick {number}")
@@ -188,11 +188,11 @@ def pinpricks(plan: Plan, seed: int) -> Iterator[InjectedFault]:
 
 
 def _left_out(plan: Plan, seed: int) -> frozenset[FaultKind]:
-    """The kinds of faults that this seed leaves out.
+    """Return the fault types that this seed excludes.
 
-    A journal that has lost a signature is only safe if its subject is final: a reorg may start the same attempt again
-    later, with other inputs. With reorgs, `chain.confirmations` must cover them before anything is signed. So a seed
-    has only one of the two.
+    Losing a journaled signature is safe only if the signed attempt is final: a reorg may restart the same attempt with
+    different inputs. Where reorgs occur, `chain.confirmations` must cover their depth. Each seed therefore injects
+    either reorgs or journal loss, never both.
     """
     if not (plan.faults & REWRITING and plan.faults & FORGETFUL):
         return frozenset()
@@ -200,13 +200,13 @@ def _left_out(plan: Plan, seed: int) -> frozenset[FaultKind]:
 
 
 def stakes(plan: Plan, seed: int) -> tuple[int, ...]:
-    """Each operator's weight."""
+    """Return each operator's stake weight."""
     random = draw(seed, "stakes")
     return tuple(random.choice(WEIGHTS) for _ in range(plan.operators))
 
 
 def liars(plan: Plan, seed: int, weights: Collection[int]) -> frozenset[int]:
-    """The indexes of lying operators: always less than a third of the stake, so that an honest quorum remains."""
+    """Choose the Byzantine operators' indexes. They hold under a third of the stake, so an honest quorum remains."""
     if FaultKind.OPERATOR_LIES not in plan.faults:
         return frozenset()
     random, total = draw(seed, "liars"), sum(weights)
@@ -222,7 +222,7 @@ def liars(plan: Plan, seed: int, weights: Collection[int]) -> frozenset[int]:
 
 
 def lying_aggregators(plan: Plan, seed: int) -> frozenset[int]:
-    """The indexes of lying aggregators: at most one, and only if an honest one remains."""
+    """Choose the index of at most one Byzantine aggregator, and only if an honest aggregator remains."""
     if FaultKind.AGGREGATOR_LIES not in plan.faults or plan.aggregators < 2:
         return frozenset()
     random = draw(seed, "lying aggregators")

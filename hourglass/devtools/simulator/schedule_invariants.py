@@ -1,4 +1,4 @@
-"""Checks the outcomes of schedules against their terms and the chain's blocks."""
+"""Checks that schedules start executions and spend funds according to their configuration."""
 
 from collections import Counter
 from collections.abc import Callable, Iterator
@@ -18,8 +18,8 @@ from hourglass.workflow.starting_event import StartingEvent, event_in
 
 AT_TIMES = "executions started by schedules at certain times"
 FOR_EVENTS = "executions started by schedules for events"
-FOR_FALSE_EVENTS = "executions started for events that did not stand, which nobody had to work"
-SKIPPED = "occurrences skipped while the execution before ran"
+FOR_FALSE_EVENTS = "executions started for fake or reorged events, which operators may ignore"
+SKIPPED = "occurrences skipped because the previous execution was still running"
 MISSED = "occurrences missed by their schedule's rules"
 
 
@@ -29,16 +29,16 @@ class ScheduleChecker:
 
     ledger: Ledger
     broken: Callable[[str], None]
-    """Called for each broken guarantee."""
+    """Callback invoked with a description of each invariant violation."""
     counts: Counter[str]
     """The outcomes of occurrences and events."""
     _events: dict[bytes, list[TrueEvent]] = field(default_factory=dict)
-    """Cached by block hash."""
+    """Cache of each block's trigger events, by block hash."""
 
-    # ── At the end ────────────────────────────────────────────────────────────────────────────────────
+    # ── Final checks ──
 
     def unserved(self) -> list[str]:
-        """What is due and can be paid for."""
+        """Describe the occurrences and events that are due and affordable but still need an execution."""
         now, found = self.ledger.head.timestamp, []
         for address, one in self._honest():
             if isinstance(one.kind, Times):
@@ -57,7 +57,7 @@ class ScheduleChecker:
     def check_ended(self) -> None:
         """Check that every occurrence and event has one outcome, and was paid within the limits."""
         for what in self.unserved():
-            self.broken(f"Schedules still owe {what}.")
+            self.broken(f"A schedule never started an execution for {what}.")
         for address, one in self._honest():
             if isinstance(one.kind, Times):
                 self._check_occurrences(address, one, one.kind)
@@ -74,14 +74,13 @@ class ScheduleChecker:
         paid_for = {one.owner, *self.ledger.newest.state.aggregators}
         for _, name, fields in self._told_by(address):
             if name == "Started" and fields["spent"] and Address.parse(fields["starter"]) not in paid_for:
-                self.broken(f"{address} has paid for a start by {fields['starter']}, a stranger.")
+                self.broken(f"Schedule {address} reimbursed a start by {fields['starter']}, a third party.")
         real = sum(event in started for _, event in self._events_for(one))
         self.counts[FOR_EVENTS] += real
         self.counts[FOR_FALSE_EVENTS] += len(started) - real
 
     def _check_occurrences(self, address: Address, one: KeptSchedule, times: Times) -> None:
-        """Check that each occurrence was started, skipped or missed exactly once, in order, and by the schedule's
-        terms."""
+        """Check that each occurrence was started, skipped or missed exactly once, in order, and as configured."""
         terms = times.schedule
         left = list(range(terms.first_at, terms.ends_at, terms.interval_s))
         before: ExecutionId | None = None
@@ -95,13 +94,16 @@ class ScheduleChecker:
                         f"{fields['first']} on."
                     )
                 if terms.catch_up_s and late and late[-1] + terms.catch_up_s >= now:
-                    self.broken(f"{address} reports {late[-1]} as missed at {now}, too early by its terms.")
+                    self.broken(
+                        f"Schedule {address} reported occurrence {late[-1]} as missed at {now}, within its "
+                        "catch-up window."
+                    )
                 self.counts[MISSED] += len(late)
                 left = left[len(late) :]
                 continue
             at = fields["occurrence"]
             if not left or left.pop(0) != at or at > now:
-                self.broken(f"{address} has {name.lower()} {at} at {now}, out of turn.")
+                self.broken(f"Schedule {address} {name.lower()} occurrence {at} at {now}, out of order.")
             self.counts[SKIPPED if name == "Skipped" else AT_TIMES] += 1
             if name == "Skipped":
                 # The execution may have begun or ended in the same block.
@@ -115,7 +117,7 @@ class ScheduleChecker:
         self.counts[MISSED] += len(left)
 
     def _check_money(self, address: Address) -> None:
-        """Check the balance from block to block."""
+        """Check that the schedule's spending never exceeded its daily limit."""
         spent: Counter[int] = Counter()
         for number in range(1, self.ledger.head.number + 1):
             before, after = self.ledger.mined(number - 1), self.ledger.mined(number)
@@ -128,7 +130,7 @@ class ScheduleChecker:
         if max(spent.values(), default=0) > limit:
             self.broken(f"{address} spent {max(spent.values())} wei on one day, but its limit is {limit}.")
 
-    # ── How ───────────────────────────────────────────────────────────────────────────────────────────
+    # ── Helpers ──
 
     def _blocks(self) -> Iterator[Mined]:
         for number in range(self.ledger.head.number + 1):
@@ -137,7 +139,7 @@ class ScheduleChecker:
             yield mined
 
     def _honest(self) -> Iterator[tuple[Address, KeptSchedule]]:
-        """The schedules of their workflow's creator. Others' may do what they like with what they have due."""
+        """Yield the schedules owned by their workflow's creator. Third-party schedules carry no guarantees."""
         schedules = self.ledger.newest.state.schedules
         return ((address, one) for address, one in schedules.items() if one.owner == one.creator)
 
@@ -149,7 +151,7 @@ class ScheduleChecker:
         return started
 
     def _is_acted_on(self, executions: list[ExecutionState], event_block: BlockNumber) -> bool:
-        """Return True if an execution from the event's block on lasts, or if all tries are used up."""
+        """Return True if an execution started since the event's block runs or has a result, or if no retries remain."""
         before = self.ledger.mined(event_block - 1)
         assert before is not None
         timely = [
@@ -198,18 +200,18 @@ def _is_due(event: TrueEvent, awaited: Events, mined: Mined) -> bool:
 
 
 def _is_poor(one: KeptSchedule) -> bool:
-    """Whether its daily limit delays some due executions."""
+    """Return True if the schedule's daily spending limit may delay due executions."""
     return one.limits.per_day_wei < one.balance_wei
 
 
 def _may_be_followed(execution: ExecutionState) -> bool:
-    """Whether it has ended without a result: then another may be started for its event."""
+    """Return True if the execution ended without any result, so that its event may be retried."""
     has_result = any(one.status is PhaseStatus.COMPLETED for one in execution.phases.values())
     return execution.status is not ExecutionStatus.RUNNING and not has_result
 
 
 def _runs(mined: Mined | None, execution: ExecutionId | None) -> bool:
-    """Whether the execution runs at the end of this block."""
+    """Return True if the execution is running at the end of this block."""
     found = None if execution is None or mined is None else mined.state.executions.get(execution)
     return found is not None and found.status is ExecutionStatus.RUNNING
 

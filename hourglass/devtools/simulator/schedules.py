@@ -23,23 +23,23 @@ EMITTER = Address(b"\xe7" * ADDRESS_BYTES)
 MOVED = keccak(b"Moved(uint256)")
 GWEI, ETHER = 10**9, 10**18
 TIMED = 1
-"""The number of schedules for certain times."""
+"""Number of time-based schedules."""
 LONGEST_S = 130
-"""The time until their last occurrence: some come in the calm after the faults."""
+"""Seconds until the schedules end. Some occurrences fall after the main faults have stopped."""
 INTERVALS_S = (17, 29, 43)
 CATCH_UPS_S = (0, 0, 20, 90)
 BURSTS = 2
 MOST_AT_ONCE = (1, 1, 2, 2, 8)
-"""The most transactions with events in a burst."""
+"""Possible upper limits for the number of event-emitting transactions in a burst."""
 WORDS_AT_ONCE = 2
-"""The most events in a transaction."""
+"""Maximum number of events per transaction."""
 MADE_UP = 0.4
-"""A false start with less force names a missing transaction, one with more a missing event of a real transaction."""
+"""Up to this `force`, a false start cites a nonexistent transaction; above it, a nonexistent log of a real one."""
 
 
 @dataclass(slots=True)
 class Services:
-    """Schedules on one chain. `user`: its calls cause events; `stranger`: starts executions for false ones."""
+    """The simulation's schedules. `user` emits their trigger events; `third_party` starts executions for fake events."""
 
     ledger: Ledger
     random: Random
@@ -47,7 +47,7 @@ class Services:
     user: Account
     stranger: Account
     ends_at: int = 0
-    """Nothing is due after this time."""
+    """The time after which the timed schedules have no more occurrences."""
     _number: int = 0
 
     def open(self, workflow: str) -> None:
@@ -73,7 +73,7 @@ class Services:
         )
 
     def _drawn_limits(self) -> Limits:
-        """Random limits: one in four schedules can't afford everything that is due."""
+        """Return random limits. One schedule in four gets a run or spending limit that it may exhaust."""
         most = Limits(ETHER, self.random.choice((2, 100)) * GWEI)
         if self.random.random() < 0.75:
             return most
@@ -82,7 +82,7 @@ class Services:
         return replace(most, per_day_wei=int(self.random.uniform(0.5, 5.0) * PAID_GAS * GWEI))
 
     async def happen(self) -> None:
-        """Cause events in irregular bursts while there are schedules."""
+        """Emit trigger events in bursts at random times while the schedules are active."""
         moments = sorted(self.random.uniform(0.0, LONGEST_S) for _ in range(BURSTS))
         loop = asyncio.get_running_loop()
         began = loop.time()
@@ -91,13 +91,13 @@ class Services:
             self.burst(self.random.randint(1, self.random.choice(MOST_AT_ONCE)))
 
     def burst(self, transactions: int) -> None:
-        """Cause events in this many transactions at once."""
+        """Send this many event-emitting transactions at once."""
         for _ in range(transactions):
             words = self.random.randint(1, WORDS_AT_ONCE)
             self._send(self.user, CallContract(EMITTER, b"".join(self.word() for _ in range(words))))
 
     def start_falsely(self, force: float) -> None:
-        """Start an execution for an event that never happened, which the contract can't know."""
+        """Start an execution for an event that never happened, which the schedule contract cannot detect."""
         for address, one in self.ledger.newest.state.schedules.items():
             if not isinstance(one.kind, Events) or one.kind.emitter != EMITTER:
                 continue
@@ -116,7 +116,7 @@ class Services:
         return None
 
     def word(self) -> bytes:
-        """A new unique word."""
+        """Return a unique 32-byte word."""
         self._number += 1
         return self._number.to_bytes(WORD_BYTES, "big")
 

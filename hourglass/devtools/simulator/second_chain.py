@@ -1,4 +1,4 @@
-"""Another chain on which results take effect. It is down now and then, and has the same stake tables."""
+"""A simulated destination chain. It is intermittently unavailable and shares the source chain's operator tables."""
 
 from dataclasses import dataclass, field, replace
 from random import Random
@@ -46,20 +46,20 @@ ELSEWHERE = ChainId(8_453)
 DELIVERIES_THERE = Address(b"\xde" * ADDRESS_BYTES)
 THRESHOLD = BasisPoints(6_667)
 CONFIRMATIONS = UNTIL_FINALIZED
-"""No reorg of a simulation reaches a finalized block."""
+"""Reports wait for finality, because no simulated reorg reaches a finalized block."""
 LIMITS = RemoteLimits(min_stake=1, max_table_age_s=DEFAULT_TABLE_AGE_S)
-"""No simulation reaches either limit."""
+"""The destination's minimum stake and maximum table age, chosen so that no simulation hits either limit."""
 DOWN = 0.3
-"""The share of requests that fail until `mend`."""
+"""Fraction of requests that fail until faults are cleared."""
 Effect = tuple[WorkflowId, PhaseIndex, int]
 
 
 @dataclass(slots=True)
 class SecondChain:
-    """`RemoteDeliveries`, and the account with which aggregators call it."""
+    """An in-memory fake of `RemoteDeliveries` and of the transaction sender that aggregators use to call it."""
 
     ledger: Ledger
-    """The first chain's, which has the stake tables of both."""
+    """The source chain's ledger, which holds the operator tables for both chains."""
     operator_set: OperatorSetId
     random: Random
     witness: InvariantChecker
@@ -70,17 +70,17 @@ class SecondChain:
     """The contract's own address."""
 
     def mend(self) -> None:
-        """It answers again."""
+        """Stop injecting request failures."""
         self.fails = 0.0
 
     async def terms(self) -> RemoteTerms:
-        """What the contract believes."""
+        """Return the contract's configuration: source chain, operator set, threshold and limits."""
         self._answer()
         verifier = Address(bytes(ADDRESS_BYTES))
         return RemoteTerms(self.ledger.home.chain_id, REPORTS, verifier, self.operator_set, THRESHOLD, LIMITS)
 
     async def newest_table(self) -> ReferenceTimestamp:
-        """The stake table by which it judges now."""
+        """Return the reference timestamp of the operator table that the contract currently verifies against."""
         self._answer()
         return self._table_time()
 
@@ -105,7 +105,7 @@ class SecondChain:
         except RevertedError as error:
             raise ChainError(error.reason, error.detail) from error
         if effect in self.acted:
-            return DeliveryRefusal(Refused.DELIVERED, "it has acted on the result")
+            return DeliveryRefusal(Refused.DELIVERED, "the result has already been delivered")
         data = load_contract("RemoteDeliveries").call("deliver", report, certificate)
         return DeliverReport(self.address, data, execution_id=execution_id)
 
@@ -124,19 +124,19 @@ class SecondChain:
         self.witness.counts.elsewhere += 1
         if self._held().get(effect) != told:
             self.witness.broken(
-                f"The second chain acted on {told.hex()[:16]}, which the first does not hold."
+                f"The destination chain accepted result {told.hex()[:16]}, which does not exist on the source chain."
             )
         return Receipt(NO_TRANSACTION, BlockNumber(0), True, GAS_USED, 1, ())
 
     def missing(self) -> list[str]:
-        """Results that the first chain holds, and on which nobody has acted here."""
+        """List the source chain's results that have not been delivered to this chain."""
         return [
             f"phase {index} of execution {number}"
             for _, index, number in sorted(self._held().keys() - self.acted.keys())
         ]
 
     def _held(self) -> dict[Effect, bytes]:
-        """The results on the first chain for which a consumer is named here."""
+        """Return the source chain's results that have a consumer on this chain."""
         state = self.ledger.newest.state
         return {
             (execution.workflow_id, index, number): phase.completed.result
@@ -147,8 +147,10 @@ class SecondChain:
         }
 
     def _judged(self, report: bytes, certificate: bytes) -> tuple[Effect, bytes]:
-        """Which effect the report has, and the result. Raises RevertedError where the contract does, and ValueError for
-        bytes that are no report or certificate."""
+        """Verify a report and return its delivery key and result.
+
+        Raises RevertedError wherever the contract would revert, and ValueError for a malformed report or certificate.
+        """
         (told,) = load_contract("Reports").answer("reportOf", report)
         state, home = self.ledger.newest.state, self.ledger.home
         newest, signed = self._table_time(), Certificate.decode(certificate)
@@ -170,18 +172,18 @@ class SecondChain:
 
     def _answer(self) -> None:
         if self.random.random() < self.fails:
-            raise ChainError(Reason.CHAIN_UNREACHABLE, f"Chain {ELSEWHERE}: no answer.")
+            raise ChainError(Reason.CHAIN_UNREACHABLE, f"Chain {ELSEWHERE} did not respond.")
 
 
 @dataclass(slots=True)
 class LyingCaller:
-    """An aggregator that changes what it brings, and has operators asked for what the first chain does not hold."""
+    """A Byzantine aggregator's cross-chain behavior: it corrupts reports and requests signatures for fake results."""
 
     chain: SecondChain
     random: Random
 
     async def send(self, call: Call, *_: object) -> Receipt:
-        """Bring it as it is, or changed in one byte."""
+        """Send the call, corrupting one byte of a report delivery half of the time."""
         if isinstance(call, DeliverReport) and self.random.random() < 0.5:
             call = replace(call, data=wrong(call.data))
         return await self.chain.send(call)
@@ -210,7 +212,7 @@ class LyingCaller:
 def consumers_there(
     workflows: tuple[WorkflowId, ...],
 ) -> dict[tuple[WorkflowId, PhaseIndex, ChainId], Consumer]:
-    """Somebody there wants the first result of each workflow."""
+    """Configure a destination-chain consumer for the first phase of each workflow."""
     account = Address(b"\xc5" * ADDRESS_BYTES)
     named = Consumer(account, chain_id=ELSEWHERE, confirmations=CONFIRMATIONS)
     return {(one, PhaseIndex(0), ELSEWHERE): named for one in workflows}

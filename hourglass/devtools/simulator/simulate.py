@@ -1,4 +1,4 @@
-"""Runs one simulation: faults first, then a calm time, then the final checks."""
+"""Runs one simulation: a period of heavy faults, a calm period with only brief faults, and the final checks."""
 
 import asyncio
 import logging
@@ -21,24 +21,23 @@ from hourglass.testing.virtual_time import DeadlockError, run_simulated
 from hourglass.workflow.identifiers import ExecutionId
 
 STORM_S = 36.0
-"""The least duration of the faults."""
+"""Minimum duration of the period of heavy faults."""
 EVERY_S = 12.0
-"""The time between two executions."""
+"""Interval between the starts of two executions."""
 CALM_SHARE = 4
-"""One in this many executions starts in the calm time, and must complete."""
+"""One in this many executions starts in the calm period and is required to complete."""
 ATTEMPTS, DEPTH = 3, 4
-"""The most attempts of a phase, and the longest chain of dependent phases."""
+"""The maximum number of attempts per phase, and the length of the longest chain of dependent phases."""
 LIMIT_S = 2.0 * TIMEOUT_S * ATTEMPTS * DEPTH
-"""Every execution must have ended by then, at least by its deadlines."""
+"""Time limit for every execution to end, whether by completing or by timing out."""
 
 
 DELIVERED_S = 900.0
-"""Consumers must have acted on all results by then. Failed deliveries are retried with doubling pauses, so it takes at
-most as long as the consumer failed."""
+"""Time limit for all deliveries. Retries use exponential backoff, so recovery takes at most as long as the outage."""
 
 
 SERVED_S = 900.0
-"""Everything due must have been started by then. Failures are retried with doubling pauses."""
+"""Time limit for schedules to start all due executions. Failed starts are retried with exponential backoff."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,16 +56,17 @@ class SeedResult:
 
     @property
     def ok(self) -> bool:
-        """Whether every guarantee was kept."""
+        """True if no invariant was violated."""
         return not self.violations
 
 
 def simulate(
     plan: Plan, seed: int, only: Collection[int] | None = None, keep_trace: bool = False
 ) -> SeedResult:
-    """Run one seed. `only`: the numbers of the faults to apply; None: all.
+    """Run one seed. `only` selects faults by number; None injects all of them.
 
-    Liars always lie, unless `plan.faults` excludes them. Uses no clock, file, socket or process.
+    Byzantine nodes are active regardless of `only`, unless `plan.faults` excludes them. The simulation runs on virtual
+    time and uses no files, sockets or subprocesses.
     """
     executions = executions_for(plan, seed)
     calm = max(1, executions // CALM_SHARE)
@@ -80,8 +80,10 @@ def simulate(
 
 
 def executions_for(plan: Plan, seed: int) -> int:
-    """The number of executions for this many phases: the workflows alternate, and both faults and calm need at least
-    one."""
+    """Return the number of executions needed to reach `plan.phases`, cycling through the workflows.
+
+    The minimum is two: one for the period of heavy faults and one for the calm period.
+    """
     count = phases = 0
     while phases < plan.phases or count < 2:
         phases += len(works()[(seed + count) % len(works())].definition.phases)
@@ -90,13 +92,13 @@ def executions_for(plan: Plan, seed: int) -> int:
 
 
 Scenario = Callable[[SimulatedNetwork], Awaitable[None]]
-"""The events of a simulation. Nodes that it starts are stopped afterwards."""
+"""A coroutine function that drives a simulation. Any nodes that it starts are stopped afterwards."""
 
 
 def play(
     plan: Plan, seed: int, script: Scenario, faults: tuple[InjectedFault, ...] = (), keep_trace: bool = False
 ) -> SeedResult:
-    """Create a network, run the scenario, and return the result. `faults`: the names for the result."""
+    """Build a network, run the scenario, and return the result. `faults` is only copied into the result."""
     world = SimulatedNetwork.build(plan, seed, keep_trace)
     began = process_time()
     ended_at = 0.0
@@ -116,13 +118,13 @@ def play(
             ends = await asyncio.gather(*others, return_exceptions=True)
         for end in ends:
             if isinstance(end, Exception):
-                raise end  # without blocks or backups the simulation would be too easy
+                raise end  # a run without mining or backups could pass without testing anything
 
     with _listening(world):
         try:
             run_simulated(main, seed)
         except DeadlockError as error:
-            world.witness.broken(f"It made no progress: {error}")
+            world.witness.broken(f"The simulation made no progress: {error}")
     return SeedResult(
         seed,
         plan,
@@ -153,7 +155,7 @@ async def _run(
             storm.create_task(_execute_at(world, number * min(EVERY_S, storm_s / stormy)))
         await asyncio.sleep(storm_s)
     mend(world)
-    # All killed nodes are running again, and transactions sent during the faults had their chance.
+    # Wait until all killed nodes have restarted and transactions sent during the faults have had time to be mined.
     await asyncio.sleep(SETTLE_S)
     calm_since = world.now if faults else world.began
     must_complete = [await world.execute() for _ in range(calm)]
@@ -163,7 +165,7 @@ async def _run(
     finally:
         pricking.cancel()
         await asyncio.gather(pricking, return_exceptions=True)
-        # Otherwise a present short fault would last for ever.
+        # Cancelling the task may have left a brief fault active.
         mend(world)
     await asyncio.gather(*happening)
     if world.services is not None:
@@ -199,12 +201,12 @@ async def _execute_at(world: SimulatedNetwork, at_s: float) -> None:
 
 
 async def until_ended(world: SimulatedNetwork, chosen: Collection[ExecutionId] | None = None) -> None:
-    """Wait for the end of these executions, or of all, at most until their limit."""
+    """Wait up to `LIMIT_S` for the chosen executions to end, or for all executions if `chosen` is None."""
     await _wait_while(lambda: any(chosen is None or one in chosen for one in world.running()), LIMIT_S)
 
 
 async def until_served(world: SimulatedNetwork, services: Services) -> None:
-    """Wait until schedules have nothing due and owe nothing, at most until the limit."""
+    """Wait, up to a time limit, until the schedules have ended and all their due executions have run."""
 
     def is_busy() -> object:
         is_early = world.ledger.head.timestamp < services.ends_at
@@ -214,18 +216,18 @@ async def until_served(world: SimulatedNetwork, services: Services) -> None:
 
 
 async def until_delivered(world: SimulatedNetwork) -> None:
-    """Wait until consumers have acted on all results, at most until the limit."""
+    """Wait, up to a time limit, until all results have been delivered to their consumers."""
     await _wait_while(world.witness.undelivered, DELIVERED_S)
 
 
 async def until_reported(world: SimulatedNetwork, second: SecondChain) -> None:
-    """Wait until the second chain has acted on all results, and check that it has."""
+    """Wait until all results have been delivered to the destination chain. Report a violation on timeout."""
     if not await _wait_while(second.missing, DELIVERED_S):
-        world.witness.broken(f"The second chain never acted on {', '.join(second.missing())}.")
+        world.witness.broken(f"The destination chain never received {', '.join(second.missing())}.")
 
 
 async def _wait_while(is_pending: Callable[[], object], limit_s: float) -> bool:
-    """False if the limit was reached."""
+    """Wait until `is_pending` returns a false value. Return False on timeout."""
     try:
         async with asyncio.timeout(limit_s):
             while is_pending():
@@ -242,16 +244,16 @@ NEVER = (
     "a delivery failed",
     "deliveries failed and start again",
 )
-"""Messages that no production node may ever log: internal errors that it survived."""
+"""Log events that indicate an internal error in a node. Logging any of them counts as a violation."""
 
 
 @contextmanager
 def _listening(world: SimulatedNetwork) -> Iterator[None]:
-    """Collects the nodes' internal errors. Their other logs are dropped."""
+    """Report the nodes' logged internal errors as violations, and discard all other log output."""
 
     def hear(_logger: Any, _method: str, event: MutableMapping[str, Any]) -> str:
         if event.get("event") in NEVER:
-            # Exception groups are drawn with lines; the last one has the innermost error.
+            # Strip the box drawing of exception groups. The last line holds the innermost error.
             words = [line.strip(" |+-") for line in str(event.get("exception", "")).splitlines()]
             last = next(filter(None, reversed(words)), "")
             world.witness.broken(f"A node logged: {event['event']}: {last}")

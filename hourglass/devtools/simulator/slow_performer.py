@@ -1,4 +1,4 @@
-"""Runs handlers in the simulation's event loop, slow or inconsistent if a fault says so."""
+"""Runs handlers in the simulation's event loop, with injected delays and nondeterministic results."""
 
 import asyncio
 from dataclasses import dataclass
@@ -13,32 +13,32 @@ from hourglass.workflow.phases import PLANS
 from hourglass.workflow.trigger_conditions import Condition
 
 MOOD_BYTES = 8
-"""How many of an integer's last bytes change."""
+"""Number of trailing bytes that are replaced in a nondeterministic result."""
 
 
 @dataclass(frozen=True, slots=True)
 class SlowPerformer(DirectPerformer):
-    """A `Performer` of a simulated node. Reducers and filters of events run without delay: they only compute."""
+    """A simulated node's `Performer`. Reducers and event filters are pure computations and are never delayed."""
 
     node: SimulatedNode
 
     async def perform(self, work: Work, timeout_s: float) -> bytes:
-        """Run the handler with the node's present delay."""
+        """Run the handler after the injected delay, and corrupt its result if that fault is active."""
         await self._wait(timeout_s)
         result = await DirectPerformer.perform(self, work, timeout_s)
-        # Observations may differ anyway; results must be equal.
+        # Observations are expected to differ, so only deterministic results are corrupted.
         if self.node.wavers and not PLANS[work.phase_type].observes:
             result = _another(result, work)
             self.node.excuses.wavering_results.add(result)
         return result
 
     async def watch(self, work: Work, timeout_s: float) -> list[bytes] | None:
-        """Run the phase's function with the node's present delay."""
+        """Run the phase's watch function after the injected delay."""
         await self._wait(timeout_s)
         return await DirectPerformer.watch(self, work, timeout_s)
 
     async def condition(self, work: Work, timeout_s: float) -> Condition:
-        """Run the phase's function with the node's present delay."""
+        """Evaluate the phase's condition after the injected delay."""
         await self._wait(timeout_s)
         return await DirectPerformer.condition(self, work, timeout_s)
 
@@ -51,7 +51,7 @@ class SlowPerformer(DirectPerformer):
 
 
 def _another(result: bytes, work: Work) -> bytes:
-    """A result of the same type that is unique to this operator and moment."""
+    """Return a result of the same type that is unique to this operator and the current time."""
     moment = repr(asyncio.get_running_loop().time()).encode()
     mood = sha256(work.operator + moment).digest()[:MOOD_BYTES]
     return result[:-MOOD_BYTES] + mood

@@ -1,7 +1,7 @@
-"""The workflows of a simulated network, and their correct results.
+"""The workflows that the simulated network runs.
 
-Every value follows from the execution's payload, and observations are close to it. So the checks know the possible
-results without asking anybody.
+Every value is derived from the execution's payload, and observations stay close to that value. The invariant checks can
+therefore compute the valid results independently.
 """
 
 import asyncio
@@ -25,27 +25,27 @@ INTERVAL_S = 8
 TICKS = 3
 STREAM_S, STREAM_INTERVAL_S = 24, 6
 SPREAD = 50
-"""Honest observations of one value differ at most by this."""
+"""Upper bound on the difference between honest observations of the same value."""
 BASE = 1_000
 BN254_SET, ECDSA_SET = 1, 2
 ON_BN254: dict[str, Any] = {"operator_set": BN254_SET, "threshold": "66.67%", "timeout": TIMEOUT_S}
 ON_ECDSA = ON_BN254 | {"operator_set": ECDSA_SET}
-"""The terms that all phases share."""
+"""Options shared by all phases on the ECDSA operator set."""
 
 
 def true_value(payload: bytes) -> int:
-    """The true value for this execution."""
+    """Derive the ground-truth value from an execution's payload."""
     return BASE + int.from_bytes(sha256(payload).digest()[:2], "big")
 
 
 def seen_by(operator: Address, payload: bytes) -> int:
-    """An operator's observation, different each time."""
+    """Return an operator's noisy observation of the true value. The noise varies with time."""
     moment = repr(asyncio.get_running_loop().time()).encode()
     return true_value(payload) + sha256(operator + payload + moment).digest()[0] % SPREAD
 
 
 def is_seen(value: int, payload: bytes) -> bool:
-    """Whether an honest operator could have observed this."""
+    """Return True if an honest operator could have observed this value."""
     return true_value(payload) <= value < true_value(payload) + SPREAD
 
 
@@ -60,7 +60,7 @@ class CompiledWorkflow:
 
 @cache
 def works() -> tuple[CompiledWorkflow, ...]:
-    """All workflows, compiled once."""
+    """Return the main workflows, compiled once."""
     made = (_five_types(), _agree_then_act(), _two_curves(), _update_then_validate())
     return tuple(map(_compiled, made))
 
@@ -73,13 +73,13 @@ def service() -> CompiledWorkflow:
 
 @cache
 def covered() -> CompiledWorkflow:
-    """The workflow whose executions can be covered."""
+    """Return the workflow whose executions can be insured."""
     return _compiled(_with_one_phase(Workflow("covered", timeout=2 * TIMEOUT_S)))
 
 
 @cache
 def ticker() -> CompiledWorkflow:
-    """A short stream."""
+    """Return a workflow with one short stream."""
     workflow = Workflow("ticker")
 
     @workflow.continuous(interval=STREAM_INTERVAL_S, keep="latest", **(ON_BN254 | {"timeout": STREAM_S}))
@@ -91,7 +91,7 @@ def ticker() -> CompiledWorkflow:
 
 @cache
 def reaction() -> CompiledWorkflow:
-    """The workflow that follows an event. Its second phase can be signed speculatively."""
+    """Return the workflow that an event triggers. Its second phase can be signed speculatively."""
     workflow = Workflow("reaction")
 
     @workflow.coordination(reduce=stake_weighted_median, **ON_BN254)
@@ -107,7 +107,7 @@ def reaction() -> CompiledWorkflow:
 
 @cache
 def source() -> CompiledWorkflow:
-    """The upstream workflow of `follower`. It also has the handler of tasks."""
+    """Return the upstream workflow of `follower`. It also defines the handler for TaskMailbox tasks."""
     workflow = _with_one_phase(Workflow("source"))
 
     @workflow.task
@@ -135,7 +135,7 @@ def follower() -> CompiledWorkflow:
 
 
 def every_work() -> tuple[CompiledWorkflow, ...]:
-    """Those that people execute, and those that contracts do."""
+    """Return all workflows: the main workflows and those used by schedules, insurance and extra workloads."""
     return *works(), service(), covered(), ticker(), reaction(), source(), follower()
 
 

@@ -1,5 +1,7 @@
-"""Work beside the main executions, started by the creator and by a third party: streams, tasks, and workflows that
-follow an event or another workflow's result."""
+"""Extra workloads that the creator and a third party start alongside the main executions.
+
+They include streams, TaskMailbox tasks, and workflows triggered by an event or by another workflow's result.
+"""
 
 import asyncio
 from collections.abc import Callable
@@ -29,11 +31,11 @@ from hourglass.workflow.starting_event import AwaitedResult, ResultEvent, Starti
 from hourglass.workflow.trigger_conditions import ChainEvent
 
 SENSOR = Address(b"\xe8" * ADDRESS_BYTES)
-"""Emits the events for `reaction`."""
+"""Address of the contract that emits the events for the event-triggered workflow."""
 SHARE = 0.2
 """The probability of each workload in a seed."""
 LATEST_START_S = 110.0
-"""Late enough for some workloads to start in the calm time, where they must complete."""
+"""Latest start of a workload. Some workloads thus start in the calm period, where they must complete."""
 RESULT_WAIT_S = 30
 """How long the third party waits for its upstream result."""
 
@@ -41,13 +43,13 @@ RESULT_WAIT_S = 30
 class Workload(Enum):
     """The kinds of additional work."""
 
-    TASK = "a task in the mailbox"
+    TASK = "a TaskMailbox task"
     STREAM = "the creator's stream"
-    THIRD_PARTY_STREAM = "the same stream, started by a third party"
-    EVENT = "a COORDINATION phase and a speculative one, for a true event"
-    FALSE_EVENT = "the same, for an event that never happened"
+    THIRD_PARTY_STREAM = "a stream started by a third party"
+    EVENT = "a COORDINATION phase and a speculative phase, triggered by a real event"
+    FALSE_EVENT = "an execution triggered by an event that never happened"
     AFTER = "two phases after the creator's upstream execution"
-    THIRD_PARTY_AFTER = "the same after a third party's upstream execution, or after an invented result"
+    THIRD_PARTY_AFTER = "an execution triggered by a third party's upstream execution or by a fake result"
 
 
 @dataclass(slots=True)
@@ -77,7 +79,7 @@ class Workloads:
             self._schedule(follower(), self._upstream_results())
 
     async def run(self, mined: Callable[[], None]) -> None:
-        """Start each chosen workload once, at a random time. `mined` is called after a block out of turn."""
+        """Start each chosen workload once, at a random time. `mined` is called whenever that mines an extra block."""
         async with asyncio.TaskGroup() as group:
             for workload in self.chosen:
                 group.create_task(self._start(workload, self.random.uniform(0.0, LATEST_START_S), mined))
@@ -103,7 +105,7 @@ class Workloads:
                 await self._follow_third_party(word)
 
     async def _follow_third_party(self, word: bytes) -> None:
-        """Have the creator's schedule start an execution for a result that the creator did not cause."""
+        """Trigger the creator's schedule with a fake result, or with the result of a third party's execution."""
         if self.random.random() < 0.25:
             awaited = self._upstream_results()
             self._start_for(StartingEvent(awaited.emitter, word, 0, awaited.topics, logged_data(word)))

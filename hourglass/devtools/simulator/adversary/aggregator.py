@@ -1,6 +1,7 @@
-"""A Byzantine aggregator: a production aggregator whose output is replaced, and an attacker beside it.
+"""A Byzantine aggregator: a production aggregator whose output is tampered with, plus an active attacker.
 
-The attacker is rushing: it sees each block and each honest message first, and its own messages arrive before theirs.
+The attacker is a rushing adversary: it sees each block and each honest message first, and its own messages arrive
+before the honest messages.
 """
 
 import asyncio
@@ -28,26 +29,26 @@ from messages.types import PhaseRequest, Proposal, ReportRequest, SeriesProposal
 from messages.wire import Message
 
 OPENING_MUTATIONS = 2
-"""Mutated requests for a slot that has just appeared, before any honest request."""
+"""Number of mutated requests sent for a new slot, before any honest request."""
 REVISITS = 0.4
-"""The probability of a second attack on an open slot, in each pass. It falls with the square of the attacks so far."""
+"""Probability per pass of attacking an open slot again. It is divided by the square of the attacks so far."""
 LATE_ATTACKS = 0.05
-"""The probability of an attack on any earlier slot, in each pass."""
+"""Probability per pass of attacking a previously attacked slot, which may have closed."""
 PASS_S = (0.2, 6.0)
 """The range of the time between two passes over all open slots."""
 FRONT_RUNS = 0.15
-"""The share of honest aggregators' messages that a mutation precedes."""
+"""Fraction of honest aggregators' messages that the attacker front-runs with a mutated copy."""
 UNCHANGED = 0.4
-"""The share of its own messages that it sends without a mutation."""
+"""Fraction of the attacker's own messages that are sent without mutation."""
 
 
 @dataclass(slots=True)
 class ByzantineAggregator:
-    """Attacks with the coalition's aggregator account."""
+    """Tampers with a production aggregator's output and attacks slots from the coalition's aggregator account."""
 
     account: Account
     relayer: Account
-    """Submits the attacker's certificates, so that the production node keeps its nonces."""
+    """The account that submits the attacker's certificates, so that the production node's nonces are not disturbed."""
     coalition: Coalition
     hub: MemoryHub
     random: Random
@@ -56,7 +57,7 @@ class ByzantineAggregator:
     report_request: Callable[[PhaseRequest], ReportRequest | None] = lambda _: None
     """Builds the request for a phase's report, whether or not the phase has a final result."""
     withholds: bool = field(init=False)
-    """True if it submits nothing, so that an honest aggregator must take over."""
+    """True if the aggregator withholds all submissions, which forces a failover to an honest aggregator."""
     _attacked: dict[tuple[ObservationSlot, bool], PhaseRequest] = field(default_factory=dict)
     _attacks: Counter[tuple[ObservationSlot, bool]] = field(default_factory=Counter)
 
@@ -66,12 +67,12 @@ class ByzantineAggregator:
     # ── The production node's output ──────────────────────────────────────────────────────────────────
 
     def says(self, subject: str, data: bytes) -> Outgoing:
-        """Return the messages to send in place of the node's."""
+        """Return the messages to publish in place of the production node's message."""
         self.coalition.mutator.remember(data)
         return [(subject, data)] if self.random.random() < UNCHANGED else self._mutated(subject, data)
 
     def submits(self, call: Call) -> Call:
-        """Return the transaction to send in place of the node's: the same, an empty one, or one with false data."""
+        """Return the transaction to send in place of the node's call: unchanged, a no-op, or with falsified data."""
         if not isinstance(
             call, Batch | SubmitPhaseResult | SubmitTaskResult | DeliverResult | StartOccurrence
         ):
@@ -93,7 +94,7 @@ class ByzantineAggregator:
     # ── The attacker ──────────────────────────────────────────────────────────────────────────────────
 
     def front_run(self, subject: str, data: bytes) -> None:
-        """React to an honest aggregator's message before the bus has it."""
+        """Occasionally publish a mutated copy of an honest aggregator's message before the original reaches the bus."""
         if self.random.random() < FRONT_RUNS:
             self._publish(self._mutated(subject, data))
 
@@ -145,7 +146,7 @@ class ByzantineAggregator:
                 self.hub.store(PHASES.name, subject, data)
 
     def _follow_ups(self, target: Target) -> Iterator[Message]:
-        """Yield the messages that the signatures collected for this slot allow."""
+        """Yield the proposals, report requests and tick certificates that the collected signatures make possible."""
         if (proposal := self._proposal(target)) is not None:
             yield proposal
         if (report := self.report_request(target.request)) is not None:
@@ -154,7 +155,7 @@ class ByzantineAggregator:
             yield from self._series(target, target.series)
 
     def _series(self, target: Target, schedule: TickSchedule) -> Iterator[Message]:
-        """Yield the latest tick's certificate, and propose the series now, over or not."""
+        """Yield the latest tick's certificate and a series proposal, even if the series has not finished."""
         slot, coalition = target.request.slot, self.coalition
         terms = target.request.operator_set, target.request.inputs_hash
         claims = coalition.certifiable(slot.execution_id, slot.phase_index, target.threshold)

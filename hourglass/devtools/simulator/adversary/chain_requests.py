@@ -19,20 +19,20 @@ from messages.types import PhaseRequest
 
 
 class Target(NamedTuple):
-    """A slot to attack, with the request that describes it truthfully."""
+    """A slot to attack, with a valid request for it."""
 
     request: PhaseRequest
     threshold: BasisPoints
     opened_at: int
-    """The start of its first round."""
+    """Start time of the slot's first round."""
     length_s: int
-    """The duration from which the length of its rounds follows."""
+    """The phase timeout or tick interval from which the length of the slot's rounds is derived."""
     series: TickSchedule | None = None
-    """The schedule of its ticks, if the slot is a whole CONTINUOUS attempt."""
+    """The tick schedule, if the slot covers a whole CONTINUOUS attempt."""
 
 
 def targets(coalition: Coalition, sender: Address, now: float) -> Iterator[Target]:
-    """Yield every open phase, its current and next tick, every phase that certificates foretell, and every task."""
+    """Yield every open phase, its current and next tick, every phase that can run speculatively, and every open task."""
     ledger = coalition.ledger
     state = ledger.newest.state
     for execution in state.executions.values():

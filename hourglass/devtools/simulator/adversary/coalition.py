@@ -1,4 +1,4 @@
-"""The keys of all Byzantine nodes, and the honest signatures that they have seen. They hold no other key."""
+"""The Byzantine nodes' pooled keys and the honest signatures they have seen. They never hold an honest node's key."""
 
 from collections import defaultdict
 from collections.abc import Mapping
@@ -52,9 +52,9 @@ from messages.wire import Message, decode, encode
 
 Speculative = TypeVar("Speculative", PhaseRequest, Proposal)
 Outgoing = list[tuple[str, bytes]]
-"""Subjects and encoded messages."""
+"""A list of (subject, encoded message) pairs to publish."""
 RESIGNS = 0.85
-"""The share of mutated messages that are signed again. The others test the signature checks."""
+"""Fraction of mutated messages that are re-signed. The rest exercise the receivers' signature checks."""
 
 
 class Claim(NamedTuple):
@@ -91,7 +91,7 @@ class Coalition:
     _own_signatures: dict[tuple[Address, Claim], bytes] = field(default_factory=dict)
 
     def overhear(self, data: bytes) -> None:
-        """Learn a well-formed message of any node, with valid signatures."""
+        """Record a well-formed, validly signed message from any node for later use in attacks."""
         self.mutator.remember(data)
         match decode(data):
             case Attestation(slot=slot) as signed:
@@ -103,7 +103,7 @@ class Coalition:
                 pass
 
     def mutated(self, subject: str, data: bytes) -> tuple[Outgoing, list[Play]]:
-        """Mutate a message and sign it again. Return the result, nothing if it was dropped, and the plays."""
+        """Mutate a message and usually re-sign it. Return the messages to send (none if dropped) and the mutations."""
         changed, plays = self.mutator.mutate(data)
         if changed is None:
             return [], plays
@@ -120,7 +120,7 @@ class Coalition:
     def resigned(self, message: Message, mutated: frozenset[str] = frozenset()) -> Message:
         """Recompute the message's hashes, signatures and certificates, as far as the coalition's keys allow.
 
-        `mutated`: the names along the paths of mutated fields. A mutated hash or signature is left as it is.
+        `mutated` holds the field names on the paths of the mutations. A mutated hash or signature is not recomputed.
         """
         match message:
             case PhaseRequest():
@@ -174,7 +174,7 @@ class Coalition:
         return replace(proposal, aggregator=sender, signature=self.aggregator.sign(digest_of(proposal)))
 
     def _consistent(self, request: PhaseRequest, mutated: frozenset[str]) -> PhaseRequest:
-        """Half of the time, derive the inputs from the certificates and their hash from the inputs."""
+        """With 50% probability, recompute the request's inputs from its certificates, and the inputs hash to match."""
         if "inputs_hash" in mutated or self.random.random() < 0.5:
             return request
         results = request.dependency_results
@@ -200,7 +200,7 @@ class Coalition:
         return found
 
     def certificate(self, claim: Claim) -> AnyCertificate | None:
-        """Assemble all available signatures, quorum or not. Return None if the claim names no existing table."""
+        """Aggregate all available signatures, even below quorum. Return None if the claim's operator table is unknown."""
         table = self._table(claim)
         if table is None:
             return None
@@ -214,7 +214,7 @@ class Coalition:
         return certify(table, about, points, self.ledger.home.backend)
 
     def certified_tick(self, claim: Claim) -> CertifiedTick | None:
-        """Return `certificate` in the format of a tick."""
+        """Build the claim's certificate in the format of a certified tick."""
         table, certificate = self._table(claim), self.certificate(claim)
         if table is None or certificate is None:
             return None
@@ -234,7 +234,7 @@ class Coalition:
     def _claim(
         self, execution_id: ExecutionId, index: PhaseIndex, round: Round, result: bytes
     ) -> Claim | None:
-        """Build the claim that a phase has this result: under its terms on the chain, or those signed speculatively."""
+        """Build a claim for this result, using the phase's on-chain parameters or, if not started, speculative ones."""
         execution, home = self.ledger.newest.state.executions.get(execution_id), self.ledger.home
         started = None if execution is None else execution.phase(index).started
         if started is not None:
@@ -262,7 +262,7 @@ class Coalition:
 
 
 def observed_in(slot: Slot) -> ObservationSlot:
-    """Return the slot of the observations behind a proposal."""
+    """Return the slot of the observations on which a proposal in `slot` is based."""
     observed = slot.observation_slot
     return observed.at_tick(OBSERVED_AHEAD) if slot.round >= FIRST_ROUND_AHEAD else observed
 

@@ -1,4 +1,4 @@
-"""Mutates any field of any message, by its layout alone. Works on wire values, so results may be malformed."""
+"""A schema-driven fuzzer that mutates any field of any message. It edits wire values, so results may be malformed."""
 
 from collections import Counter, defaultdict, deque
 from collections.abc import Sequence
@@ -28,28 +28,28 @@ from hourglass.devtools.simulator.adversary.schema import (
 )
 
 REMEMBERED = 24
-"""Messages of each type that supply values for swaps and replays."""
+"""Number of recent messages kept per type as a source of values for swaps and replays."""
 DONOR_DRAWS = 12
-"""Attempts to find a remembered value that fits a field and differs from its present one."""
+"""Maximum attempts to find a recorded value that fits a field and differs from its current value."""
 SECOND_MOVE = 0.25
-"""The probability of a second move on the same message."""
+"""Probability of applying a second mutation to the same message."""
 WORD = 32
 OMITTED = object()
 """Marks a value that is left out of its message, row or list."""
 
 
 class Move(Enum):
-    """The changes that apply to every field, and to a whole message."""
+    """The kinds of mutation. Each applies to any field and to a whole message."""
 
-    DROP = "leave it out"
-    EMPTY = "make it present, but zero or empty"
-    SWAP = "take the value of a similar field, from any message or from the chain"
-    REPLAY = "take the value that this field had in an earlier message"
-    FORGE = "invent a value"
+    DROP = "omit the field"
+    EMPTY = "set the field to zero or empty"
+    SWAP = "copy the value of a similar field from any recorded message"
+    REPLAY = "copy this field's value from an earlier message"
+    FORGE = "generate a new value"
 
 
 class Play(NamedTuple):
-    """One move on one field of one message type."""
+    """One kind of mutation applied to one field of one message type."""
 
     kind: str
     path: Path
@@ -61,12 +61,12 @@ class Play(NamedTuple):
 
 @dataclass(slots=True)
 class Mutator:
-    """Plays moves on encoded messages. It deals all plays of a message type before it repeats any."""
+    """Mutates encoded messages. It tries every mutation of a message type, in random order, before repeating any."""
 
     tables: Tables
     random: Random
     played: Counter[Play] = field(default_factory=Counter)
-    """The plays that changed a message."""
+    """Counts of the mutations that changed a message."""
     _fields: dict[str, dict[Path, Layout]] = field(init=False)
     _seen: dict[str, deque[list[Any]]] = field(
         default_factory=lambda: defaultdict(lambda: deque(maxlen=REMEMBERED))
@@ -77,7 +77,7 @@ class Mutator:
         self._fields = {kind: fields_of(message_layout(shapes)) for kind, (_, shapes) in self.tables.items()}
 
     def plays(self, kind: str) -> list[Play]:
-        """Return every move on every field of a message type."""
+        """Return every combination of mutation kind and field for a message type."""
         return [Play(kind, path, move) for path in self._fields[kind] for move in Move]
 
     def remember(self, data: bytes) -> None:
@@ -86,7 +86,7 @@ class Mutator:
         self._seen[envelope["t"]].append(self._row(envelope))
 
     def mutate(self, data: bytes) -> tuple[bytes | None, list[Play]]:
-        """Apply one or two plays to a well-formed message. Return the result, None if dropped, and the plays."""
+        """Apply one or two mutations to a well-formed message. Return the result (None if dropped) and the mutations."""
         envelope = msgpack.unpackb(data)
         kind, row = envelope["t"], self._row(envelope)
         layout, plays = self._fields[kind][()], []
@@ -116,7 +116,7 @@ class Mutator:
         return deck.pop()
 
     def _edited(self, play: Play, layout: Layout, value: Any, depth: int) -> Any:
-        """Apply the play below a value that lies `depth` steps down its path. Missing parents are created."""
+        """Apply the mutation to a value that lies `depth` steps along its path. Missing parent values are created."""
         if depth == len(play.path):
             return self._moved(play, layout, value)
         step, above = play.path[depth], play.path[:depth]
@@ -158,7 +158,7 @@ class Mutator:
                 return self._forged(layout, value)
 
     def _similar(self, play: Play, layout: Layout) -> list[tuple[str, Path]]:
-        """List fields with the same name, which mostly hold valid values, or else fields of the same type."""
+        """List the fields with the same name (likely to hold valid values) or, half of the time, with the same type."""
         by_name = self.random.random() < 0.5
         return [
             (kind, path)
@@ -169,7 +169,7 @@ class Mutator:
         ]
 
     def _borrowed(self, donors: Sequence[tuple[str, Path]], layout: Layout, present: Any) -> Any:
-        """Return another value from these fields of remembered messages; `present` if none is found."""
+        """Return a different value from the `donors` fields of recorded messages, or `present` if none is found."""
         for _ in range(DONOR_DRAWS if donors else 0):
             kind, path = self.random.choice(donors)
             if not self._seen[kind]:
@@ -181,7 +181,7 @@ class Mutator:
         return present
 
     def _forged(self, layout: Layout, value: Any) -> Any:
-        """Invent a well-formed value: near the present one, at a boundary, or random."""
+        """Generate a well-formed value that is close to the current value, at a boundary, or random."""
         random = self.random
         match layout:
             case Integer(maximum):

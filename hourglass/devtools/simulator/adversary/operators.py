@@ -1,4 +1,4 @@
-"""Byzantine operators: production agents whose outgoing messages are replaced."""
+"""Byzantine operators: production agents whose outgoing messages are tampered with."""
 
 from collections import deque
 from collections.abc import Callable
@@ -16,22 +16,22 @@ from messages.types import Attestation, Observation
 from messages.wire import MAX_MESSAGE_BYTES, Message, decode
 
 FLOOD = 12
-"""The messages of a flood; more would only slow down the simulation."""
+"""Number of messages in a flood. More would only slow down the simulation."""
 
 
 class Tactic(Enum):
-    """Ways to replace a message. All but the mutations need timing, collusion or bytes outside the schema."""
+    """Ways to tamper with a message. Besides schema-driven mutations, they cover timing, collusion and invalid bytes."""
 
-    HONEST = "send it unchanged"
+    HONEST = "send the message unchanged"
     SILENT = "send nothing"
-    MUTATE = "send a mutation instead"
-    EQUIVOCATE = "send it, and a mutation"
+    MUTATE = "send a mutated message instead"
+    EQUIVOCATE = "send both the message and a mutated copy"
     COLLUDE = "sign the same wrong value as the other Byzantine operators"
     CANCEL = "shift the signature by a point that another Byzantine operator subtracts"
     FLOOD = "send many validly signed values"
-    DELAY = "send it with the next message"
+    DELAY = "hold the message until the next message is sent"
     GARBAGE = "send random bytes"
-    OVERSIZE = "send the largest message that the bus takes"
+    OVERSIZE = "send the largest message that the bus accepts"
 
 
 TACTICS = (*Tactic, *[Tactic.MUTATE] * 5, *[Tactic.EQUIVOCATE] * 2)
@@ -39,7 +39,7 @@ TACTICS = (*Tactic, *[Tactic.MUTATE] * 5, *[Tactic.EQUIVOCATE] * 2)
 
 @dataclass(slots=True)
 class ByzantineOperator:
-    """Replaces the messages of one agent."""
+    """Tampers with the outgoing messages of one agent."""
 
     index: int
     coalition: Coalition
@@ -48,7 +48,7 @@ class ByzantineOperator:
     _delayed: deque[tuple[str, bytes]] = field(default_factory=deque)
 
     def says(self, subject: str, data: bytes) -> Outgoing:
-        """Return the messages to send in place of the agent's."""
+        """Return the messages to publish in place of the agent's message."""
         late = [self._delayed.popleft() for _ in range(len(self._delayed))]
         self.coalition.overhear(data)
         tactic = self.random.choice(TACTICS)

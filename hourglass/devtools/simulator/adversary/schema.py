@@ -1,4 +1,4 @@
-"""Reads the layout of every message from the wire format's own tables. Pure."""
+"""Derives the layout of every message type from the wire format's schema tables. Performs no I/O."""
 
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
@@ -9,7 +9,7 @@ from messages.fields import Shape
 Tables = Mapping[str, tuple[type[Any], Mapping[str, Shape]]]
 """The type of `messages.wire.TABLES`."""
 Path = tuple[str, ...]
-"""Field names from the message down. The empty path is the whole message."""
+"""The field names that lead from a message to a nested field. The empty path denotes the whole message."""
 ITEM = "[]"
 """The step in a path from a list to one of its items."""
 
@@ -92,7 +92,7 @@ def layout_of(shape: Shape | Mapping[str, Any]) -> Layout:
         case {"type": "array", "items": item}:
             return ListOf(layout_of(item))
         case _:
-            raise ValueError(f"the adversary has no moves for the schema {schema}: add it to `layout_of`")
+            raise ValueError(f"the adversary cannot mutate the schema {schema}: add it to `layout_of`")
 
 
 def fields_of(layout: Layout, path: Path = ()) -> dict[Path, Layout]:

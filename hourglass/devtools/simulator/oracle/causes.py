@@ -1,4 +1,4 @@
-"""Traces an execution back to its causes. Each function returns the broken rule, or None."""
+"""Checks the event that triggered an execution, and whether the workflow's creator authorized the execution."""
 
 from typing import NamedTuple
 
@@ -18,23 +18,23 @@ PHASE_COMPLETED_DATA = ("uint32", "uint32", "bytes", "uint256", "uint256", "addr
 
 
 class TrueEvent(NamedTuple):
-    """An event that can start executions, as their payloads name it."""
+    """An event that can trigger an execution, in the form in which execution payloads encode it."""
 
     emitter: Address
     tx_hash: bytes
     position: int
-    """Its index among its transaction's logs."""
+    """The event's index among the logs of its transaction."""
     topics: tuple[bytes, ...]
     data: bytes
 
     @property
     def upstream(self) -> ExecutionId | None:
-        """The execution whose result this is; None for other events."""
+        """The ID of the upstream execution if this is a `PhaseCompleted` event, otherwise None."""
         return ExecutionId(self.topics[1]) if self.topics[0] == PHASE_COMPLETED else None
 
 
 def events_in(mined: Mined, state_machine: Address) -> list[TrueEvent]:
-    """List the block's results, and its logs of other contracts."""
+    """List the block's `PhaseCompleted` events and the logs emitted by other contracts."""
     order = sorted(
         (log.log_index, log.tx_hash) for logs in (mined.events, mined.deliveries, mined.logs) for log in logs
     )
@@ -44,7 +44,7 @@ def events_in(mined: Mined, state_machine: Address) -> list[TrueEvent]:
 
     found: list[TrueEvent] = []
     for number, log in enumerate(mined.logs):
-        # The logs of an emitter in the ledger share one log index.
+        # In the in-memory ledger, all logs from one call to an emitter share a log index.
         twins = sum(
             (other.tx_hash, other.log_index) == (log.tx_hash, log.log_index) for other in mined.logs[:number]
         )
@@ -72,7 +72,7 @@ def events_in(mined: Mined, state_machine: Address) -> list[TrueEvent]:
 
 
 def named_event(payload: bytes) -> TrueEvent | None:
-    """Return the event that a payload claims, true or not."""
+    """Decode the event that a payload claims, without verifying it. Return None for other payloads."""
     if not payload.startswith(EVENT_MARK):
         return None
     _, emitter, tx_hash, position, topics, data = abi.decode(EVENT_PAYLOAD, payload)
@@ -92,7 +92,7 @@ def is_authorized(state: ContractState, execution: ExecutionState) -> bool:
 
 
 def check_cause(history: ChainHistory, head: RecordedBlock, execution_id: ExecutionId) -> str | None:
-    """Check the event for which an execution was started, if any, on the fork of `head`."""
+    """Check an execution's triggering event, if any, on the fork of `head`. Return the violation, or None."""
     state = head.mined.state
     if execution_id not in state.executions:
         return "the execution does not exist"

@@ -1,4 +1,4 @@
-"""Records the ledger's blocks as they appear, so that replaced forks stay known."""
+"""Records every block as it appears, so that the oracle can still inspect forks that were reorged out."""
 
 from collections import defaultdict
 from collections.abc import Iterator
@@ -10,7 +10,7 @@ from hourglass.testing.fakes.chain.ledger import Ledger, Mined
 
 @dataclass(slots=True, eq=False)
 class RecordedBlock:
-    """A block of any fork. Times are true times, in seconds since 1970."""
+    """A block on any fork, with the interval during which it was the head, in true Unix time."""
 
     mined: Mined
     parent: "RecordedBlock | None"

@@ -1,7 +1,7 @@
-"""The rules for every signature of an honest operator. Each check returns the broken rule, or None.
+"""The rules that every signature of an honest operator must satisfy. Each check returns the violation, or None.
 
-An operator reads the chain before it signs, so a signature is right if it is right for some block that was the head a
-moment ago. Only an injected fault of that very operator excuses older blocks.
+An operator reads the chain before signing, so a signature is valid if it matches any block that was recently the head.
+Older blocks are accepted only if a fault was injected into that same operator.
 """
 
 import asyncio
@@ -50,10 +50,10 @@ HANDLER_ROUNDS = (0, *range(SPECULATIVE_ROUND, SPECULATIVE_ROUND + 4))
 READ_S = 2.5
 """The longest time from a healthy operator's read of the chain to its signature."""
 RECOVERY_S = 60.0
-"""A fault excuses an operator for this long after it was last felt."""
+"""How long the oracle relaxes its timing checks after an injected fault last affected an operator."""
 CLOCK_PRECISION_S = 1e-3
 SERIES_SKEW_S = 1.0
-"""A series may be signed this much before its last tick is due, since its proposer's clock may be fast."""
+"""Tolerance for signing a series before its last tick is due, since the proposer's clock may be fast."""
 MAX_REPORT_LIFETIME_S = 3_600
 FINALITY_BLOCKS = 64
 """The depth of the simulated chain's finalized block."""
@@ -62,17 +62,17 @@ PHASE_INPUTS = keccak(b"PhaseInputs(bytes32 payloadHash,uint32[] dependencies,by
 
 @dataclass(slots=True)
 class Excuses:
-    """The injected faults that one operator has felt. Times are the event loop's."""
+    """The injected faults that have affected one operator and relax the oracle's checks. Times are event loop times."""
 
     slow_at: float = -inf
-    """The last time at which its endpoint lagged or stalled, or its handler was slow."""
+    """The last time the operator's endpoint lagged or stalled, or its handler was slow."""
     wrong_clock_at: float = -inf
     wavering_results: set[bytes] = field(default_factory=set)
-    """Wrong results that its handlers returned."""
+    """Incorrect results that the operator's handlers returned because of an injected fault."""
 
 
 class Terms(NamedTuple):
-    """The terms under which a phase is open, or will open."""
+    """The parameters with which a phase attempt is open, or would open."""
 
     attempt: int
     operator_set: OperatorSetId
@@ -84,11 +84,11 @@ class Terms(NamedTuple):
 
 @dataclass(slots=True)
 class Oracle:
-    """Sees each signature when the signer makes it, and again on the bus."""
+    """Checks each honest signature when it is journaled or first published, independently of the agent's code."""
 
     history: ChainHistory
     byzantine: frozenset[Address]
-    """Operators that sign anything."""
+    """The Byzantine operators, which are assumed to sign anything."""
     broken: Callable[[str], None]
     epoch: int = 0
     """The true time at which the event loop's clock reads 0."""
@@ -96,18 +96,18 @@ class Oracle:
     """The number of signatures of each kind."""
     excuses: dict[Address, Excuses] = field(default_factory=lambda: defaultdict(Excuses))
     committed: set[Address] = field(default_factory=set)
-    """Operators with `committed_to_judge`: not even a lost journal may make their rounds conflict."""
+    """Operators with `committed_to_judge`. They must not sign conflicting rounds, even after losing their journal."""
     _known: set[Signed] = field(default_factory=set)
     _observations: dict[ObservationSlot, list[Observation]] = field(default_factory=lambda: defaultdict(list))
     _attestations: dict[ObservationSlot, list[Attestation]] = field(default_factory=lambda: defaultdict(list))
     _journals: dict[Signed, int] = field(default_factory=dict)
 
     def clock(self) -> float:
-        """Return the true time."""
+        """Return the simulation's true Unix time."""
         return self.epoch + asyncio.get_running_loop().time()
 
     def judge(self, signed: Signed, journal_losses: int) -> None:
-        """Judge a signature once. `journal_losses`: how often its operator has lost journal entries so far."""
+        """Check and record a signature, unless already seen. `journal_losses` counts the operator's data losses."""
         if signed in self._known:
             return
         self._known.add(signed)
@@ -150,10 +150,10 @@ class Oracle:
     # ── Conflicts ─────────────────────────────────────────────────────────────────────────────────────
 
     def _check_repeated(self, signed: Observation) -> str | None:
-        """Observations can't be slashed, so a second one is harmless after the loss of a journal."""
+        """Check for a second observation in a slot. Observations are not slashable, so a journal loss permits one."""
         for earlier in self._observations[signed.slot]:
             if earlier.operator == signed.operator and self._journals[earlier] == self._journals[signed]:
-                return "it has observed another value there"
+                return "it had already observed another value in that slot"
         return None
 
     def _check_conflict(self, signed: Attestation, state: ContractState) -> str | None:
@@ -167,8 +167,9 @@ class Oracle:
             if earlier.operator != signed.operator:
                 continue
             if earlier.slot == slot:
-                return "it has signed another digest there"
-            # Other operators can't be slashed across rounds. After the loss of a journal they sign round 0 anew.
+                return "it has signed another digest in that slot"
+            # Operators without `committed_to_judge` cannot be slashed across rounds, and may sign round 0 again after
+            # losing their journal.
             is_bound = (
                 slot.tick
                 or signed.operator in self.committed
@@ -202,7 +203,7 @@ class Oracle:
             if terms.attempt == slot.attempt and (terms.is_open or _is_speculative(signed))
         ]
         if not candidates:
-            return "the attempt is neither open nor foretold by valid certificates"
+            return "the attempt is neither open nor justified speculatively by valid certificates"
         matching = next((terms for terms in candidates if _matches(signed, terms)), None)
         if matching is None:
             return "the phase has other inputs, another operator set or another table"
@@ -227,7 +228,7 @@ class Oracle:
         )
 
     def _terms(self, head: RecordedBlock, execution: ExecutionState, index: PhaseIndex) -> Iterator[Terms]:
-        """Yield the terms of an open phase, or all terms under which certificates that can exist would open it."""
+        """Yield an open phase's parameters or, for a pending phase, every set that possible certificates could produce."""
         state = head.mined.state
         workflow, current = state.workflows[execution.workflow_id], execution.phase(index)
         phases = workflow.definition.phases
@@ -248,7 +249,7 @@ class Oracle:
                 yield Terms(1, operator_set, table, inputs, dict(zip(names, outcome, strict=True)), False)
 
     def _outcomes(self, head: RecordedBlock, execution: ExecutionState, index: PhaseIndex) -> list[bytes]:
-        """List a phase's result on the chain, or else the results for which a valid certificate can exist."""
+        """List a phase's on-chain result or, if it has none, every result for which a valid certificate could exist."""
         if (completed := execution.phase(index).completed) is not None:
             return [completed.result]
         home, state = self.history.ledger.home, head.mined.state
@@ -339,7 +340,7 @@ class Oracle:
                 return "the phase has no such tick, or the value has another timestamp"
             return self._check_agreed(signed, state, execution, phase)
         if isinstance(signed, Observation):
-            return "a series is not observed"
+            return "operators must not sign observations of a whole series"
         try:
             total, values = claimed_ticks(phase, ticks, signed.result)
         except ValueError as error:
@@ -398,7 +399,7 @@ class Oracle:
         execution_id, number, workflow_id, *_, initiator, _, index, _, payload, result = certified
         consumer = self.history.ledger.remote_consumers.get((workflow_id, index, destination))
         if consumer is None or consumer.account != account:
-            return "the creator has not named that consumer"
+            return "the creator has not configured that consumer"
         final = head.ancestor(head.number - min(consumer.confirmations or 0, FINALITY_BLOCKS))
         execution = None if final is None else final.mined.state.executions.get(execution_id)
         completed = None if execution is None else execution.phase(index).completed
@@ -410,11 +411,15 @@ class Oracle:
             execution.initiator,
             execution.payload,
         )
-        return None if (number, workflow_id, initiator, payload) == truth else "it misdescribes the execution"
+        return (
+            None
+            if (number, workflow_id, initiator, payload) == truth
+            else "the report's execution details do not match the chain"
+        )
 
 
 def kind_of(signed: Signed) -> str:
-    """Name the kind of a signature, for counts and violations."""
+    """Return a label for the kind of signature, for use in counters and violation messages."""
     if signed.slot.kind is not ContractKind.PHASE:
         return str(signed.slot.kind)
     noun = type(signed).__name__.lower()
@@ -424,13 +429,13 @@ def kind_of(signed: Signed) -> str:
 
 
 def name_of(slot: ObservationSlot | Slot) -> str:
-    """Name a slot for a violation."""
+    """Format a slot for a violation message."""
     name = f"phase {slot.phase_index} of 0x{slot.execution_id.hex()[:8]}, attempt {slot.attempt}, tick {slot.tick}"
     return f"{name}, round {slot.round}" if isinstance(slot, Slot) else name
 
 
 def _for_any(problems: Iterable[str | None]) -> str | None:
-    """Return None if any block has no problem, and otherwise the latest block's problem."""
+    """Return None if the check passed for any block, otherwise the violation found for the latest block."""
     first = None
     for problem in problems:
         if problem is None:

@@ -32,7 +32,7 @@ class Ticks(NamedTuple):
         return cls(started_at, interval_s, min(updates or fitting, fitting))
 
     def timestamp(self, tick: int) -> int:
-        """Return the second that the tick's value stands for."""
+        """Return the Unix timestamp of a tick."""
         return self.first_at + (tick - 1) * self.interval_s
 
 
