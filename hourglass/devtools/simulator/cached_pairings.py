@@ -32,9 +32,9 @@ class CachingBackend:
 
     def pairing_is_one(self, pairs: Sequence[tuple[G1Point, G2Point]]) -> bool:
         """Return the cached result of the pairing check."""
-        asked = tuple(pairs)
-        if asked not in self._paired:
+        key = tuple(pairs)
+        if key not in self._paired:
             if len(self._paired) >= MAX_REMEMBERED:
                 self._paired.clear()
-            self._paired[asked] = self.inner.pairing_is_one(asked)
-        return self._paired[asked]
+            self._paired[key] = self.inner.pairing_is_one(key)
+        return self._paired[key]

@@ -33,8 +33,8 @@ class CampaignTotals(Counts):
         """Add a seed's result."""
         self.seeds += 1
         self.first = outcome.seed if self.first is None else self.first
-        for one in fields(Counts):
-            setattr(self, one.name, getattr(self, one.name) + getattr(outcome.counts, one.name))
+        for counter in fields(Counts):
+            setattr(self, counter.name, getattr(self, counter.name) + getattr(outcome.counts, counter.name))
         self.virtual_s += outcome.virtual_s
         self.cpu_s += outcome.cpu_s
         self.faults.update(fault.kind.name for fault in outcome.faults)
@@ -129,7 +129,7 @@ def report(plan: Plan, tally: CampaignTotals) -> str:
         f"| duplicate submissions | {tally.duplicates:,} |",
         f"| duplicates per 1,000 phases | {tally.duplicates_per_thousand:.2f} |",
         f"| results delivered to consumers | {tally.delivered:,} |",
-        *(f"| {what} | {count:,} |" for what, count in sorted(tally.scheduled.items())),
+        *(f"| {label} | {count:,} |" for label, count in sorted(tally.scheduled.items())),
         f"| simulated time | {tally.virtual_s / 3600:,.1f} h |",
         f"| processor time | {tally.cpu_s:,.0f} s: {tally.phases_per_cpu_s:.0f} phases/s |",
         "",
@@ -138,7 +138,7 @@ def report(plan: Plan, tally: CampaignTotals) -> str:
         *(f"| {name} | {count:,} |" for name, count in sorted(tally.faults.items())),
     ]
     for outcome in tally.failed:
-        lines += ["", f"## Seed {outcome.seed}", "", *(f"- {one}" for one in outcome.violations)]
+        lines += ["", f"## Seed {outcome.seed}", "", *(f"- {violation}" for violation in outcome.violations)]
         lines += ["", f"    {replay_command(outcome)}"]
     return "\n".join(lines) + "\n"
 

@@ -75,14 +75,14 @@ def sim(
     tally = CampaignTotals()
     if seeds == 1:
         with ending_at_once(), working("Simulating"):
-            one = simulate(plan, seed, _numbers(only), keep_trace=trace is not None)
-        tally.add(one)
+            result = simulate(plan, seed, _numbers(only), keep_trace=trace is not None)
+        tally.add(result)
         if trace is not None:
-            trace.write_text("\n".join(one.trace) + "\n", encoding="utf-8")
-        _show_outcome(output, one)
+            trace.write_text("\n".join(result.trace) + "\n", encoding="utf-8")
+        _show_outcome(output, result)
     else:
         numbers = range(seed, seed + seeds)
-        for one in track(
+        for result in track(
             run_seeds(plan, numbers, jobs),
             "Simulating",
             total=seeds,
@@ -90,15 +90,15 @@ def sim(
             transient=True,
             disable=not err.is_terminal,
         ):
-            tally.add(one)
+            tally.add(result)
             if report is not None and tally.seeds % REPORTED_EVERY == 0:
                 report.write_text(page(plan, tally), encoding="utf-8")
         _show_tally(output, tally)
     if report is not None:
         report.write_text(page(plan, tally), encoding="utf-8")
     with ending_at_once():
-        for one in tally.failed:
-            _tell(one, shrink and only == ALL)
+        for result in tally.failed:
+            _tell(result, shrink and only == ALL)
     if tally.failed:
         raise typer.Exit(Exit.FAILED)
 
@@ -133,35 +133,35 @@ def _kinds(text: str) -> frozenset[FaultKind]:
     if text in (ALL, NONE):
         return frozenset(FaultKind) if text == ALL else frozenset()
     names = {kind.name.lower(): kind for kind in FaultKind}
-    unknown = [one for one in text.split(",") if one not in names]
+    unknown = [name for name in text.split(",") if name not in names]
     if unknown:
         raise unknown_name(f"Unknown fault {unknown[0]!r}; list all with `hourglass sim --list-faults`.")
-    return frozenset(names[one] for one in text.split(","))
+    return frozenset(names[name] for name in text.split(","))
 
 
 def _numbers(text: str) -> tuple[int, ...] | None:
     if text in (ALL, NONE):
         return None if text == ALL else ()
     try:
-        return tuple(int(one) for one in text.split(","))
+        return tuple(int(number) for number in text.split(","))
     except ValueError as error:
         raise unknown_name(
             f"--only {text!r}: expected comma-separated fault numbers, `all` or `none`."
         ) from error
 
 
-def _show_outcome(output: Format, one: SeedResult) -> None:
+def _show_outcome(output: Format, result: SeedResult) -> None:
     show_one(
         output,
         {
-            "seed": one.seed,
-            "trace": one.trace_digest,
-            "faults": len(one.faults),
-            **_counted(one.counts),
-            "duplicates among them": one.counts.duplicates,
-            "simulated seconds": round(one.virtual_s),
-            "phases per second of CPU": round(one.counts.completed / one.cpu_s) if one.cpu_s else 0,
-            "broken promises": len(one.violations),
+            "seed": result.seed,
+            "trace": result.trace_digest,
+            "faults": len(result.faults),
+            **_counted(result.counts),
+            "duplicates among them": result.counts.duplicates,
+            "simulated seconds": round(result.virtual_s),
+            "phases per second of CPU": round(result.counts.completed / result.cpu_s) if result.cpu_s else 0,
+            "broken promises": len(result.violations),
         },
     )
 
@@ -192,10 +192,10 @@ def _counted(counts: Counts) -> dict[str, int]:
     }
 
 
-def _tell(one: SeedResult, shorten: bool) -> None:
-    short = shortened(one) if shorten else one
-    out.print(f"\nSeed {one.seed} violated an invariant", style="red")
-    for violation in short.violations or one.violations:
+def _tell(result: SeedResult, shorten: bool) -> None:
+    short = shortened(result) if shorten else result
+    out.print(f"\nSeed {result.seed} violated an invariant", style="red")
+    for violation in short.violations or result.violations:
         out.print(f"  {violation}")
     for fault in short.faults:
         out.print(f"  {fault}")

@@ -150,8 +150,8 @@ class CrashableBus:
     async def publish(self, subject: str, data: bytes, traceparent: str | None = None) -> None:
         """Publish a message through the outgoing hook, with crash points before and after."""
         await self.life.reach(CrashPoint.BEFORE_PUBLISH)
-        for one in self.says(subject, data):
-            await self.inner.publish(*one, traceparent)
+        for message in self.says(subject, data):
+            await self.inner.publish(*message, traceparent)
         await self.life.reach(CrashPoint.AFTER_PUBLISH)
 
     @asynccontextmanager
@@ -184,8 +184,15 @@ class CrashableBus:
     async def _deliveries(
         self, inner: AsyncIterator[MemoryDelivery]
     ) -> AsyncGenerator[CrashableDelivery, None]:
-        async for one in inner:
-            yield CrashableDelivery(one.subject, one.data, one.redelivered, one.traceparent, one, self.life)
+        async for delivery in inner:
+            yield CrashableDelivery(
+                delivery.subject,
+                delivery.data,
+                delivery.redelivered,
+                delivery.traceparent,
+                delivery,
+                self.life,
+            )
 
 
 @dataclass(slots=True)

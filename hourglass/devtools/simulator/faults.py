@@ -42,8 +42,8 @@ async def strike(world: SimulatedNetwork, fault: InjectedFault) -> None:
         case FaultKind.AGGREGATOR_KILLED:
             world.aggregators[fault.target % len(world.aggregators)].kill(fault.lasts_s)
         case FaultKind.ALL_KILLED:
-            for one in world.nodes:
-                one.kill(min(fault.lasts_s, POWER_BACK_S))
+            for victim in world.nodes:
+                victim.kill(min(fault.lasts_s, POWER_BACK_S))
         case FaultKind.KILLED_IN_A_STEP:
             node.arm(node.steps[int(fault.force * len(node.steps)) % len(node.steps)])
         case FaultKind.CRASH_LOOP:
@@ -93,9 +93,9 @@ async def strike(world: SimulatedNetwork, fault: InjectedFault) -> None:
             agent.kill(fault.lasts_s)
             agent.disk.restore(float("-inf"))
         case FaultKind.ALL_REPLACED:
-            for one in world.nodes:
-                one.kill(min(fault.lasts_s, POWER_BACK_S))
-                one.disk.restore(float("-inf"))
+            for victim in world.nodes:
+                victim.kill(min(fault.lasts_s, POWER_BACK_S))
+                victim.disk.restore(float("-inf"))
             await _waver(world, POWER_BACK_S + fault.lasts_s)
         case FaultKind.JOURNAL_DISK_FULL:
             agent.disk.full = True
@@ -230,7 +230,7 @@ def _completed_since(world: SimulatedNetwork, first: int) -> int | None:
     """Return the number of the first block at or after `first` in which a phase completed, or None."""
     for number in range(first, world.ledger.head.number + 1):
         mined = world.ledger.mined(number)
-        if mined is not None and any(isinstance(one.event, PhaseCompleted) for one in mined.events):
+        if mined is not None and any(isinstance(logged.event, PhaseCompleted) for logged in mined.events):
             return number
     return None
 

@@ -70,13 +70,13 @@ class MoneyChecker:
         """Check the contract balances and the CRE receiver's deliveries in this block."""
         self._check_cover(mined.state)
         self._check_receiver(mined.state)
-        for address, one in mined.state.schedules.items():
-            if one.balance_wei < 0:
+        for address, schedule in mined.state.schedules.items():
+            if schedule.balance_wei < 0:
                 self.broken(f"Schedule {address} has paid more than it had.")
 
     def _check_cover(self, state: ContractState) -> None:
         cover = state.cover
-        locked = sum(one.free_wei + one.covered_wei for one in cover.offers)
+        locked = sum(offer.free_wei + offer.covered_wei for offer in cover.offers)
         owed = sum(cover.owed_wei.values())
         if locked + owed != cover.balance_wei:
             self.broken(
@@ -89,19 +89,19 @@ class MoneyChecker:
                     f"Insurance offer {number} covers {offer.covered_wei} wei, above its limit of "
                     f"{offer.most_wei}."
                 )
-        for which, one in cover.covers.items():
-            execution = state.executions[which]
-            if execution.status is ExecutionStatus.COMPLETED and one.paid_wei:
+        for execution_id, delivery in cover.covers.items():
+            execution = state.executions[execution_id]
+            if execution.status is ExecutionStatus.COMPLETED and delivery.paid_wei:
                 self.broken(
-                    f"Insurance was paid out for execution 0x{which.hex()[:8]}, although it completed."
+                    f"Insurance was paid out for execution 0x{execution_id.hex()[:8]}, although it completed."
                 )
 
     def _check_receiver(self, state: ContractState) -> None:
         """Check that the CRE receiver got only results of the creator's executions, in execution order."""
         acted = state.acted.get(RECEIVER, ())
-        if any(one.initiator != one.creator for one in acted):
+        if any(delivery.initiator != delivery.creator for delivery in acted):
             self.broken("A CRE receiver accepted the result of a third party's execution.")
-        numbers = [one.execution_number for one in acted]
+        numbers = [delivery.execution_number for delivery in acted]
         if numbers != sorted(numbers):
             self.broken("A CRE receiver accepted an older result after a newer result.")
 
@@ -133,10 +133,10 @@ class InvariantChecker:
         self.money = MoneyChecker(self.broken)
         self.oracle = Oracle(ChainHistory(self.ledger), self.liars, self.broken, judged=self.counts.judged)
 
-    def broken(self, sentence: str) -> None:
+    def broken(self, violation: str) -> None:
         """Record an invariant violation, ignoring duplicates."""
-        if sentence not in self.violations:
-            self.violations.append(sentence)
+        if violation not in self.violations:
+            self.violations.append(violation)
 
     # ── Messages from honest nodes ──
 
@@ -147,27 +147,27 @@ class InvariantChecker:
     def heard(self, data: bytes) -> None:
         """Check a message published by an honest operator."""
         self.counts.messages += 1
-        said = decode(data)
-        if isinstance(said, Observation | Attestation):
-            self.signed(said)
-        if isinstance(said, Attestation):
-            self._heard_attestation(said)
+        message = decode(data)
+        if isinstance(message, Observation | Attestation):
+            self.signed(message)
+        if isinstance(message, Attestation):
+            self._heard_attestation(message)
 
-    def _heard_attestation(self, said: Attestation) -> None:
-        if said.slot.round >= FIRST_ROUND_AHEAD:
-            self.signed_ahead.add(said.slot.observation_slot)
-        entry = self.honest[said.operator].journal.attestation(said.slot)
+    def _heard_attestation(self, message: Attestation) -> None:
+        if message.slot.round >= FIRST_ROUND_AHEAD:
+            self.signed_ahead.add(message.slot.observation_slot)
+        entry = self.honest[message.operator].journal.attestation(message.slot)
         if entry is None:
             self.broken(
-                f"Honest operator {said.operator} released a signature for {name_of(said.slot)} before journaling "
+                f"Honest operator {message.operator} released a signature for {name_of(message.slot)} before journaling "
                 "it."
             )
             return
-        self._digests.setdefault((said.operator, said.slot), entry.digest)
-        if entry.attestation != said:
+        self._digests.setdefault((message.operator, message.slot), entry.digest)
+        if entry.attestation != message:
             # This is equivocation even if the first message was lost, because it may still arrive.
             self.broken(
-                f"Honest operator {said.operator} has signed another digest for {name_of(said.slot)} before."
+                f"Honest operator {message.operator} has signed another digest for {name_of(message.slot)} before."
             )
 
     # ── Chain state ──
@@ -200,88 +200,94 @@ class InvariantChecker:
             if isinstance(call, Batch):
                 self.counts.transactions += len(call.calls)
                 self.counts.duplicates += len(receipt.reverted)
-        for told in mined.deliveries:
-            if isinstance(told.event, Delivered):
+        for logged_delivery in mined.deliveries:
+            if isinstance(logged_delivery.event, Delivered):
                 self.counts.delivered += 1
-                self._check_delivered(mined.state, told.event)
+                self._check_delivered(mined.state, logged_delivery.event)
         for logged in mined.events:
             if isinstance(logged.event, PhaseCompleted):
                 self.counts.completed += 1
                 self._check_completed(mined.state, logged.event)
 
-    def _check_completed(self, state: ContractState, done: PhaseCompleted) -> None:
-        execution = state.executions[done.execution_id]
+    def _check_completed(self, state: ContractState, event: PhaseCompleted) -> None:
+        execution = state.executions[event.execution_id]
         workflow = state.workflows[execution.workflow_id]
-        where = f"phase {done.phase_index} of 0x{done.execution_id.hex()[:8]}"
-        started = execution.phase(done.phase_index).started
+        phase_label = f"phase {event.phase_index} of 0x{event.execution_id.hex()[:8]}"
+        started = execution.phase(event.phase_index).started
         assert started is not None
         table = state.table(started.operator_set, started.reference_timestamp)
         if table is None:
-            self.broken(f"{where} completed with an operator table that was never published.")
+            self.broken(f"{phase_label} completed with an operator table that was never published.")
             return
-        home = self.ledger.home
-        attempt = phase_slot(home.chain_id, home.state_machine, started)
-        if done.round >= FIRST_ROUND_AHEAD:
+        machine_settings = self.ledger.home
+        attempt = phase_slot(machine_settings.chain_id, machine_settings.state_machine, started)
+        if event.round >= FIRST_ROUND_AHEAD:
             self.counts.ahead += 1
         elif attempt in self.signed_ahead:
             self.counts.in_vain += 1
-        slot = attempt.in_round(done.round)
-        about = message_hash(slot, started.operator_set, started.inputs_hash, done.result)
-        digest = table.digest(about)
-        phase = workflow.definition.phases[done.phase_index]
+        slot = attempt.in_round(event.round)
+        signed_hash = message_hash(slot, started.operator_set, started.inputs_hash, event.result)
+        digest = table.digest(signed_hash)
+        phase = workflow.definition.phases[event.phase_index]
         threshold = phase.consensus_threshold
         if not self._may_be_certified(slot, table, digest, threshold):
-            self.broken(f"{where} completed with a result that too little honest stake signed.")
-        others = {self._digests[who, slot] for who in self.honest if (who, slot) in self._digests} - {digest}
+            self.broken(f"{phase_label} completed with a result that too little honest stake signed.")
+        others = {
+            self._digests[operator, slot] for operator in self.honest if (operator, slot) in self._digests
+        } - {digest}
         if any(self._may_be_certified(slot, table, other, threshold) for other in others):
             self.broken(
-                f"{where} completed, but a conflicting result for the same slot can also be certified."
+                f"{phase_label} completed, but a conflicting result for the same slot can also be certified."
             )
 
-    def _check_delivered(self, state: ContractState, done: Delivered) -> None:
+    def _check_delivered(self, state: ContractState, event: Delivered) -> None:
         """Check that the consumer received the certified result exactly once."""
-        which = done.execution_id, done.phase_index
-        certified = state.executions[done.execution_id].phase(done.phase_index).completed
+        phase_key = event.execution_id, event.phase_index
+        certified = state.executions[event.execution_id].phase(event.phase_index).completed
         acted = [
-            one.result for one in state.acted[done.consumer] if (one.execution_id, one.phase_index) == which
+            delivery.result
+            for delivery in state.acted[event.consumer]
+            if (delivery.execution_id, delivery.phase_index) == phase_key
         ]
         if certified is None or acted != [certified.result]:
-            where = f"phase {done.phase_index} of 0x{done.execution_id.hex()[:8]}"
+            phase_label = f"phase {event.phase_index} of 0x{event.execution_id.hex()[:8]}"
             self.broken(
-                f"A consumer received {len(acted)} results for {where}; expected exactly the certified result, "
+                f"A consumer received {len(acted)} results for {phase_label}; expected exactly the certified result, "
                 "once."
             )
 
     def _may_be_certified(self, slot: Slot, table: AnyTable, digest: bytes, threshold: BasisPoints) -> bool:
         """Return True if the honest signatures on this digest plus all Byzantine operators reach the threshold."""
-        honest = [who for who in self.honest if self._digests.get((who, slot)) == digest]
-        signers = [who for who in (*honest, *self.liars) if table.index_of(who) is not None]
+        honest = [operator for operator in self.honest if self._digests.get((operator, slot)) == digest]
+        signers = [operator for operator in (*honest, *self.liars) if table.index_of(operator) is not None]
         return quorum_reached(table.weight_of(signers), table.total_weights, threshold)
 
     def undelivered(self) -> list[str]:
         """List the results that are still pending delivery, ignoring the consumer that always reverts."""
         state = self.ledger.newest.state
         return [
-            f"phase {index} of 0x{which.hex()[:8]}"
-            for which, execution in state.executions.items()
+            f"phase {index} of 0x{execution_id.hex()[:8]}"
+            for execution_id, execution in state.executions.items()
             for index, phase in execution.phases.items()
             if phase.completed is not None
             and (consumer := state.consumers.get((execution.workflow_id, index))) is not None
             and consumer.account != REFUSER
-            and (consumer.account != RECEIVER or self._is_wanted(which))
+            and (consumer.account != RECEIVER or self._is_wanted(execution_id))
             and not any(
-                (one.execution_id, one.phase_index) == (which, index)
-                for one in state.acted.get(consumer.account, ())
+                (delivery.execution_id, delivery.phase_index) == (execution_id, index)
+                for delivery in state.acted.get(consumer.account, ())
             )
         ]
 
-    def _is_wanted(self, which: ExecutionId) -> bool:
+    def _is_wanted(self, execution_id: ExecutionId) -> bool:
         """Return True if the creator started this execution and it is newer than all that the CRE receiver accepted."""
         state = self.ledger.newest.state
-        execution, number = state.executions[which], number_of(state, which)
+        execution, number = state.executions[execution_id], number_of(state, execution_id)
         acted = state.acted.get(RECEIVER, ())
         creator = state.workflows[execution.workflow_id].creator
-        return execution.initiator == creator and all(one.execution_number < number for one in acted)
+        return execution.initiator == creator and all(
+            delivery.execution_number < number for delivery in acted
+        )
 
     # ── Final checks ──
 

@@ -158,37 +158,45 @@ class SimulatedNetwork:
     def build(cls, plan: Plan, seed: int, keep_trace: bool = False) -> "SimulatedNetwork":
         """Build the network for a seed, without starting its nodes."""
         submitters = tuple(account(f"aggregator {index}") for index in range(plan.aggregators))
-        home = MachineSettings(CHAIN_ID, STATE_MACHINE, AVS, ADMIN.address, CachingBackend(default_backend()))
-        ledger = Ledger(home, tuple(one.address for one in submitters), auto_mine=False)
+        machine_settings = MachineSettings(
+            CHAIN_ID, STATE_MACHINE, AVS, ADMIN.address, CachingBackend(default_backend())
+        )
+        ledger = Ledger(
+            machine_settings, tuple(submitter.address for submitter in submitters), auto_mine=False
+        )
         weights = stakes(plan, seed)
-        lying = liars(plan, seed, weights)
+        byzantine_indexes = liars(plan, seed, weights)
         keys = tuple(_keys(index) for index in range(plan.operators))
-        for which in operator_sets():
-            ledger.publish_table(which, members_of(which, weights, keys))
-        disks = {own.account.address: Disk() for own in keys}
+        for operator_set in operator_sets():
+            ledger.publish_table(operator_set, members_of(operator_set, weights, keys))
+        disks = {operator_keys.account.address: Disk() for operator_keys in keys}
         honest = {
-            own.account.address: disks[own.account.address] for i, own in enumerate(keys) if i not in lying
+            operator_keys.account.address: disks[operator_keys.account.address]
+            for i, operator_keys in enumerate(keys)
+            if i not in byzantine_indexes
         }
-        lying_ones = lying_aggregators(plan, seed)
-        witness = InvariantChecker(
+        byzantine_aggregator_indexes = lying_aggregators(plan, seed)
+        checker = InvariantChecker(
             ledger,
             honest,
-            frozenset(keys[index].account.address for index in lying),
-            frozenset({RELAYER.address, *(submitters[index].address for index in lying_ones)}),
+            frozenset(keys[index].account.address for index in byzantine_indexes),
+            frozenset(
+                {RELAYER.address, *(submitters[index].address for index in byzantine_aggregator_indexes)}
+            ),
         )
         hub = MemoryHub(draw(seed, "bus"))
         coalition = Coalition(
             ledger,
-            {keys[index].account.address: keys[index] for index in sorted(lying)},
-            next((submitters[index] for index in lying_ones), None),
-            Mutator(TABLES, draw(seed, "moves"), witness.counts.played),
+            {keys[index].account.address: keys[index] for index in sorted(byzantine_indexes)},
+            next((submitters[index] for index in byzantine_aggregator_indexes), None),
+            Mutator(TABLES, draw(seed, "moves"), checker.counts.played),
             draw(seed, "coalition"),
         )
-        world = cls(plan, seed, ledger, hub, Trace(keep_trace), witness, _register(ledger), coalition)
+        world = cls(plan, seed, ledger, hub, Trace(keep_trace), checker, _register(ledger), coalition)
         if plan.other_chain:
             on_bn254, _ = operator_sets()
             ledger.remote_consumers = consumers_there(world.workflows)
-            world.second = SecondChain(ledger, on_bn254, draw(seed, "second chain"), witness)
+            world.second = SecondChain(ledger, on_bn254, draw(seed, "second chain"), checker)
         if FaultKind.SCHEDULES in plan.faults:
             world.services = _opened(ledger, seed)
             if plan.faults & OPPOSING:
@@ -199,11 +207,17 @@ class SimulatedNetwork:
             world.workloads.open()
             ledger.mine()
         world.final_block, world.began = ledger.head.number, ledger.head.timestamp
-        witness.oracle.epoch = world.began
-        for index, own in enumerate(keys):
-            world.agents.append(world._agent(index, own, disks[own.account.address], index in lying))
+        checker.oracle.epoch = world.began
+        for index, operator_keys in enumerate(keys):
+            world.agents.append(
+                world._agent(
+                    index, operator_keys, disks[operator_keys.account.address], index in byzantine_indexes
+                )
+            )
         for index, submitter in enumerate(submitters):
-            world.aggregators.append(world._aggregator(index, submitter, index in lying_ones))
+            world.aggregators.append(
+                world._aggregator(index, submitter, index in byzantine_aggregator_indexes)
+            )
         return world
 
     @property
@@ -225,10 +239,10 @@ class SimulatedNetwork:
         """The true Unix time of the simulation, without any node's clock skew."""
         return self.began + asyncio.get_running_loop().time()
 
-    def looked(self, what: str) -> None:
+    def looked(self, change: str) -> None:
         """Trace a change to the chain, run all invariant checks, and let the attacker react."""
         head = self.ledger.head
-        self.trace.note(what, head.number, head.hash)
+        self.trace.note(change, head.number, head.hash)
         self.witness.look()
         self.check_bounds()
         if self.attacker is not None:
@@ -237,10 +251,10 @@ class SimulatedNetwork:
     async def execute(self) -> ExecutionId:
         """Start an execution, resending until it is mined, since users' transactions can also be dropped."""
         number, self._executions = self._executions, self._executions + 1
-        which = self.workflows[(self.seed + number) % len(self.workflows)]
+        chosen_workflow = self.workflows[(self.seed + number) % len(self.workflows)]
         payload = f"execution {number}".encode()
         while True:
-            self.ledger.send(ExecuteWorkflow(which, payload), ADMIN)
+            self.ledger.send(ExecuteWorkflow(chosen_workflow, payload), ADMIN)
             for _ in range(5):
                 await asyncio.sleep(BLOCK_S)
                 found = self._found(payload)
@@ -249,13 +263,16 @@ class SimulatedNetwork:
 
     def _found(self, payload: bytes) -> ExecutionId | None:
         executions = self.ledger.newest.state.executions
-        return next((which for which, one in executions.items() if one.payload == payload), None)
+        return next(
+            (execution_id for execution_id, execution in executions.items() if execution.payload == payload),
+            None,
+        )
 
     def take_nonce(self, index: int) -> None:
         """Use a nonce of an aggregator's account, as another program would."""
-        who = account(f"aggregator {index % self.plan.aggregators}")
+        aggregator_account = account(f"aggregator {index % self.plan.aggregators}")
         with suppress(ChainError):
-            self.ledger.send(CallContract(who.address, b""), who)
+            self.ledger.send(CallContract(aggregator_account.address, b""), aggregator_account)
 
     async def back_up_for_ever(self) -> None:
         """Back up each operator's disk regularly."""
@@ -286,7 +303,11 @@ class SimulatedNetwork:
     def running(self) -> list[ExecutionId]:
         """List the executions that have not ended."""
         state = self.ledger.newest.state
-        return [which for which, one in state.executions.items() if one.status is ExecutionStatus.RUNNING]
+        return [
+            execution_id
+            for execution_id, execution in state.executions.items()
+            if execution.status is ExecutionStatus.RUNNING
+        ]
 
     def open_tasks(self) -> list[TaskHash]:
         """List the mailbox's tasks that have neither a result nor expired."""
@@ -295,24 +316,30 @@ class SimulatedNetwork:
 
     # ── Nodes ─────────────────────────────────────────────────────────────────────────────────────────
 
-    def _agent(self, index: int, keys: OperatorKeys, disk: Disk, lies: bool) -> SimulatedNode:
+    def _agent(self, index: int, keys: OperatorKeys, disk: Disk, is_byzantine: bool) -> SimulatedNode:
         name, is_committed = f"agent {index}", _is_committed(self.seed, index)
         if is_committed:
             self.witness.oracle.committed.add(keys.account.address)
-        liar = None
-        if lies:
+        adversary = None
+        if is_byzantine:
             random = draw(self.seed, f"lies of {name}")
-            liar = ByzantineOperator(index, self.coalition, random, partial(self._lied, name))
+            adversary = ByzantineOperator(index, self.coalition, random, partial(self._lied, name))
 
         async def live(node: SimulatedNode, life: NodeRun) -> None:
             inner = MemoryBus(self.hub, link=node.link)
-            bus = CrashableBus(inner, life, self._honestly(node, judged=True) if liar is None else liar.says)
+            bus = CrashableBus(
+                inner, life, self._honestly(node, judged=True) if adversary is None else adversary.says
+            )
             chain = self._chain(node, life)
             journal = (
-                CrashableJournal(disk, life) if lies else CrashableJournal(disk, life, self.witness.signed)
+                CrashableJournal(disk, life)
+                if is_byzantine
+                else CrashableJournal(disk, life, self.witness.signed)
             )
             signer = Signer(journal, keys)
-            performer = SlowPerformer({one.definition_hash: one.workflow for one in every_work()}, node)
+            performer = SlowPerformer(
+                {compiled.definition_hash: compiled.workflow for compiled in every_work()}, node
+            )
             config = _agent_config(self.second is not None, is_committed)
             handlers = Handlers(performer, config.handler_timeout_s)
             connections = Connections(
@@ -324,17 +351,17 @@ class SimulatedNetwork:
         self.witness.oracle.excuses[keys.account.address] = node.excuses
         return node
 
-    def _lied(self, name: str, lie: str) -> None:
-        self.trace.note(name, "lies", lie)
+    def _lied(self, name: str, tactic: str) -> None:
+        self.trace.note(name, "lies", tactic)
 
-    def _aggregator(self, index: int, submitter: Account, lies: bool) -> SimulatedNode:
+    def _aggregator(self, index: int, submitter: Account, is_byzantine: bool) -> SimulatedNode:
         name = f"aggregator {index}"
-        liar = caller = None
-        if lies:
+        adversary = caller = None
+        if is_byzantine:
             random = draw(self.seed, f"lies of {name}")
             if self.second is not None:
                 caller = LyingCaller(self.second, draw(self.seed, f"reports of {name}"))
-            liar = self.attacker = ByzantineAggregator(
+            adversary = self.attacker = ByzantineAggregator(
                 submitter,
                 RELAYER,
                 self.coalition,
@@ -347,11 +374,13 @@ class SimulatedNetwork:
 
         async def live(node: SimulatedNode, life: NodeRun) -> None:
             inner = MemoryBus(self.hub, link=node.link)
-            bus = CrashableBus(inner, life, self._honestly(node, judged=False) if liar is None else liar.says)
-            chain = self._chain(node, life, None if liar is None else liar.submits)
+            bus = CrashableBus(
+                inner, life, self._honestly(node, judged=False) if adversary is None else adversary.says
+            )
+            chain = self._chain(node, life, None if adversary is None else adversary.submits)
             async with asyncio.TaskGroup() as group:
-                if liar is not None:
-                    group.create_task(liar.attack_forever())
+                if adversary is not None:
+                    group.create_task(adversary.attack_forever())
                 deliveries = MemoryDeliveries(chain)
                 other_chains = []
                 if self.second is not None:
@@ -435,10 +464,12 @@ def _is_committed(seed: int, index: int) -> bool:
 
 
 def _register(ledger: Ledger) -> tuple[WorkflowId, ...]:
-    home = ledger.home
+    machine_settings = ledger.home
     for work in works():
         definition = work.definition
-        registered = workflow_id(home.chain_id, home.state_machine, ADMIN.address, definition.name, 1)
+        registered = workflow_id(
+            machine_settings.chain_id, machine_settings.state_machine, ADMIN.address, definition.name, 1
+        )
         calls: tuple[Call, ...] = (
             RegisterWorkflow(definition),
             StoreHashesOnly(registered, definition.hash_only_phases),
@@ -464,10 +495,12 @@ def _opposed(services: Services, seed: int) -> Opponents:
     ledger, definition = services.ledger, covered().definition
     ledger.send(RegisterWorkflow(definition), ADMIN)
     ledger.mine()
-    home = ledger.home
-    insurable = workflow_id(home.chain_id, home.state_machine, ADMIN.address, definition.name, 1)
-    people = map(account, ("culprit", "owner of schedules", "underwriter", "insured"))
-    opponents = Opponents(ledger, draw(seed, "opponents"), services, insurable, *people)
+    machine_settings = ledger.home
+    insurable = workflow_id(
+        machine_settings.chain_id, machine_settings.state_machine, ADMIN.address, definition.name, 1
+    )
+    accounts = map(account, ("culprit", "owner of schedules", "underwriter", "insured"))
+    opponents = Opponents(ledger, draw(seed, "opponents"), services, insurable, *accounts)
     opponents.open()
     ledger.mine()
     return opponents

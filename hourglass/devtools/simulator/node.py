@@ -30,10 +30,10 @@ class Trace:
     lines: list[str] = field(default_factory=list)
     _hash: Any = field(default_factory=sha256)
 
-    def note(self, what: str, *details: object) -> None:
+    def note(self, event: str, *details: object) -> None:
         """Record an event, with the event loop's time."""
         at_s = asyncio.get_running_loop().time()
-        line = f"{at_s:.6f} {what} {' '.join(_shown(one) for one in details)}"
+        line = f"{at_s:.6f} {event} {' '.join(_shown(detail) for detail in details)}"
         self._hash.update(line.encode() + b"\n")
         if self.keep:
             self.lines.append(line)
@@ -215,7 +215,7 @@ class CrashableChain(MemoryChain):
     async def send(self, call: Call, plan: TransactionPlan, account: SigningAccount) -> TxHash:
         """Send a transaction. The node may crash before it learns that the transaction was accepted."""
         # Slotted dataclasses have no zero-argument super().
-        really = call if self.submits is None else self.submits(call)
-        tx_hash = await MemoryChain.send(self, really, plan, account)
+        actual_call = call if self.submits is None else self.submits(call)
+        tx_hash = await MemoryChain.send(self, actual_call, plan, account)
         await self.life.reach(CrashPoint.AFTER_SEND)
         return tx_hash

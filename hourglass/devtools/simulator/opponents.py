@@ -62,8 +62,8 @@ class Opponents:
         except ChainError:
             return
         event = StartingEvent(EMITTER, tx_hash, 0, (MOVED,), word)
-        for address, one in self.ledger.newest.state.schedules.items():
-            if isinstance(one.kind, Events) and one.kind.emitter == EMITTER:
+        for address, schedule_state in self.ledger.newest.state.schedules.items():
+            if isinstance(schedule_state.kind, Events) and schedule_state.kind.emitter == EMITTER:
                 self._send(
                     self.services.stranger, CallContract(address, start(Occurrence(address, 0, event)))
                 )
@@ -77,13 +77,13 @@ class Opponents:
             ExecuteWorkflow(workflow, b"a stranger's %d" % self.random.getrandbits(32)),
         )
         state = self.ledger.newest.state
-        for number, (which, execution) in reversed(list(enumerate(state.executions.items(), 1))):
+        for number, (execution_id, execution) in reversed(list(enumerate(state.executions.items(), 1))):
             for index, phase in execution.phases.items():
                 consumer = state.consumers.get((execution.workflow_id, index))
                 if phase.completed is None or consumer is None or consumer.account != RECEIVER:
                     continue
-                told = which, index, number, phase.completed.result
-                data = load_contract("Deliveries").call("deliver", *told)
+                arguments = execution_id, index, number, phase.completed.result
+                data = load_contract("Deliveries").call("deliver", *arguments)
                 self._send(self.services.stranger, CallContract(DELIVERIES, data))
 
     # ── Schedule owner ──
@@ -92,25 +92,31 @@ class Opponents:
         """Create schedules, then drain, pause or limit them so that aggregators might not be reimbursed for starts."""
         creator, workflow = self.services.owner.address, service().definition.name
         schedules = self.ledger.newest.state.schedules
-        mine = [address for address, one in schedules.items() if one.owner == self.owner.address]
+        own_schedules = [
+            address
+            for address, schedule_state in schedules.items()
+            if schedule_state.owner == self.owner.address
+        ]
         limits = Limits(ETHER, 100 * GWEI)
-        if not mine:
+        if not own_schedules:
             now, wanted = self.ledger.head.timestamp, schedule("10s", payload=b"cheated", overlap="start")
             wanted = replace(wanted, ends_at=self.services.ends_at)
             self._send(self.owner, creation(SCHEDULES, creator, workflow, wanted, limits, now, ETHER))
             event = ChainEvent(EMITTER, (MOVED,))
             self._send(self.owner, creation_for_events(SCHEDULES, creator, workflow, event, limits, ETHER))
             return
-        which, nothing = self.random.choice(mine), Limits(0, 0, 0)
+        target, zero_limits = self.random.choice(own_schedules), Limits(0, 0, 0)
         function, *arguments = self.random.choice(
             (
                 ("withdraw", EVERYTHING),
-                ("setPaused", not schedules[which].is_paused),
-                ("setLimits", self.random.choice((limits, nothing)).as_tuple()),
+                ("setPaused", not schedules[target].is_paused),
+                ("setLimits", self.random.choice((limits, zero_limits)).as_tuple()),
             )
         )
-        self._send(self.owner, CallContract(which, load_contract("TimedSchedule").call(function, *arguments)))
-        self._send(self.owner, CallContract(which, b"", self.random.choice((0, ETHER // 100))))
+        self._send(
+            self.owner, CallContract(target, load_contract("TimedSchedule").call(function, *arguments))
+        )
+        self._send(self.owner, CallContract(target, b"", self.random.choice((0, ETHER // 100))))
 
     # ── Insurance buyer ──
 
@@ -120,10 +126,13 @@ class Opponents:
         wanted = 0, self.random.randint(1, MOST_COVERED_WEI), payload
         self._cover(self.insured, "start", *wanted, value_wei=MOST_COVERED_WEI * PREMIUM_BPS // 10_000)
         state = self.ledger.newest.state
-        for which in state.cover.covers:
-            self._cover(self.insured, "settle", which)
-            if state.executions[which].status is ExecutionStatus.RUNNING and self.random.random() < 0.2:
-                data = load_contract("CoverAccount").call("cancel", which)
+        for execution_id in state.cover.covers:
+            self._cover(self.insured, "settle", execution_id)
+            if (
+                state.executions[execution_id].status is ExecutionStatus.RUNNING
+                and self.random.random() < 0.2
+            ):
+                data = load_contract("CoverAccount").call("cancel", execution_id)
                 self._send(self.insured, CallContract(account_of(self.insured.address), data))
         self._cover(self.insured, "withdraw")
         self._cover(self.underwriter, "reduce", 0, MOST_COVERED_WEI)
@@ -131,10 +140,10 @@ class Opponents:
 
     # ── Helpers ──
 
-    def _cover(self, who: Account, function: str, *arguments: object, value_wei: int = 0) -> None:
+    def _cover(self, sender: Account, function: str, *arguments: object, value_wei: int = 0) -> None:
         data = load_contract("ExecutionCover").call(function, *arguments)
-        self._send(who, CallContract(COVER, data, value_wei))
+        self._send(sender, CallContract(COVER, data, value_wei))
 
-    def _send(self, who: Account, call: CallContract | ExecuteWorkflow) -> None:
+    def _send(self, sender: Account, call: CallContract | ExecuteWorkflow) -> None:
         with suppress(ChainError):
-            self.ledger.send(call, who)
+            self.ledger.send(call, sender)

@@ -168,7 +168,8 @@ def schedule(plan: Plan, seed: int, length_s: float) -> tuple[InjectedFault, ...
             )
         )
     return tuple(
-        InjectedFault(number, *one) for number, one in enumerate(sorted(drawn, key=lambda one: one[0]))
+        InjectedFault(number, *fault_fields)
+        for number, fault_fields in enumerate(sorted(drawn, key=lambda fault_fields: fault_fields[0]))
     )
 
 
@@ -213,11 +214,11 @@ def liars(plan: Plan, seed: int, weights: Collection[int]) -> frozenset[int]:
     order = list(enumerate(weights))
     random.shuffle(order)
     chosen: set[int] = set()
-    lying = 0
+    byzantine_stake = 0
     for index, weight in order:
-        if (lying + weight) * 3 < total and random.random() < 0.8:
+        if (byzantine_stake + weight) * 3 < total and random.random() < 0.8:
             chosen.add(index)
-            lying += weight
+            byzantine_stake += weight
     return frozenset(chosen)
 
 

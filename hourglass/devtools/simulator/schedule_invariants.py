@@ -40,46 +40,46 @@ class ScheduleChecker:
     def unserved(self) -> list[str]:
         """Describe the occurrences and events that are due and affordable but still need an execution."""
         now, found = self.ledger.head.timestamp, []
-        for address, one in self._honest():
-            if isinstance(one.kind, Times):
-                due = one.kind.due(one.limits.runs, now).at
-                if due is not None and not _is_poor(one):
+        for address, schedule in self._honest():
+            if isinstance(schedule.kind, Times):
+                due = schedule.kind.due(schedule.limits.runs, now).at
+                if due is not None and not _is_poor(schedule):
                     found.append(f"the occurrence at {due} of schedule {address}")
             else:
                 started = self._started_by(address)
                 found += [
                     f"the event {_named(event)}"
-                    for block, event in self._events_for(one)
+                    for block, event in self._events_for(schedule)
                     if not self._is_acted_on(started.get(event, []), block)
                 ]
         return found
 
     def check_ended(self) -> None:
         """Check that every occurrence and event has one outcome, and was paid within the limits."""
-        for what in self.unserved():
-            self.broken(f"A schedule never started an execution for {what}.")
-        for address, one in self._honest():
-            if isinstance(one.kind, Times):
-                self._check_occurrences(address, one, one.kind)
+        for description in self.unserved():
+            self.broken(f"A schedule never started an execution for {description}.")
+        for address, schedule in self._honest():
+            if isinstance(schedule.kind, Times):
+                self._check_occurrences(address, schedule, schedule.kind)
             else:
-                self._check_events(address, one)
+                self._check_events(address, schedule)
             self._check_money(address)
 
-    def _check_events(self, address: Address, one: KeptSchedule) -> None:
+    def _check_events(self, address: Address, schedule: KeptSchedule) -> None:
         started = self._started_by(address)
         for event, executions in started.items():
-            lasting = [one for one in executions if not _may_be_followed(one)]
+            lasting = [execution for execution in executions if not _may_be_followed(execution)]
             if len(lasting) > 1:
                 self.broken(f"{len(lasting)} executions were started for the event {_named(event)}.")
-        paid_for = {one.owner, *self.ledger.newest.state.aggregators}
+        paid_for = {schedule.owner, *self.ledger.newest.state.aggregators}
         for _, name, fields in self._told_by(address):
             if name == "Started" and fields["spent"] and Address.parse(fields["starter"]) not in paid_for:
                 self.broken(f"Schedule {address} reimbursed a start by {fields['starter']}, a third party.")
-        real = sum(event in started for _, event in self._events_for(one))
+        real = sum(event in started for _, event in self._events_for(schedule))
         self.counts[FOR_EVENTS] += real
         self.counts[FOR_FALSE_EVENTS] += len(started) - real
 
-    def _check_occurrences(self, address: Address, one: KeptSchedule, times: Times) -> None:
+    def _check_occurrences(self, address: Address, schedule: KeptSchedule, times: Times) -> None:
         """Check that each occurrence was started, skipped or missed exactly once, in order, and as configured."""
         terms = times.schedule
         left = list(range(terms.first_at, terms.ends_at, terms.interval_s))
@@ -108,7 +108,7 @@ class ScheduleChecker:
             if name == "Skipped":
                 # The execution may have begun or ended in the same block.
                 around = self.ledger.mined(mined.header.number - 1), mined
-                if terms.overlap is not Overlap.SKIP or not any(_runs(one, before) for one in around):
+                if terms.overlap is not Overlap.SKIP or not any(_runs(block, before) for block in around):
                     self.broken(f"{address} skipped {at}, though no execution was running.")
             else:
                 if terms.overlap is not Overlap.START and _runs(mined, before):
@@ -141,7 +141,11 @@ class ScheduleChecker:
     def _honest(self) -> Iterator[tuple[Address, KeptSchedule]]:
         """Yield the schedules owned by their workflow's creator. Third-party schedules carry no guarantees."""
         schedules = self.ledger.newest.state.schedules
-        return ((address, one) for address, one in schedules.items() if one.owner == one.creator)
+        return (
+            (address, schedule)
+            for address, schedule in schedules.items()
+            if schedule.owner == schedule.creator
+        )
 
     def _started_by(self, schedule: Address) -> dict[StartingEvent | None, list[ExecutionState]]:
         """The schedule's executions, by event."""
@@ -161,18 +165,18 @@ class ScheduleChecker:
 
     def _executions_of(self, schedule: Address) -> list[ExecutionState]:
         executions = self.ledger.newest.state.executions.values()
-        return [one for one in executions if one.initiator == schedule]
+        return [execution for execution in executions if execution.initiator == schedule]
 
-    def _events_for(self, one: KeptSchedule) -> list[tuple[BlockNumber, StartingEvent]]:
+    def _events_for(self, schedule: KeptSchedule) -> list[tuple[BlockNumber, StartingEvent]]:
         """The matching events on the chain, each with its block."""
-        assert isinstance(one.kind, Events)
-        since = one.kind.since
+        assert isinstance(schedule.kind, Events)
+        since = schedule.kind.since
         blocks = (mined for mined in self._blocks() if mined.header.number >= since)
         return [
             (mined.header.number, StartingEvent(*event))
             for mined in blocks
             for event in self._events_in(mined)
-            if _is_due(event, one.kind, mined)
+            if _is_due(event, schedule.kind, mined)
         ]
 
     def _events_in(self, mined: Mined) -> list[TrueEvent]:
@@ -186,9 +190,9 @@ class ScheduleChecker:
             for log in mined.logs:
                 if (
                     log.emitter == schedule
-                    and (told := contract.event(list(log.topics), log.data)) is not None
+                    and (decoded := contract.event(list(log.topics), log.data)) is not None
                 ):
-                    yield mined, *told
+                    yield mined, *decoded
 
 
 def _is_due(event: TrueEvent, awaited: Events, mined: Mined) -> bool:
@@ -199,14 +203,14 @@ def _is_due(event: TrueEvent, awaited: Events, mined: Mined) -> bool:
     return event.upstream is None or is_authorized(mined.state, mined.state.executions[event.upstream])
 
 
-def _is_poor(one: KeptSchedule) -> bool:
+def _is_poor(schedule: KeptSchedule) -> bool:
     """Return True if the schedule's daily spending limit may delay due executions."""
-    return one.limits.per_day_wei < one.balance_wei
+    return schedule.limits.per_day_wei < schedule.balance_wei
 
 
 def _may_be_followed(execution: ExecutionState) -> bool:
     """Return True if the execution ended without any result, so that its event may be retried."""
-    has_result = any(one.status is PhaseStatus.COMPLETED for one in execution.phases.values())
+    has_result = any(phase.status is PhaseStatus.COMPLETED for phase in execution.phases.values())
     return execution.status is not ExecutionStatus.RUNNING and not has_result
 
 

@@ -67,19 +67,19 @@ class Services:
             self._send(
                 self.owner, creation(SCHEDULES, self.owner.address, workflow, terms, limits, now, ETHER)
             )
-        wanted, limits = ChainEvent(EMITTER, (MOVED,)), Limits(ETHER, 100 * GWEI)
+        trigger, limits = ChainEvent(EMITTER, (MOVED,)), Limits(ETHER, 100 * GWEI)
         self._send(
-            self.owner, creation_for_events(SCHEDULES, self.owner.address, workflow, wanted, limits, ETHER)
+            self.owner, creation_for_events(SCHEDULES, self.owner.address, workflow, trigger, limits, ETHER)
         )
 
     def _drawn_limits(self) -> Limits:
         """Return random limits. One schedule in four gets a run or spending limit that it may exhaust."""
-        most = Limits(ETHER, self.random.choice((2, 100)) * GWEI)
+        base_limits = Limits(ETHER, self.random.choice((2, 100)) * GWEI)
         if self.random.random() < 0.75:
-            return most
+            return base_limits
         if self.random.random() < 0.5:
-            return replace(most, runs=self.random.randint(1, 4))
-        return replace(most, per_day_wei=int(self.random.uniform(0.5, 5.0) * PAID_GAS * GWEI))
+            return replace(base_limits, runs=self.random.randint(1, 4))
+        return replace(base_limits, per_day_wei=int(self.random.uniform(0.5, 5.0) * PAID_GAS * GWEI))
 
     async def happen(self) -> None:
         """Emit trigger events in bursts at random times while the schedules are active."""
@@ -98,8 +98,8 @@ class Services:
 
     def start_falsely(self, force: float) -> None:
         """Start an execution for an event that never happened, which the schedule contract cannot detect."""
-        for address, one in self.ledger.newest.state.schedules.items():
-            if not isinstance(one.kind, Events) or one.kind.emitter != EMITTER:
+        for address, schedule_state in self.ledger.newest.state.schedules.items():
+            if not isinstance(schedule_state.kind, Events) or schedule_state.kind.emitter != EMITTER:
                 continue
             event = StartingEvent(EMITTER, keccak(self.word()), 0, (MOVED,), self.word())
             log = self._latest_event()
@@ -120,6 +120,6 @@ class Services:
         self._number += 1
         return self._number.to_bytes(WORD_BYTES, "big")
 
-    def _send(self, who: Account, call: CallContract) -> None:
+    def _send(self, sender: Account, call: CallContract) -> None:
         with suppress(ChainError):
-            self.ledger.send(call, who)
+            self.ledger.send(call, sender)

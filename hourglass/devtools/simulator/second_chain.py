@@ -101,10 +101,10 @@ class SecondChain:
         """Simulate the delivery."""
         self._answer()
         try:
-            effect, _ = self._judged(report, certificate)
+            delivery_key, _ = self._judged(report, certificate)
         except RevertedError as error:
             raise ChainError(error.reason, error.detail) from error
-        if effect in self.acted:
+        if delivery_key in self.acted:
             return DeliveryRefusal(Refused.DELIVERED, "the result has already been delivered")
         data = load_contract("RemoteDeliveries").call("deliver", report, certificate)
         return DeliverReport(self.address, data, execution_id=execution_id)
@@ -115,16 +115,16 @@ class SecondChain:
         assert isinstance(call, DeliverReport)
         try:
             report, certificate = load_contract("RemoteDeliveries").arguments("deliver", call.data)
-            effect, told = self._judged(report, certificate)
+            delivery_key, result = self._judged(report, certificate)
         except ValueError as error:
             raise refusal("VerificationFailed") from error
-        if effect in self.acted:
+        if delivery_key in self.acted:
             raise refusal("AlreadyDelivered")
-        self.acted[effect] = told
+        self.acted[delivery_key] = result
         self.witness.counts.elsewhere += 1
-        if self._held().get(effect) != told:
+        if self._held().get(delivery_key) != result:
             self.witness.broken(
-                f"The destination chain accepted result {told.hex()[:16]}, which does not exist on the source chain."
+                f"The destination chain accepted result {result.hex()[:16]}, which does not exist on the source chain."
             )
         return Receipt(NO_TRANSACTION, BlockNumber(0), True, GAS_USED, 1, ())
 
@@ -151,20 +151,22 @@ class SecondChain:
 
         Raises RevertedError wherever the contract would revert, and ValueError for a malformed report or certificate.
         """
-        (told,) = load_contract("Reports").answer("reportOf", report)
-        state, home = self.ledger.newest.state, self.ledger.home
+        (decoded_report,) = load_contract("Reports").answer("reportOf", report)
+        state, machine_settings = self.ledger.newest.state, self.ledger.home
         newest, signed = self._table_time(), Certificate.decode(certificate)
         now, expires_at = self.ledger.head.timestamp, int.from_bytes(report[-WORD_BYTES:], "big")
         if now > expires_at:
             raise refusal("ReportExpired", expires_at)
-        expiring = expiring_report_id(report_id(self.operator_set, told), expires_at)
-        which = report_slot(home.chain_id, REPORTS, expiring, newest)
-        about = message_hash(
-            which.in_round(Round(0)), self.operator_set, InputsHash(bytes(WORD_BYTES)), report
+        expiring = expiring_report_id(report_id(self.operator_set, decoded_report), expires_at)
+        slot_key = report_slot(machine_settings.chain_id, REPORTS, expiring, newest)
+        signed_hash = message_hash(
+            slot_key.in_round(Round(0)), self.operator_set, InputsHash(bytes(WORD_BYTES)), report
         )
-        require_about(signed, newest, about)
-        require_quorum(*verified_weights(state, self.operator_set, signed, now, home.backend), THRESHOLD)
-        _, number, workflow, *_, index, _, _, result = told[3]
+        require_about(signed, newest, signed_hash)
+        require_quorum(
+            *verified_weights(state, self.operator_set, signed, now, machine_settings.backend), THRESHOLD
+        )
+        _, number, workflow, *_, index, _, _, result = decoded_report[3]
         return (WorkflowId(workflow), PhaseIndex(index), number), result
 
     def _table_time(self) -> ReferenceTimestamp:
@@ -190,23 +192,25 @@ class LyingCaller:
 
     def report_request(self, request: PhaseRequest) -> ReportRequest | None:
         """Build the request for a phase's report, final or not. A phase without a result gets an invented one."""
-        state, home = self.chain.ledger.newest.state, self.chain.ledger.home
-        about = request.slot.execution_id, request.slot.phase_index
-        if about[0] not in state.executions or about not in state.openings:
+        state, machine_settings = self.chain.ledger.newest.state, self.chain.ledger.home
+        phase_key = request.slot.execution_id, request.slot.phase_index
+        if phase_key[0] not in state.executions or phase_key not in state.openings:
             return None
-        completed = state.executions[about[0]].phase(about[1]).completed
+        completed = state.executions[phase_key[0]].phase(phase_key[1]).completed
         result = b"invented" if completed is None else completed.result
         try:
-            report = report_on(state, self.chain.ledger.remote_consumers, ELSEWHERE, *about, result)
+            report = report_on(state, self.chain.ledger.remote_consumers, ELSEWHERE, *phase_key, result)
         except RevertedError:
             return None
-        (told,) = load_contract("Reports").answer("reportOf", report)
+        (decoded_report,) = load_contract("Reports").answer("reportOf", report)
         operator_set, newest = self.chain.operator_set, self.chain.ledger.newest.state.tables
-        which = report_id(operator_set, told)
+        report_key = report_id(operator_set, decoded_report)
         timestamp = newest[operator_set][-1].reference_timestamp
-        slot = report_slot(home.chain_id, REPORTS, which, timestamp)
-        number = number_of(state, about[0])
-        return ReportRequest(slot, operator_set, ELSEWHERE, *about, number, result, (), request.aggregator)
+        slot = report_slot(machine_settings.chain_id, REPORTS, report_key, timestamp)
+        number = number_of(state, phase_key[0])
+        return ReportRequest(
+            slot, operator_set, ELSEWHERE, *phase_key, number, result, (), request.aggregator
+        )
 
 
 def consumers_there(
@@ -215,4 +219,4 @@ def consumers_there(
     """Configure a destination-chain consumer for the first phase of each workflow."""
     account = Address(b"\xc5" * ADDRESS_BYTES)
     named = Consumer(account, chain_id=ELSEWHERE, confirmations=CONFIRMATIONS)
-    return {(one, PhaseIndex(0), ELSEWHERE): named for one in workflows}
+    return {(workflow_id, PhaseIndex(0), ELSEWHERE): named for workflow_id in workflows}

@@ -71,7 +71,7 @@ def simulate(
     executions = executions_for(plan, seed)
     calm = max(1, executions // CALM_SHARE)
     storm_s = max(STORM_S, (executions - calm) * EVERY_S)
-    faults = tuple(one for one in schedule(plan, seed, storm_s) if only is None or one.number in only)
+    faults = tuple(fault for fault in schedule(plan, seed, storm_s) if only is None or fault.number in only)
 
     async def storm(world: SimulatedNetwork) -> None:
         await _run(world, faults, storm_s, executions - calm, calm)
@@ -113,8 +113,8 @@ def play(
         finally:
             for node in world.nodes:
                 await node.stop()
-            for one in others:
-                one.cancel()
+            for task in others:
+                task.cancel()
             ends = await asyncio.gather(*others, return_exceptions=True)
         for end in ends:
             if isinstance(end, Exception):
@@ -143,11 +143,11 @@ async def _run(
 ) -> None:
     for node in world.nodes:
         node.start()
-    happening = []
+    background_tasks = []
     if world.services is not None:
-        happening.append(asyncio.create_task(world.services.happen()))
+        background_tasks.append(asyncio.create_task(world.services.happen()))
     if world.workloads is not None:
-        happening.append(asyncio.create_task(world.workloads.run(lambda: world.looked("task"))))
+        background_tasks.append(asyncio.create_task(world.workloads.run(lambda: world.looked("task"))))
     async with asyncio.TaskGroup() as storm:
         for fault in faults:
             storm.create_task(_strike_in_time(world, fault))
@@ -159,15 +159,15 @@ async def _run(
     await asyncio.sleep(SETTLE_S)
     calm_since = world.now if faults else world.began
     must_complete = [await world.execute() for _ in range(calm)]
-    pricking = asyncio.get_running_loop().create_task(_prick(world))
+    brief_fault_task = asyncio.get_running_loop().create_task(_prick(world))
     try:
         await until_ended(world, must_complete)
     finally:
-        pricking.cancel()
-        await asyncio.gather(pricking, return_exceptions=True)
+        brief_fault_task.cancel()
+        await asyncio.gather(brief_fault_task, return_exceptions=True)
         # Cancelling the task may have left a brief fault active.
         mend(world)
-    await asyncio.gather(*happening)
+    await asyncio.gather(*background_tasks)
     if world.services is not None:
         await until_served(world, world.services)
     # The remaining executions must end without restarts, which could hide a node that is stuck.
@@ -202,7 +202,9 @@ async def _execute_at(world: SimulatedNetwork, at_s: float) -> None:
 
 async def until_ended(world: SimulatedNetwork, chosen: Collection[ExecutionId] | None = None) -> None:
     """Wait up to `LIMIT_S` for the chosen executions to end, or for all executions if `chosen` is None."""
-    await _wait_while(lambda: any(chosen is None or one in chosen for one in world.running()), LIMIT_S)
+    await _wait_while(
+        lambda: any(chosen is None or execution_id in chosen for execution_id in world.running()), LIMIT_S
+    )
 
 
 async def until_served(world: SimulatedNetwork, services: Services) -> None:

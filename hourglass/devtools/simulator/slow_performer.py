@@ -53,5 +53,5 @@ class SlowPerformer(DirectPerformer):
 def _another(result: bytes, work: Work) -> bytes:
     """Return a result of the same type that is unique to this operator and the current time."""
     moment = repr(asyncio.get_running_loop().time()).encode()
-    mood = sha256(work.operator + moment).digest()[:MOOD_BYTES]
-    return result[:-MOOD_BYTES] + mood
+    noise = sha256(work.operator + moment).digest()[:MOOD_BYTES]
+    return result[:-MOOD_BYTES] + noise

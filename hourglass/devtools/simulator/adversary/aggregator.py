@@ -189,7 +189,9 @@ class ByzantineAggregator:
         """Propose a random selection of honest observations together with the coalition's own."""
         request, coalition, own = target.request, self.coalition, self._own_round(target)
         seen = coalition.observations[observed_in(own)]
-        honest = [observed.observation for who, observed in seen.items() if who not in coalition.operators]
+        honest = [
+            observed.observation for operator, observed in seen.items() if operator not in coalition.operators
+        ]
         if not honest:
             return None
         chosen = self.random.sample(honest, max(1, len(honest) - self.random.randint(0, 2)))

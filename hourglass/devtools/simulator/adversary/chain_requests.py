@@ -40,12 +40,12 @@ def targets(coalition: Coalition, sender: Address, now: float) -> Iterator[Targe
             yield from _open_phase(ledger, execution, index, sender, now)
         if execution.open_phases:
             yield from _foretold(coalition, execution, sender)
-    for task_hash, kept in state.tasks.items():
-        if kept.status_at(ledger.head.timestamp) is TaskStatus.CREATED:
-            task, slot = kept.created, task_slot(ledger.home.chain_id, MAILBOX, task_hash)
+    for task_hash, task_state in state.tasks.items():
+        if task_state.status_at(ledger.head.timestamp) is TaskStatus.CREATED:
+            task, slot = task_state.created, task_slot(ledger.home.chain_id, MAILBOX, task_hash)
             terms = task.operator_set, task.reference_timestamp, inputs_hash(task.payload, ())
             request = PhaseRequest(slot, *terms, task.payload, (), None, (), sender)
-            yield Target(request, kept.threshold or BasisPoints(0), kept.created_at, 0)
+            yield Target(request, task_state.threshold or BasisPoints(0), task_state.created_at, 0)
 
 
 def _open_phase(
@@ -73,10 +73,10 @@ def _open_phase(
 
 def _foretold(coalition: Coalition, execution: ExecutionState, sender: Address) -> Iterator[Target]:
     """Yield the pending phases whose dependencies are all completed or certifiable."""
-    state, home = coalition.ledger.newest.state, coalition.ledger.home
-    workflow, which = state.workflows[execution.workflow_id], execution.execution_id
+    state, machine_settings = coalition.ledger.newest.state, coalition.ledger.home
+    workflow, execution_id = state.workflows[execution.workflow_id], execution.execution_id
     results: dict[PhaseIndex, bytes] = {}
-    held: dict[PhaseIndex, Claim] = {}
+    certified_claims: dict[PhaseIndex, Claim] = {}
     for number, definition in enumerate(workflow.definition.phases):
         index, threshold = PhaseIndex(number), definition.consensus_threshold
         phase = execution.phase(index)
@@ -84,27 +84,40 @@ def _foretold(coalition: Coalition, execution: ExecutionState, sender: Address) 
             results[index] = phase.completed.result
             continue
         if phase.status is PhaseStatus.PENDING and results.keys() >= set(definition.dependencies):
-            slot = ObservationSlot(home.chain_id, home.state_machine, which, index, Attempt(1), Tick(0))
+            slot = ObservationSlot(
+                machine_settings.chain_id,
+                machine_settings.state_machine,
+                execution_id,
+                index,
+                Attempt(1),
+                Tick(0),
+            )
             operator_set = workflow.operator_set(index)
-            given = tuple((dependency, results[dependency]) for dependency in definition.dependencies)
+            dependency_results = tuple(
+                (dependency, results[dependency]) for dependency in definition.dependencies
+            )
             table, inputs = (
                 state.tables[operator_set][-1].reference_timestamp,
-                inputs_hash(execution.payload, given),
+                inputs_hash(execution.payload, dependency_results),
             )
             request = PhaseRequest(
-                slot, operator_set, table, inputs, execution.payload, given, None, (), sender
+                slot, operator_set, table, inputs, execution.payload, dependency_results, None, (), sender
             )
-            request = replace(request, certified=_certificates(coalition, held))
+            request = replace(request, certified=_certificates(coalition, certified_claims))
             yield Target(request, threshold, 0, definition.timeout_s)
-        claims = [claim for claim in coalition.certifiable(which, index, threshold) if not claim.slot.tick]
+        claims = [
+            claim for claim in coalition.certifiable(execution_id, index, threshold) if not claim.slot.tick
+        ]
         if claims:
-            held[index] = coalition.random.choice(claims)
-            results[index] = held[index].result
+            certified_claims[index] = coalition.random.choice(claims)
+            results[index] = certified_claims[index].result
 
 
-def _certificates(coalition: Coalition, held: Mapping[PhaseIndex, Claim]) -> tuple[PhaseCertificate, ...]:
+def _certificates(
+    coalition: Coalition, certified_claims: Mapping[PhaseIndex, Claim]
+) -> tuple[PhaseCertificate, ...]:
     return tuple(
         PhaseCertificate(index, claim.slot.round, claim.result, certificate.encode())
-        for index, claim in held.items()
+        for index, claim in certified_claims.items()
         if (certificate := coalition.certificate(claim)) is not None
     )

@@ -149,12 +149,14 @@ class Coalition:
         if keys is None or claim.operator_set not in (*keys.bls, *keys.ecdsa):
             return None
         if (operator, claim) not in self._own_signatures:
-            about = message_hash(claim.slot, claim.operator_set, claim.inputs_hash, claim.result)
+            signed_hash = message_hash(claim.slot, claim.operator_set, claim.inputs_hash, claim.result)
             if claim.operator_set in keys.bls:
-                digest = certificate_digest(claim.reference_timestamp, about)
+                digest = certificate_digest(claim.reference_timestamp, signed_hash)
                 signature = keys.bls[claim.operator_set].sign(digest).to_bytes()
             else:
-                digest = ecdsa_certificate_digest(ECDSA_DOMAIN_SEPARATOR, claim.reference_timestamp, about)
+                digest = ecdsa_certificate_digest(
+                    ECDSA_DOMAIN_SEPARATOR, claim.reference_timestamp, signed_hash
+                )
                 signature = keys.ecdsa[claim.operator_set].sign(digest)
             self._own_signatures[operator, claim] = signature
         return self._own_signatures[operator, claim]
@@ -204,14 +206,14 @@ class Coalition:
         table = self._table(claim)
         if table is None:
             return None
-        about = message_hash(claim.slot, claim.operator_set, claim.inputs_hash, claim.result)
+        signed_hash = message_hash(claim.slot, claim.operator_set, claim.inputs_hash, claim.result)
         signatures = self._signatures(claim)
         if not signatures:
-            return EcdsaCertificate(claim.reference_timestamp, about, b"")
+            return EcdsaCertificate(claim.reference_timestamp, signed_hash, b"")
         if isinstance(table, EcdsaOperatorTable):
-            return certify_ecdsa(table, about, signatures)
+            return certify_ecdsa(table, signed_hash, signatures)
         points = {operator: G1Point.from_bytes(signature) for operator, signature in signatures.items()}
-        return certify(table, about, points, self.ledger.home.backend)
+        return certify(table, signed_hash, points, self.ledger.home.backend)
 
     def certified_tick(self, claim: Claim) -> CertifiedTick | None:
         """Build the claim's certificate in the format of a certified tick."""
@@ -235,10 +237,12 @@ class Coalition:
         self, execution_id: ExecutionId, index: PhaseIndex, round: Round, result: bytes
     ) -> Claim | None:
         """Build a claim for this result, using the phase's on-chain parameters or, if not started, speculative ones."""
-        execution, home = self.ledger.newest.state.executions.get(execution_id), self.ledger.home
+        execution, machine_settings = self.ledger.newest.state.executions.get(execution_id), self.ledger.home
         started = None if execution is None else execution.phase(index).started
         if started is not None:
-            slot = phase_slot(home.chain_id, home.state_machine, started).in_round(round)
+            slot = phase_slot(machine_settings.chain_id, machine_settings.state_machine, started).in_round(
+                round
+            )
             return Claim(slot, started.operator_set, started.inputs_hash, started.reference_timestamp, result)
         known = next(reversed(self._attested[execution_id, index]), None)
         return None if known is None else known._replace(slot=known.slot._replace(round=round), result=result)

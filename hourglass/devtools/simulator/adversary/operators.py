@@ -70,8 +70,8 @@ class ByzantineOperator:
                 return outgoing(self._with_value(observed, observed.observation.value[:-32] + _word(10**30)))
             case Tactic.CANCEL, Attestation() as signed if len(signed.signature) == BLS_SIGNATURE_BYTES:
                 return outgoing(self._shifted(signed))
-            case Tactic.FLOOD, (Attestation() | Observation()) as answer:
-                return outgoing(*(self._with_value(answer, _word(number)) for number in range(FLOOD)))
+            case Tactic.FLOOD, (Attestation() | Observation()) as response:
+                return outgoing(*(self._with_value(response, _word(number)) for number in range(FLOOD)))
             case Tactic.DELAY, _:
                 self._delayed.append((subject, data))
                 return []
@@ -82,10 +82,12 @@ class ByzantineOperator:
             case _:
                 return [(subject, data)]
 
-    def _with_value(self, answer: Attestation | Observation, value: bytes) -> Message:
-        if isinstance(answer, Attestation):
-            return self.coalition.resigned(replace(answer, result=value))
-        return self.coalition.resigned(replace(answer, observation=replace(answer.observation, value=value)))
+    def _with_value(self, response: Attestation | Observation, value: bytes) -> Message:
+        if isinstance(response, Attestation):
+            return self.coalition.resigned(replace(response, result=value))
+        return self.coalition.resigned(
+            replace(response, observation=replace(response.observation, value=value))
+        )
 
     def _shifted(self, signed: Attestation) -> Attestation:
         """Return σ + X, or σ − X for every second operator: the sum of two such signatures is valid."""

@@ -45,10 +45,10 @@ def events_in(mined: Mined, state_machine: Address) -> list[TrueEvent]:
     found: list[TrueEvent] = []
     for number, log in enumerate(mined.logs):
         # In the in-memory ledger, all logs from one call to an emitter share a log index.
-        twins = sum(
+        same_index_count = sum(
             (other.tx_hash, other.log_index) == (log.tx_hash, log.log_index) for other in mined.logs[:number]
         )
-        place = position(log.tx_hash, log.log_index) + twins
+        place = position(log.tx_hash, log.log_index) + same_index_count
         found.append(TrueEvent(log.emitter, log.tx_hash, place, log.topics, log.data))
     for logged in mined.events:
         if isinstance(done := logged.event, PhaseCompleted):

@@ -130,11 +130,11 @@ class Oracle:
         now = self.clock()
         is_slow = now - self.epoch - self.excuses[signed.operator].slow_at < RECOVERY_S
         heads = list(self.history.heads_since(-inf if is_slow else now - READ_S))
-        slot, home = signed.slot, self.history.ledger.home
+        slot, machine_settings = signed.slot, self.history.ledger.home
         contract = {ContractKind.TASK: MAILBOX, ContractKind.REPORT: REPORTS}.get(
-            slot.kind, home.state_machine
+            slot.kind, machine_settings.state_machine
         )
-        if (slot.chain_id, slot.state_machine) != (home.chain_id, contract):
+        if (slot.chain_id, slot.state_machine) != (machine_settings.chain_id, contract):
             return "it is for another chain or contract"
         if slot.kind is ContractKind.PHASE:
             return (
@@ -252,13 +252,13 @@ class Oracle:
         """List a phase's on-chain result or, if it has none, every result for which a valid certificate could exist."""
         if (completed := execution.phase(index).completed) is not None:
             return [completed.result]
-        home, state = self.history.ledger.home, head.mined.state
+        machine_settings, state = self.history.ledger.home, head.mined.state
         phase = state.workflows[execution.workflow_id].definition.phases[index]
         found: list[bytes] = []
         for terms in self._terms(head, execution, index):
             slot = ObservationSlot(
-                home.chain_id,
-                home.state_machine,
+                machine_settings.chain_id,
+                machine_settings.state_machine,
                 execution.execution_id,
                 index,
                 Attempt(terms.attempt),
@@ -373,10 +373,14 @@ class Oracle:
     # ── Tasks and reports ─────────────────────────────────────────────────────────────────────────────
 
     def _check_task(self, signed: Attestation, head: RecordedBlock) -> str | None:
-        kept = head.mined.state.tasks.get(TaskHash(signed.slot.execution_id))
-        if kept is None or kept.verified is not None or head.mined.header.timestamp > kept.created.deadline:
+        task_state = head.mined.state.tasks.get(TaskHash(signed.slot.execution_id))
+        if (
+            task_state is None
+            or task_state.verified is not None
+            or head.mined.header.timestamp > task_state.created.deadline
+        ):
             return "the task is not open"
-        task = kept.created
+        task = task_state.created
         if _pinned(signed) != (
             task.operator_set,
             task.reference_timestamp,
