@@ -1,1 +1,1 @@
-"""Benchmarks and the deterministic simulator. The CLI loads their commands by name; no production module imports them."""
+"""Benchmarks and the deterministic simulator. The CLI loads their commands by name; nothing else imports them."""

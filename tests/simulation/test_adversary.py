@@ -118,7 +118,7 @@ def test_an_absent_optional_field_becomes_present() -> None:
 
 
 def test_an_unknown_schema_construct_is_an_error() -> None:
-    with pytest.raises(ValueError, match="no moves for the schema"):
+    with pytest.raises(ValueError, match="cannot mutate the schema"):
         layout_of(Shape(bool, bool, {"type": "boolean"}))
 
 

@@ -39,17 +39,17 @@ def test_an_event_that_was_started_too_early_and_never_again_is_noticed(
     seed = next(one for one in count() if max(it.force for it in schedule(early, one, STORM_S)) > 0.7)
     assert simulate(early, seed).ok
     monkeypatch.setattr(EventRestarts, "prepared", never)
-    assert any("still owe the event" in one for one in simulate(early, seed).violations)
+    assert any("never started an execution for the event" in one for one in simulate(early, seed).violations)
 
 
 def test_a_stranger_s_result_that_a_contract_acts_on_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(delivery_rules, "_require_own", lambda *_: None)
     violations = simulate(plan(FaultKind.STRANGERS_RESULTS), 1).violations
-    assert "A receiver acted on a stranger's result." in violations
+    assert "A CRE receiver accepted the result of a third party's execution." in violations
 
 
 def test_money_that_the_cover_contract_does_not_hold_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:
     owe = CoverCall._owe
     monkeypatch.setattr(CoverCall, "_owe", lambda self, who, wei: owe(self, who, 2 * wei))
     violations = simulate(plan(FaultKind.INSURED_CHEATS), 1).violations
-    assert any(one.startswith("The cover contract holds ") for one in violations)
+    assert any(one.startswith("The insurance contract holds ") for one in violations)

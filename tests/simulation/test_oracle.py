@@ -95,7 +95,7 @@ def test_late_unfounded_and_conflicting_signatures_are_rejected(monkeypatch: pyt
 
     monkeypatch.setattr(Oracle, "judge", record)
     same_round, across_rounds = play(Plan(3, 1, 1, NONE), AGREE_THEN_ACT, script).violations
-    assert "it has signed another digest there" in same_round
+    assert "it has signed another digest in that slot" in same_round
     assert "it has signed another value under the same terms" in across_rounds
 
 

@@ -57,7 +57,7 @@ def test_an_event_that_nobody_looks_for_is_noticed(monkeypatch: pytest.MonkeyPat
 
     monkeypatch.setattr(LoggedSchedules, "happened", all_but_the_first)
     (broken,) = simulate(Plan(4, 2, 1, CALM), 1).violations
-    assert broken.startswith("Schedules still owe the event 0 of transaction 0x")
+    assert broken.startswith("A schedule never started an execution for the event 0 of transaction 0x")
 
 
 def test_work_for_an_event_that_never_happened_is_noticed(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -248,10 +248,10 @@ def test_the_report_names_what_happened() -> None:
     tally = CampaignTotals()
     tally.add(simulate(SMALL, 3))
     page = report(SMALL, tally)
-    assert "| seeds, from 3 on | 1 |" in page
-    assert "| broken promises | 0 |" in page
+    assert "| seeds, starting at 3 | 1 |" in page
+    assert "| seeds with invariant violations | 0 |" in page
 
 
 def test_a_fault_says_what_it_is() -> None:
     fault = InjectedFault(3, 1.5, FaultKind.REORG, 2.0, 7, 0.5)
-    assert "blocks are replaced" in str(fault)
+    assert "a reorg replaces recent blocks" in str(fault)

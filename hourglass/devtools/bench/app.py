@@ -73,7 +73,9 @@ def answers(
 ) -> None:
     """Measure an aggregator's latency from PhaseStarted to calldata when all operators respond immediately."""
     measure = _measurement("answers").measure
-    _report(output, "From PhaseStarted to calldata", "Answering", measure(_numbers(operators), runs))
+    _report(
+        output, "From PhaseStarted to calldata", "Processing attestations", measure(_numbers(operators), runs)
+    )
 
 
 @app.command()
@@ -235,7 +237,9 @@ def overhead(
     """Measure the overhead of metrics and tracing by running the same phases with and without them."""
     from hourglass.devtools.bench.overhead import measure
 
-    _report(output, "To be watched", "Running phases alternately on two networks", measure(operators, runs))
+    _report(
+        output, "Monitoring overhead", "Running phases alternately on two networks", measure(operators, runs)
+    )
 
 
 @app.command()

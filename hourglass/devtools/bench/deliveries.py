@@ -55,7 +55,7 @@ class DeliveryMeter:
             )
 
     async def measure_refund(self, vault: FeeVault, fee_wei: int) -> None:
-        """Measure a delivery that the workflow's creator reimburses, after a warm-up that allocates the credit's slot."""
+        """Measure a delivery that the workflow's creator reimburses, after a warm-up that allocates storage."""
         admin, submitter = self.meter.admin, self.meter.submitter
         await admin.send(vault.deposit(CREDIT_WEI, admin.account.address))
         await admin.send(vault.allow(self.deliveries, CREDIT_WEI))

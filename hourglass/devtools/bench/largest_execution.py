@@ -39,7 +39,7 @@ PAYLOAD = b"payload"
 
 
 def remember_largest(node: AggregatorNode, operators: int) -> ExecutionId:
-    """Add a 64-phase execution to a synced node. Each phase depends on all earlier phases; half have active sessions."""
+    """Add a 64-phase execution to a synced node. Each phase depends on all earlier phases; half are in flight."""
     source, me, head = node.phases.source, node.edges.account.address, node.head
     assert isinstance(source, PhaseSource)
     assert head is not None

@@ -81,7 +81,7 @@ class WorkedExecution:
     events: bytes
 
     def another(self) -> list[LoggedEvent]:
-        """Return a deep copy of the events with a new execution ID. Like events from an endpoint, they share no memory."""
+        """Return a deep copy of the events with a new execution ID. Like RPC results, they share no memory."""
         execution_id = secrets.token_bytes(len(self.execution_id))
         found: list[LoggedEvent] = pickle.loads(self.events.replace(self.execution_id, execution_id))
         return found

@@ -57,7 +57,7 @@ async def _journeys(operators: int, runs: int) -> list[dict[str, float]]:
 
 
 async def journey(config: NetworkConfig, execution: ExecutionId) -> dict[str, float]:
-    """Wait until the phase's result is mined. Return the seconds from `PhaseStarted` to each step. Raises TimeoutError."""
+    """Wait for the mined result. Return the seconds from `PhaseStarted` to each step. Raises TimeoutError."""
     async with asyncio.timeout(TIMEOUT_S):
         while True:
             for phase in await asyncio.to_thread(ask_aggregators, config, execution):

@@ -216,7 +216,7 @@ async def _aggregator(config: AggregatorConfig, account: Account, chain: EvmChai
 
 
 def _delay_columns(pace: Pace | None, hours: int) -> dict[str, str]:
-    """Measure event delays with adaptive polling, and with a baseline that polls every second and reads every header."""
+    """Measure event delays with adaptive polling, and with plain polling every second that reads every header."""
     if pace is None:
         return {"delay_ms": "", "plain_polling_ms": ""}
     seconds = min(hours * HOUR_S * pace.block_s, DAY_S)

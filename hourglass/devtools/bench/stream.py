@@ -181,7 +181,7 @@ class _Bench:
         return latest
 
     async def updates(self) -> list[dict[str, Any]]:
-        """Measure the gas of `StreamFeed.update` with all signers, then with one non-signer (first and later updates)."""
+        """Measure the gas of `StreamFeed.update` with all signers, then with one non-signer (first time and later)."""
         if not await self.network.anvil.request("anvil_getAutomine"):
             await self.network.anvil.request("evm_setIntervalMining", 0)
             await self.network.anvil.set_automine(True)

@@ -159,7 +159,7 @@ class InvariantChecker:
         entry = self.honest[message.operator].journal.attestation(message.slot)
         if entry is None:
             self.broken(
-                f"Honest operator {message.operator} released a signature for {name_of(message.slot)} before journaling "
+                f"Honest {message.operator} released a signature for {name_of(message.slot)} before journaling "
                 "it."
             )
             return

@@ -54,7 +54,7 @@ class Opponents:
     # ── Third party ──
 
     async def start_early(self, force: float) -> None:
-        """Start an execution for an event before the event is emitted. The event may follow after the execution fails."""
+        """Start an execution for an event before emitting the event, possibly after the execution has failed."""
         word = self.services.word()
         try:
             # The nonce gap keeps this transaction in the mempool until the gap is filled below.

@@ -39,7 +39,7 @@ MADE_UP = 0.4
 
 @dataclass(slots=True)
 class Services:
-    """The simulation's schedules. `user` emits their trigger events; `third_party` starts executions for fake events."""
+    """The simulation's schedules. `user` emits trigger events; `third_party` starts executions for fake events."""
 
     ledger: Ledger
     random: Random

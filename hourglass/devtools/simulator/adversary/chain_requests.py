@@ -32,7 +32,7 @@ class Target(NamedTuple):
 
 
 def targets(coalition: Coalition, sender: Address, now: float) -> Iterator[Target]:
-    """Yield every open phase, its current and next tick, every phase that can run speculatively, and every open task."""
+    """Yield every open phase, its current and next tick, every speculative phase, and every open task."""
     ledger = coalition.ledger
     state = ledger.newest.state
     for execution in state.executions.values():

@@ -202,7 +202,7 @@ class Coalition:
         return found
 
     def certificate(self, claim: Claim) -> AnyCertificate | None:
-        """Aggregate all available signatures, even below quorum. Return None if the claim's operator table is unknown."""
+        """Aggregate all available signatures, even below quorum. Return None for an unknown operator table."""
         table = self._table(claim)
         if table is None:
             return None

@@ -86,7 +86,7 @@ class Mutator:
         self._seen[envelope["t"]].append(self._row(envelope))
 
     def mutate(self, data: bytes) -> tuple[bytes | None, list[Play]]:
-        """Apply one or two mutations to a well-formed message. Return the result (None if dropped) and the mutations."""
+        """Mutate a well-formed message once or twice. Return the result (None if dropped) and the mutations."""
         envelope = msgpack.unpackb(data)
         kind, row = envelope["t"], self._row(envelope)
         layout, plays = self._fields[kind][()], []

@@ -20,7 +20,7 @@ FLOOD = 12
 
 
 class Tactic(Enum):
-    """Ways to tamper with a message. Besides schema-driven mutations, they cover timing, collusion and invalid bytes."""
+    """Ways to tamper with a message: schema-driven mutations, timing, collusion and invalid bytes."""
 
     HONEST = "send the message unchanged"
     SILENT = "send nothing"

@@ -228,7 +228,7 @@ class Oracle:
         )
 
     def _terms(self, head: RecordedBlock, execution: ExecutionState, index: PhaseIndex) -> Iterator[Terms]:
-        """Yield an open phase's parameters or, for a pending phase, every set that possible certificates could produce."""
+        """Yield an open phase's parameters or, for a pending phase, all that valid certificates could produce."""
         state = head.mined.state
         workflow, current = state.workflows[execution.workflow_id], execution.phase(index)
         phases = workflow.definition.phases
